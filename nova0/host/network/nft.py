@@ -23,6 +23,8 @@ from nova0.objects.network import NetworkView, Port, Rule
 METADATA = "169.254.169.254"
 LINK_LOCAL = "169.254.0.0/16"
 VXLAN_PORT = 4789
+# Newer kernels let rules of a bridge read the packet inside of a PPPoE frame, which security groups never see.
+_PLAIN_FRAMES = "ether type != { ip, arp } drop"
 GATEWAY_TABLE = "nova0"  # in each network's namespace
 ZONES_FROM = 0x4000  # zones of connection tracking below are left to others
 ALL, INTERNET, NONE = "all", "internet", "none"  # the option guest_nat
@@ -211,6 +213,7 @@ def _may_say(port: Port) -> list[str]:
     asks = f"@th,64,24 0x010106 @th,160,32 {{ 0, {', '.join(numbers)} }} @th,256,32 0 @th,288,48 {_mac(port)}"
     return [
         f"ether saddr != {port.mac} drop",
+        _PLAIN_FRAMES,
         f"{arp} arp operation {{ request, reply }} arp saddr ip {own} accept",
         # whether an address is taken: asked of another's, it would say that it is (RFC 5227)
         f"{arp} arp operation request arp saddr ip 0.0.0.0 arp daddr ip {own} accept",
@@ -230,6 +233,7 @@ def _may_hear(port: Port) -> list[str]:
     """Frames that reach a guest: ARP, DHCP's answers to what it asked, which may be broadcast, and what is addressed
     to it."""
     return [
+        _PLAIN_FRAMES,
         "ether type arp accept",
         f"udp sport 67 udp dport 68 @th,288,48 {_mac(port)} accept",
         "udp dport 68 drop",
