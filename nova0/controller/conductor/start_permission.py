@@ -19,6 +19,7 @@ from nova0.objects.states import VmState
 
 LEASE_MS = 20_000  # from before the host asked; a guest must be started within it
 
+_OF_SERVER = "SELECT * FROM start_permission WHERE instance_uuid = ?"
 _UNDER_WAY = "SELECT kind FROM operation WHERE subject = ? AND state IN ('ready', 'running', 'undoing')"  # UNDER_WAY
 
 
@@ -31,11 +32,14 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
             raise StartRefused(f"{host}: server {uuid} is deleted: remove its guest")
         if row.generation != generation:
             raise Stale(f"{host}: server {uuid} is at generation {row.generation}, not {generation}")
-        ahead = StartPermissionRow.get_or_none(instance_uuid=uuid, host=host)
+        others = {one.host: one for one in StartPermissionRow.raw(_OF_SERVER, uuid)}
+        ahead = others.pop(host, None)
         if ahead is not None and ahead.after and not ahead.is_off:
             raise StartRefused(f"{host}: server {uuid} may still run on {ahead.after}")
         if row.host != host and (ahead is None or not ahead.after):
             raise StartRefused(f"{host}: server {uuid} is placed on {row.host or 'no host'}")
+        if target := next((other.host for other in others.values() if other.is_off), None):
+            raise StartRefused(f"{host}: server {uuid} may run on {target} by now")
         under_way = [kind for (kind,) in OperationRow.raw(_UNDER_WAY, uuid).tuples()]
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
         # A host that was rebooted may start again what should be running, where it is set to.
@@ -56,13 +60,19 @@ def held(uuid: str, host: str) -> bool:
 
 
 def give_ahead(uuid: str, host: str, after: str) -> None:
-    """In a transaction: `host` may start the server once it is off on the host `after`."""
+    """In a transaction: `host` may start the server once it is off on the host `after`, and no earlier target may."""
+    StartPermissionRow.delete().where(
+        StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after == after, ~StartPermissionRow.is_off
+    ).execute()
     StartPermissionRow.replace(instance_uuid=uuid, host=host, after=after).execute()
 
 
-def went_off(uuid: str, host: str) -> None:
+def went_off(uuid: str, host: str, generation: int) -> None:
     """In a transaction: that host has said that it runs the server no more, or was fenced. The one to which it moves
-    may start it."""
+    may start it, and it alone. Raises Stale where that was said at another `generation`, and so of another move."""
+    present = InstanceRow.known("uuid", uuid).generation
+    if present != generation:
+        raise Stale(f"{host}: server {uuid} is at generation {present}, not {generation}")
     StartPermissionRow.delete().where(
         StartPermissionRow.instance_uuid == uuid, StartPermissionRow.host == host
     ).execute()
