@@ -17,11 +17,12 @@ from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.reports import still_unassigned
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import DebtRow
-from nova0.mesh.errors import Busy, CallTimeout, MeshError, Unreachable
+from nova0.mesh.errors import Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, StoreMismatch, Unreachable
 from nova0.objects.host import UnassignedGuest
 from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
+NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMismatch)  # what is owed stays owed
 AT_ONCE = 50  # hosts asked at once; the others are asked after their next comparison
 
 
@@ -50,7 +51,7 @@ class Removals:
                 self._pay(debt)
             for uuid in uuids:
                 removed += self._remove(host, uuid)
-        except (Unreachable, CallTimeout, Busy) as error:
+        except NOT_NOW as error:
             log.info("%s: asked to remove what is no longer placed there: %s; asked again", host, error.message)
         finally:
             self._hosts.discard(host)
@@ -59,10 +60,10 @@ class Removals:
 
     def _pay(self, debt: DebtRow) -> None:
         """Raises what a host raises that does not answer."""
-        asked = f"debt:{debt.id}"
+        asked = new_id()
         try:
             getattr(self._context.bus.stub(ComputeAPI, debt.host, request_id=asked), debt.method)(*debt.arguments)
-        except (Unreachable, CallTimeout, Busy):
+        except NOT_NOW:
             raise
         except MeshError as error:
             log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
@@ -77,7 +78,7 @@ class Removals:
         asked = new_id()
         try:
             self._context.bus.stub(ComputeAPI, host, request_id=asked).delete(uuid, now.generation)
-        except (Unreachable, CallTimeout, Busy):
+        except NOT_NOW:
             raise
         except MeshError as error:
             log.warning("%s keeps what it has of server %s, which was %s: %s", host, uuid, now.reason, error.message)
