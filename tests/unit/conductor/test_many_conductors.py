@@ -88,8 +88,9 @@ def test_of_two_operations_on_one_server_one_is_at_work_whoever_works_on_them(cl
                 name="s", hostname="s", project_id="p", user_id="u", vm_state=VmState.ACTIVE, host="lab0",
                 spec=ServerSpec(flavor=TINY, requested_networks="none"), reservation_id=f"r-{number}",
             )  # fmt: skip
-            for _ in range(2):
-                instance_actions.begin("pause", row.uuid, cloud.context())
+            for owner in ("ctl0#1", "ctl1#1"):  # one each: else the quicker conductor may take both
+                asked = instance_actions.begin("pause", row.uuid, cloud.context())
+                OperationRow.change({"id": asked.id}, owner=owner, lease_until=2.0**40)
 
     cloud.store.write(closure)
     conductors(cloud.store.path, 2, ["lab0"])
