@@ -10,12 +10,13 @@ from typing import TypeVar
 import msgspec
 
 from nova0.controller.assembly import Controller
-from nova0.controller.conductor import departure, fitting, reports, start_permission
-from nova0.controller.conductor.fitting import fitting_piece
+from nova0.controller.conductor import departure, reports, start_permission
 from nova0.controller.conductor.instance_view import page_for
 from nova0.controller.conductor.reports import Reported
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.hosts import fitting
+from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.mesh.errors import BadArguments, NotAllowed

@@ -10,13 +10,13 @@ import gevent
 from gevent.event import Event
 
 from nova0.controller.conductor.engine import Engine
-from nova0.controller.conductor.fitting import REFUSED
 from nova0.controller.conductor.instance_view import instance_of
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.removals import Removals
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.store import Store
+from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import storage

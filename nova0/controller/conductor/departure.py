@@ -12,7 +12,8 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.conductor import start_permission
-from nova0.controller.conductor.operation import OperationContext, record_fault, set_instance, supersede
+from nova0.controller.conductor.cancellation import supersede
+from nova0.controller.conductor.operation import OperationContext, record_fault, set_instance
 from nova0.controller.db.compute_tables import AggregateRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.db.store import Store

@@ -17,12 +17,11 @@ import peewee
 from gevent.event import Event
 from gevent.pool import Pool
 
-from nova0.controller.conductor import instance_actions, kinds, signals
-from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault, turn_back
+from nova0.controller.conductor import cancellation, instance_actions, kinds, signals
+from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
 from nova0.controller.conductor.operation import AT_ONCE, FenceLost, Operation, OperationContext
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable
-from nova0.controller.errors import Conflict, NotFound
 from nova0.log import request as log_request
 from nova0.native import Mailbox
 
@@ -63,22 +62,8 @@ class Engine:
     def cancel(self, uuid: str, reason: str) -> None:
         """Have an operation turn back: the step under way is ended if it can be, and what was done is undone. Returns
         at once. Raises NotFound; Conflict where it is over, has no way back, or is past the point of return."""
-
-        def closure() -> None:
-            row = OperationRow.one("uuid", uuid)
-            if row is None:
-                raise NotFound.of("Operation", uuid)
-            kind = _kind(row)
-            if row.state not in UNFINISHED:
-                raise Conflict(f"Operation {uuid} is {row.state} already.")
-            if kind is None or not kind.undo:
-                raise Conflict(f"Operation {uuid} can't be cancelled: a {row.kind} has no way back.")
-            if kind.final and row.step and row.step in kind.steps[kind.steps.index(kind.final) :]:
-                raise Conflict(f"Operation {uuid} can't be cancelled any more: it is at {row.step}.")
-            turn_back(row, reason)
-
-        self.context.store.write(closure)
-        self._end_calls([uuid])
+        self.context.store.write(lambda: cancellation.cancel(uuid, reason))
+        self._interrupt_ended()
 
     def _committed(self) -> None:
         """On the store thread: most commits are our own steps, and no reason to read operations again."""
@@ -87,7 +72,8 @@ class Engine:
             self._mailbox.post()
 
     def _look(self) -> None:
-        renewed, calm = time.monotonic(), False
+        renewed = checked = time.monotonic()
+        calm = False
         while True:
             self._wakeup.wait(CALM_LOOK_S if calm else LOOK_S)
             self._wakeup.clear()
@@ -96,10 +82,13 @@ class Engine:
                 if self._under_way and time.monotonic() - renewed > LEASE_S / 3:
                     renewed = time.monotonic()
                     self.context.store.write(self._renew)
-                for row in self.context.store.read(self._due):
+                if self._under_way and time.monotonic() - checked > LOOK_S / 2:
+                    checked = time.monotonic()
+                    self._interrupt_ended()
+                for due in self.context.store.read(self._due):
                     if len(self._pool) >= AT_ONCE:
                         break
-                    if self._take(row):
+                    if row := self._take(due):
                         self._under_way[row.uuid] = None
                         self._pool.spawn(self._drive, row)
                 calm = not self._under_way and self.context.store.read(_all_ended)
@@ -153,36 +142,46 @@ class Engine:
                 first[row.subject] = row
         return list(first.values())
 
-    def _take(self, row: OperationRow) -> bool:
-        """Whether it is ours now. An operation that supersedes others ends them in the same transaction."""
-        fence, moment, kind = row.fence, self._now(), _kind(row)
-        state = "undoing" if row.state == "undoing" else "running"
+    def _take(self, due: OperationRow) -> OperationRow | None:
+        """The row as it is once it is ours: a signal or a cancel may have changed it since it was read. An operation
+        that supersedes others ends them in the same transaction, and waits for one that has to go back first."""
+        moment, kind = self._now(), _kind(due)
 
-        def closure() -> list[str]:
-            ended = kind.end_others(row) if kind and row.supersedes and row.step is None else []
-            taken = OperationRow.update(
-                owner=self.owner, fence=fence + 1, state=state, waits_for=None, lease_until=moment + LEASE_S
-            ).where(OperationRow.uuid == row.uuid, OperationRow.fence == fence, self._free(moment))
-            if taken.execute() != 1:
-                raise FenceLost
-            return ended
+        def closure() -> tuple[OperationRow | None, list[str]]:
+            row = OperationRow.known("uuid", due.uuid)
+            if (row.fence, row.lease_until) != (due.fence, due.lease_until) or row.state not in UNFINISHED:
+                return None, []  # another controller has taken it, or is at work on it after all
+            first = row.supersedes and row.step is None and row.cancel is None
+            ended = kind.end_others(row) if kind and first else []
+            for uuid in ended:
+                if OperationRow.known("uuid", uuid).state in UNFINISHED:
+                    waits = {"state": "waiting", "waits_for": uuid, "not_before": NEVER, "owner": None}
+                    OperationRow.change({"uuid": row.uuid}, data={**row.data, "then": None}, **waits)
+                    return None, ended
+            row.fence, row.owner = row.fence + 1, self.owner
+            row.state = "undoing" if row.state == "undoing" else "running"
+            ours = {"owner": row.owner, "fence": row.fence, "state": row.state, "lease_until": moment + LEASE_S}
+            OperationRow.change({"uuid": row.uuid}, waits_for=None, **ours)
+            return row, ended
 
         try:
-            self._end_calls(self.context.store.write(closure))
-        except (FenceLost, peewee.IntegrityError):  # another controller has it, or is at work on its subject
-            return False
-        row.fence, row.owner, row.state = fence + 1, self.owner, state
-        return True
+            taken, ended = self.context.store.write(closure)
+        except peewee.IntegrityError:  # another is at work on its subject
+            return None
+        for uuid in ended:
+            if operation := self._under_way.get(uuid):
+                operation.interrupt()
+        return taken
 
-    def _end_calls(self, uuids: list[str]) -> None:
-        """Steps of these operations that wait for a host here wait no longer."""
-        for uuid in uuids:
-            operation = self._under_way.get(uuid)
-            if operation is not None:
-                operation.given_up = True
-                if abort := operation.aborts.get(operation.step):
-                    self._pool.spawn(getattr(operation, abort))
-                self.context.bus.cancel(list(operation.asked))
+    def _interrupt_ended(self) -> None:
+        """Of what is under way here, that which was cancelled or superseded in the store, by whomever."""
+        ended = OperationRow.select().where(
+            OperationRow.uuid.in_(list(self._under_way)),
+            OperationRow.cancel.is_null(False) | (OperationRow.state == "failed"),
+        )
+        for row in self.context.store.read(lambda: list(ended)):
+            if operation := self._under_way.get(row.uuid):
+                operation.interrupt()
 
     def _drive(self, row: OperationRow) -> None:
         log_request.set(instance_actions.about(row))

@@ -14,13 +14,15 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.conductor import instance_actions
+from nova0.controller.conductor import instance_actions, signals
+from nova0.controller.conductor.cancellation import cancel_children, turn_back
 from nova0.controller.conductor.operation import (
     MOST_DETAILS,
     Done,
     Failed,
     FenceLost,
     HostHasEnough,
+    Interrupted,
     Operation,
     RetryAfter,
     StepAgain,
@@ -28,11 +30,10 @@ from nova0.controller.conductor.operation import (
     finish_action,
     record_fault,
     set_instance,
-    tell_parent,
 )
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.crashpoints import crash_point
 from nova0.mesh.errors import MeshError
@@ -63,16 +64,26 @@ class Execution:
             try:
                 if row.state == "undoing":
                     going_on = self._undo()
-                elif row.cancel is not None and not self._past_return():
+                elif row.cancel is not None:
                     going_on = self._turn_back(Failed(row.cancel))
+                elif self._at_point_of_no_return():
+                    self._pass_point_of_no_return()
                 else:
                     going_on = self._step()
+            except StepAgain:
+                row.attempt += 1
             finally:
                 operation.step_ended()
 
-    def _past_return(self) -> bool:
+    def _at_point_of_no_return(self) -> bool:
         steps, final = self.operation.steps, self.operation.final
-        return bool(final) and self.operation.step in steps[steps.index(final) :]
+        return bool(final) and not self.row.past_return and self.operation.step in steps[steps.index(final) :]
+
+    def _pass_point_of_no_return(self) -> None:
+        """Unless a cancel came first: the store decides which of the two did."""
+        row = self.row
+        self._write(lambda: OperationRow.change({"uuid": row.uuid, "cancel": None}, past_return=True))
+        row.past_return = row.cancel is None
 
     def _step(self) -> bool:
         """Run one step and record it. True: there is more to do at once."""
@@ -80,23 +91,20 @@ class Execution:
         name = f"{row.kind}.{operation.step}"
         crash_point(f"{name}.begun")
         try:
-            outcome: Done | RetryAfter | Wait = getattr(operation, operation.step)()
+            outcome = operation.run_step()
         except HostHasEnough:
             pause = random.uniform(ENOUGH_S / 2, ENOUGH_S)  # noqa: S311  (spread, not secrecy)
             outcome = RetryAfter(seconds=pause, at_work=True)
         except (FenceLost, StoreUnavailable):
             raise
         except Exception as error:  # noqa: BLE001 - every failure of a step has its recorded end
-            if not isinstance(error, MeshError):
+            if not isinstance(error, MeshError | Interrupted):
                 log.error("%s of %s failed\n%s", name, row.subject, traceback.format_exc())
             return self._turn_back(error)
         crash_point(f"{name}.done")
         try:
             going_on = self._record(outcome)
-        except StepAgain:
-            row.attempt += 1
-            return True
-        except (FenceLost, StoreUnavailable, peewee.OperationalError):
+        except (StepAgain, FenceLost, StoreUnavailable, peewee.OperationalError):
             raise
         except Exception as error:  # noqa: BLE001 - what a commit can't do (no address left) ends the operation
             return self._turn_back(error)
@@ -136,8 +144,12 @@ class Execution:
                 self._step_finished(step)
                 if following:
                     self._step_started(following)
-            if following is None:
-                tell_parent(row, "done", None)
+            if following is None and (row.parent or operation.undo):  # else nobody can be waiting for it
+                signals.ended(row.uuid, "done", None)
+            if operation.undo and not isinstance(outcome, Done):
+                stored = OperationRow.known("uuid", row.uuid)
+                if stored.cancel is not None:  # while the step ran: it waits for nothing
+                    turn_back(stored, stored.cancel)
 
         self._write(also, step=following, attempt=0 if moved else row.attempt, **columns)
         row.step, row.attempt = following, 0 if moved else row.attempt
@@ -147,10 +159,16 @@ class Execution:
     def _turn_back(self, error: Exception) -> bool:
         """The operation fails, or was cancelled: what has a way back goes it first, the step that failed too."""
         row, step = self.row, self.operation.step
+        stored = self.operation.context.store.read(lambda: OperationRow.known("uuid", row.uuid))
+        if stored.fence != row.fence:
+            raise FenceLost
+        row.cancel = stored.cancel
+        if row.cancel is not None:
+            error = Failed(row.cancel)
         message = self._message(error)
         log.warning("%s of %s failed at %s: %s", row.kind, row.subject, step, message)
         back = [*row.undo, step] if step in self.operation.undo and step not in row.undo else row.undo
-        if not back:
+        if not back or row.past_return:
             self._fail(error, message)
             return False
 
@@ -207,7 +225,7 @@ class Execution:
             self._step_finished(operation.step, message)
             finish_action(operation, message)
             cancel_children(row.uuid, message)
-            tell_parent(row, state, message)
+            signals.ended(row.uuid, state, message)
 
         self._write(also, state=state, error=message, undo=[], finished_at=now())
 
@@ -252,22 +270,10 @@ def end_in_fault(row: OperationRow, message: str) -> None:
     ours = {"uuid": row.uuid, "fence": row.fence, "state": row.state}
     if OperationRow.change(ours, state="failed", error=message, finished_at=now()) != 1:
         return
-    tell_parent(row, "failed", message)
+    cancel_children(row.uuid, message)
+    signals.ended(row.uuid, "failed", message)
     if isinstance(row.data, dict) and isinstance(row.data.get("action_id"), int):
         instance_actions.action_finished(row.data["action_id"], message)
     if row.subject_kind == "server" and InstanceRow.one("uuid", row.subject) is not None:
         set_instance(row.subject, vm_state=VmState.ERROR, task_state=None)
         record_fault(row.subject, message, None)
-
-
-def cancel_children(uuid: str, reason: str) -> None:
-    """In a transaction: what an operation has others do for it is to turn back."""
-    for child in OperationRow.select().where(OperationRow.parent == uuid, OperationRow.state.in_(UNFINISHED)):
-        turn_back(child, reason)
-
-
-def turn_back(row: OperationRow, reason: str) -> None:
-    """In a transaction: an operation is to be cancelled at its next boundary, which is now where it waits."""
-    columns = {"state": "ready", "waits_for": None, "not_before": 0.0} if row.state in ("waiting", "ready") else {}
-    OperationRow.change({"uuid": row.uuid}, cancel=reason, **columns)
-    cancel_children(row.uuid, reason)

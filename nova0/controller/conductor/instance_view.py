@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import msgspec
 
-from nova0.controller.conductor import fitting
-from nova0.controller.conductor.fitting import fitting_view
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.hosts import fitting
+from nova0.controller.hosts.fitting import fitting_view
 from nova0.controller.network import facade as networks
 from nova0.objects import fields
 from nova0.objects.fields import checked, guest_name

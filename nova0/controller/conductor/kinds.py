@@ -68,6 +68,7 @@ class Kind:
     kind: ClassVar[str] = ""  # its name in the store
     shown_as: ClassVar[str] = ""  # in os-instance-actions, where it is another
     actions: ClassVar[tuple[ServerAction, ...]] = ()  # that begin it
+    undo: ClassVar[dict[str, str]] = {}  # step -> the method that is its way back; without any it can't be cancelled
     starts_guest: ClassVar[bool] = False  # a host may start the server's guest while it is under way
     rests: ClassVar[tuple[VmState, PowerState] | None] = None  # how it leaves a server, and how the host then finds it
 

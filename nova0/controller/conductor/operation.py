@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import copy
 import logging
 import time
 from abc import ABC, abstractmethod
@@ -12,12 +14,12 @@ from typing import Any, ClassVar
 
 import gevent
 
-from nova0.controller.conductor import instance_actions, signals
+from nova0.controller.conductor import cancellation, instance_actions, signals
 from nova0.controller.conductor.kinds import Kind
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
-from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.operation_tables import DebtRow, OperationRow
+from nova0.controller.db.store import Store, StoreUnavailable
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.mesh.bus import Bus
@@ -35,6 +37,7 @@ AT_ONCE = 200  # operations under way; more wait their turn in the store
 START_TRIES = 10
 NEW_ID_TRIES = 10  # under another id, of one call whose outcome the host says is lost
 HOST_TIMEOUT_S = 30.0  # how long a host that is not known to be down may stay silent
+PROGRESS_EVERY_S = 0.5  # between two writes of progress
 UNDO_TIMEOUT_S = 2.0  # the same, where it is to take something back: it may do that later
 
 
@@ -100,6 +103,10 @@ class FenceLost(Exception):
     """Another took this operation, or it was superseded: whoever held it must change nothing more."""
 
 
+class Interrupted(Exception):
+    """The operation was cancelled or superseded while its step asked a host. It is no fault of that host."""
+
+
 class HostHasEnough(Exception):
     """As many operations wait for that host as it leaves places for others: the step runs again a little later."""
 
@@ -118,15 +125,17 @@ class Operation(Kind, ABC):
     each may find nothing to do, or run twice, and comes to the same end."""
 
     steps: ClassVar[tuple[str, ...]] = ()
-    undo: ClassVar[dict[str, str]] = {}
-    final: ClassVar[str] = ""  # once this step begins there is no way back: a cancel is refused
+    final: ClassVar[str] = ""  # once this step begins there is no way back: no cancel, and no undo after a failure
     aborts: ClassVar[dict[str, str]] = {}  # step -> method that makes it end soon, called beside it by a cancel
 
     row: OperationRow
     context: OperationContext
     data: dict[str, Any] = field(init=False)
     asked: set[str] = field(init=False, default_factory=set)  # request ids whose answers hosts still keep
-    given_up: bool = field(init=False, default=False)  # cancelled or superseded while a step runs here
+    given_up: bool = field(init=False, default=False)  # cancelled or superseded while it is under way here
+    _in_step: bool = field(init=False, default=False)  # forth: a way back is never interrupted
+    _aborting: gevent.Greenlet | None = field(init=False, default=None)
+    _progress_at: float = field(init=False, default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
         self.data = dict(self.row.data)
@@ -135,7 +144,53 @@ class Operation(Kind, ABC):
     def end_others(cls, row: OperationRow) -> list[str]:
         """In the transaction in which an operation that `supersedes` is taken up: end what is at work on its subject.
         The uuids of what was ended."""
-        return supersede(row.subject, by=row.uuid)
+        return cancellation.supersede(row.subject, by=row.uuid)
+
+    def run_step(self) -> Done | RetryAfter | Wait:
+        """Do the step that is due. It is over only when its abort is, too."""
+        self._in_step = True
+        try:
+            outcome: Done | RetryAfter | Wait = getattr(self, self.step)()
+            return outcome
+        finally:
+            self._in_step = False
+            if self._aborting is not None:
+                self._aborting.join()
+
+    def interrupt(self) -> None:
+        """It was cancelled or superseded: the step under way waits for no host any longer, and is aborted, once."""
+        if self.given_up:
+            return
+        self.given_up = True
+        if self._in_step:
+            asked = list(self.asked)
+            if self.step in self.aborts:
+                self._aborting = gevent.spawn(copy.copy(self)._abort)
+            self.context.bus.cancel(asked)
+
+    def _abort(self) -> None:
+        self._in_step = False  # of a copy, which may still ask hosts
+        try:
+            getattr(self, self.aborts[self.step])()
+        except Exception:
+            log.exception("%s of %s: step %s could not be aborted", self.kind, self.uuid, self.step)
+
+    def progress(self, value: Any) -> None:
+        """For `on_progress` of `ask`: a host's {"percent": 0 to 100} becomes the server's `progress`, written in the
+        background. Whatever else a host says is ignored."""
+        percent = value.get("percent") if isinstance(value, dict) else None
+        if not isinstance(percent, int | float) or not 0 <= percent <= 100:
+            return
+        if time.monotonic() - self._progress_at < PROGRESS_EVERY_S:
+            return
+        self._progress_at = time.monotonic()
+
+        def show() -> None:
+            with contextlib.suppress(FenceLost, StoreUnavailable):  # it is over by now, or the store has said why not
+                self.write(lambda: InstanceRow.change({"uuid": self.uuid}, progress=min(int(percent), 99)))
+
+        if self._in_step:
+            gevent.spawn(show)
 
     def step_ended(self) -> None:
         """A step ended and is recorded, or will be run again, however it went: let go what it held in memory."""
@@ -195,7 +250,8 @@ class Operation(Kind, ABC):
 
     def request_id(self, method: str) -> str:
         """The id this step's call bears in the mesh: the same whenever it is asked again."""
-        made = f"{self.row.uuid}:{self.step}:{method}:{self.data.get('round', 0)}.{self.row.attempt}"
+        step = f"{self.step}.undo" if self.row.state == "undoing" else self.step
+        made = f"{self.row.uuid}:{step}:{method}:{self.data.get('round', 0)}.{self.row.attempt}"
         self.asked.add(made)
         return made
 
@@ -249,7 +305,7 @@ class Operation(Kind, ABC):
 
         Raises HostSilent when it is down or stays silent; an outcome that was lost in a crash of the
         host is asked under a new id (every method here is idempotent on the host), NEW_ID_TRIES times. Other
-        errors are the host's own. HostHasEnough is the engine's to catch."""
+        errors are the host's own. HostHasEnough and Interrupted are the engine's to catch."""
         asked = self.context.asked
         if asked[host] >= AT_ONCE - asked.total():
             raise HostHasEnough(host)
@@ -273,11 +329,11 @@ class Operation(Kind, ABC):
         deadline = time.monotonic() + timeout_s
         pause, retries = ASK_AGAIN_S, 0
         while True:
+            self._raise_if_interrupted()
             try:
                 return getattr(self.host(host, method, on_progress), method)(*args)
             except (OutcomeUnknown, Cancelled, BadArguments) as error:
-                if self.given_up:
-                    raise
+                self._raise_if_interrupted()
                 if isinstance(error, BadArguments) and not error.data.get("used"):
                     raise
                 # "used": asked before a restart, or before the disk was full; what is to be told has changed since.
@@ -300,6 +356,10 @@ class Operation(Kind, ABC):
                     ) from error
                 gevent.sleep(pause)
                 pause = min(pause * 2, ASK_AGAIN_MOST_S)
+
+    def _raise_if_interrupted(self) -> None:
+        if self.given_up and self._in_step:
+            raise Interrupted
 
     def ask_to_start(self, host: str, method: str, *args: Any) -> Any:
         """`ask`, for methods that need our start permission. Where the host could not get it from us (we were
@@ -339,27 +399,3 @@ def finish_action(operation: Operation, error: str | None = None) -> None:
     """In a transaction: the action a user sees ends. An operation that another one began has none."""
     if "action_id" in operation.data:
         instance_actions.action_finished(operation.action_id, error)
-
-
-def supersede(subject: str, by: str, before: int | None = None, states: tuple[str, ...] = UNFINISHED) -> list[str]:
-    """In a transaction: end all other operations on a server that are in one of `states` (only those recorded before
-    the row of that number), and the actions its user sees. Their uuids; their owners find their fence lost."""
-    others = OperationRow.select().where(
-        OperationRow.subject == subject, OperationRow.uuid != by, OperationRow.state.in_(states)
-    )
-    ended = list(others if before is None else others.where(OperationRow.id < before))
-    for row in ended:
-        if isinstance(row.data.get("action_id"), int):
-            instance_actions.action_finished(row.data["action_id"], f"superseded by {by}")
-        tell_parent(row, "failed", f"superseded by {by}")
-    uuids = [row.uuid for row in ended]
-    OperationRow.update(
-        state="failed", fence=OperationRow.fence + 1, error=f"superseded by {by}", finished_at=now()
-    ).where(OperationRow.uuid.in_(uuids)).execute()
-    return uuids
-
-
-def tell_parent(row: OperationRow, state: str, error: str | None) -> None:
-    """In a transaction in which an operation ends: whoever waits for that goes on."""
-    if row.parent:
-        signals.send(row.uuid, {"state": state, "error": error})

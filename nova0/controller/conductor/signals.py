@@ -37,3 +37,8 @@ def send(name: str, value: Any = None) -> int:
     if woken:
         work_recorded()
     return woken
+
+
+def ended(uuid: str, state: str, error: str | None) -> None:
+    """An operation ends: its parent goes on, and whoever superseded it and waited until it had gone back."""
+    send(uuid, {"state": state, "error": error})

@@ -17,7 +17,7 @@ class OperationRow(Table):
 
     id = AutoField()
     uuid = CharField(unique=True, default=new_id)
-    kind = CharField()  # boot, delete, start, ...: a file of controller/conductor
+    kind = CharField()  # boot, delete, start, ...: a file of controller/operations
     subject = CharField(index=True)  # what it is about: a server's uuid, where `subject_kind` says so
     state = CharField(default="ready", index=True)  # one of UNFINISHED, or done | failed | cancelled
     step = CharField(null=True)  # the step to be done next, or to be undone; None: the first
@@ -39,6 +39,7 @@ class OperationRow(Table):
     waits_for = CharField(null=True, index=True)  # the signal that wakes it, while it is `waiting`
     undo = JsonField(default=list)  # steps that were done and have a way back, the latest last
     cancel = TextField(null=True)  # why it is to turn back
+    past_return = BooleanField(default=False)  # its final step has begun: nothing is undone any more
 
     class Meta:
         table_name = "operation"

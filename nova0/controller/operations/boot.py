@@ -7,16 +7,14 @@ granted, only its host can say what became of it (`settle`).
 from __future__ import annotations
 
 import logging
-import time
-from dataclasses import dataclass, field
-from typing import Any, ClassVar
+from dataclasses import dataclass
+from typing import ClassVar
 
-import gevent
 from gevent.event import Event
 
 from nova0.config import CONF
 from nova0.controller.conductor import start_permission
-from nova0.controller.conductor.fitting import REFUSED
+from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.instance_view import plan
 from nova0.controller.conductor.operation import (
     MOST_DETAILS,
@@ -31,10 +29,10 @@ from nova0.controller.conductor.operation import (
     finish_action,
     record_fault,
     set_instance,
-    supersede,
 )
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
@@ -48,7 +46,6 @@ log = logging.getLogger(__name__)
 
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
 SETTLE_LOOK_S = 2.0  # how often a silent host that may have started a guest is asked
-PROGRESS_EVERY_S = 0.5  # between two writes of progress
 
 
 @dataclass
@@ -57,7 +54,6 @@ class Boot(Operation):
     shown_as = "create"
     starts_guest = True
     steps = ("schedule", "address", "prepare", "start", "finish")
-    _told_at: float = field(default_factory=time.monotonic)
     _decides: bool = False
     _deciding: ClassVar[dict[str, Event]] = {}  # batches being decided in this process
 
@@ -84,8 +80,9 @@ class Boot(Operation):
         def commit() -> None:
             try:
                 for request, host, limits, zone in places:
-                    if InstanceRow.known("uuid", request.uuid).host is not None:
-                        scheduler.refused(host, request.uuid)  # placed meanwhile, by another of its batch
+                    row = InstanceRow.known("uuid", request.uuid)
+                    if row.host is not None or (row.uuid != self.uuid and row.task_state != TaskState.SCHEDULING):
+                        scheduler.refused(host, request.uuid)  # placed meanwhile by another of its batch, or deleted
                         continue
                     claims.claim(request.uuid, host, request.takes, limits)
                     claims.hold_to_group(request, host)
@@ -114,7 +111,7 @@ class Boot(Operation):
         row, host = self.placed()
         instance, views = self._plan()
         try:
-            self.ask(host, "prepare", instance, views, on_progress=self._progress)
+            self.ask(host, "prepare", instance, views, on_progress=self.progress)
         except MeshError as error:
             return self._elsewhere(row, error)
         return Done(then=self._tell_networks)
@@ -174,16 +171,17 @@ class Boot(Operation):
     def gave_up(self, error: Exception) -> Commit:
         row = self.instance()
         message = getattr(error, "message", None) or f"{type(error).__name__}: {error}"
-        self._clean(row)
         details = str(getattr(error, "data", {}).get("trace", message))
-        if isinstance(error, NoValidHost) and self.data.get(
-            "reasons"
-        ):  # those that were chosen know why they could not
+        if isinstance(error, NoValidHost) and self.data.get("reasons"):  # hosts that were chosen know why
             refused = "; ".join(self.data["reasons"])
             message, details = refused, f"{refused}\n{message}\n{details}"
         together = self.step == "schedule" and not self.data.get("tried") and self.data.get("batch")
+        if not together:
+            self._clean(row)
 
         def commit() -> None:
+            if together and isinstance(error, NoValidHost) and InstanceRow.known("uuid", self.uuid).host:
+                raise StepAgain  # another conductor has placed the batch: that is what took the room
             self._end_in_error(row.host, message, details)
             if together:  # one decision: what has no room for this one has none for those asked for with it
                 self._end_the_others(together, message, details)
@@ -206,7 +204,8 @@ class Boot(Operation):
             record_fault(row.uuid, message, None, details)
 
     def _wait_for_the_batch(self) -> None:
-        """One boot at a time decides for those asked for together; the others then see what it did."""
+        """One boot at a time decides for those asked for together; the others then see what it did.
+        This only saves work: between conductors the commits decide."""
         batch = self.data.get("batch")
         while batch and batch in self._deciding:
             self._deciding[batch].wait()
@@ -309,23 +308,6 @@ class Boot(Operation):
             admin_password=None,
         )
         record_fault(self.uuid, message, host, details)
-
-    def _progress(self, value: Any) -> None:
-        """Called in the loop: writes what is worth a commit, in the background."""
-        if not isinstance(value, dict) or time.monotonic() - self._told_at < PROGRESS_EVERY_S:
-            return
-        self._told_at = time.monotonic()
-        said = value.get("percent")
-        if not isinstance(said, int | float) or not 0 <= said <= 100:
-            return  # a host may say anything
-        percent = min(int(said), 99)
-
-        def closure() -> None:
-            InstanceRow.update(progress=percent).where(
-                InstanceRow.uuid == self.uuid, InstanceRow.task_state == TaskState.SPAWNING
-            ).execute()
-
-        gevent.spawn(self.context.store.write, closure)
 
     def _tell_networks(self) -> None:
         self.context.networks_changed(self.context.store.read(lambda: networks.affected_networks(self.uuid)))

@@ -6,8 +6,8 @@ but ends it, here and (by a higher generation) on the host.
 
 from __future__ import annotations
 
+from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
-from nova0.controller.conductor.operation import supersede
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.operations.power import PowerOperation

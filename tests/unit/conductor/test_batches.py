@@ -9,6 +9,8 @@ import pytest
 from nova0.controller.conductor import instance_actions
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import ClaimRow, FaultRow, HostRow, InstanceRow, ServerGroupRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.scheduler.hosts import claims
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 from tests.unit.conductor.conftest import TINY
@@ -101,3 +103,41 @@ def test_three_hundred_boots_at_once_end_within_one_of_each_other(cloud):
     per_host = cloud.store.read(lambda: {row.host: row.servers for row in HostRow.select()})
     assert sum(per_host.values()) == 300 and max(per_host.values()) - min(per_host.values()) <= 1, per_host
     assert cloud.store.read(lambda: Counter(c.host for c in ClaimRow.select())) == per_host
+
+
+def meanwhile(cloud, monkeypatch, closure):
+    """Another commits `closure(requests)` after the first boot has read its batch, and before it chooses hosts."""
+    scheduler = cloud.controller.scheduler
+    select_many = scheduler.select_many
+
+    def late(requests, at_least):
+        monkeypatch.setattr(scheduler, "select_many", select_many)
+        cloud.store.write(lambda: closure(requests))
+        scheduler.stale()
+        return select_many(requests, at_least)
+
+    monkeypatch.setattr(scheduler, "select_many", late)
+
+
+def test_a_server_that_is_deleted_while_its_batch_is_decided_takes_no_room(cloud, monkeypatch):
+    def deleted(requests):
+        OperationRow.change({"subject": requests[1].uuid}, state="failed", fence=9)
+        InstanceRow.change({"uuid": requests[1].uuid}, deleted_at=1.0, vm_state=VmState.DELETED, task_state=None)
+
+    cloud.host("lab1")
+    meanwhile(cloud, monkeypatch, deleted)
+    assert states(cloud, boot(cloud, 2)) == {"active": 1, "deleted": 1}
+    assert cloud.store.read(ClaimRow.select().count) == 1
+
+
+def test_a_batch_that_another_conductor_placed_meanwhile_does_not_fail_for_want_of_room(cloud, monkeypatch):
+    def placed(requests):
+        for request in requests:
+            claims.claim(request.uuid, "lab1", request.takes, limits)
+            InstanceRow.change({"uuid": request.uuid}, host="lab1", node="lab1")
+
+    cloud.host("lab1", memory_mb=1024)
+    cloud.controller.scheduler.views()
+    limits = cloud.controller.scheduler.limits("lab1")
+    meanwhile(cloud, monkeypatch, placed)
+    assert states(cloud, boot(cloud, 2)) == {"active": 2}

@@ -242,3 +242,23 @@ def test_the_store_lets_one_be_at_work_on_a_subject(cloud):
 
     with pytest.raises(peewee.IntegrityError):
         cloud.store.write(two)
+
+
+def test_any_operation_shows_its_progress_until_it_is_over(cloud, monkeypatch):
+    cloud.host("lab1")
+    server, reports = cloud.settled(cloud.boot()).uuid, []
+
+    def copy(self):
+        reports.append(self.progress)
+        for value in ({"percent": 40}, {"percent": float("nan")}, {"percent": "9"}, 7):  # a host may say anything
+            self.progress(value)
+        cloud.until(lambda: cloud.row(server).progress == 40)
+        raise Failed("seen")
+
+    monkeypatch.setattr(operation, "PROGRESS_EVERY_S", 0)
+    monkeypatch.setattr(Move, "copy", copy)
+    assert until(cloud, begin(cloud, subject=server), "failed").error == "seen"
+    reports[0]({"percent": 50})
+    gevent.idle()
+    cloud.store.write(lambda: None)
+    assert cloud.row(server).progress == 40

@@ -1,0 +1,1 @@
+ALTER TABLE "operation" ADD COLUMN "past_return" INTEGER NOT NULL DEFAULT 0;
