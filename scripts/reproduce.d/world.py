@@ -1,7 +1,8 @@
 """What an attack of this folder gets: a cloud of real processes on the fake driver, the command line, a folder.
 
 An attack is a file with a docstring (its first line is printed), BEFORE (what commit 1954956 answered), NEEDS where it
-needs more than Python, and `attack(world)`, which returns whether it held, and the answer in a line.
+needs more than Python, and `attack(world)`, which returns whether it held, and the answer in a line. One that needs
+a test's laboratory (real guests, scripted hosts) names that test as TEST instead: what it prints is the answer.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ monkey.patch_all()
 import importlib  # noqa: E402
 import json  # noqa: E402
 import os  # noqa: E402
+import re  # noqa: E402
 import subprocess  # noqa: E402
 import sys  # noqa: E402
 from collections.abc import Callable  # noqa: E402
@@ -59,6 +61,31 @@ class World:
             timeout=200,
         )
 
+    def shell(self, script: str) -> str:
+        """Lines as a person types them, and all that they print. It is a machine of its own (needs root): its network,
+        processes, mounts and name are gone afterwards. `up` starts a cloud there; `openstack` is its administrator."""
+        clients = os.environ.get("NOVA0_TEST_CLIENTS", Path(".venv-clients/bin").absolute())
+        environment = {name: value for name, value in os.environ.items() if "proxy" not in name.lower()} | {
+            "PATH": f"{Path(sys.executable).parent}:{clients}:{os.environ['PATH']}",
+            "NOVA0_STATE_PATH": str(self.folder / "state"),
+        }
+        first = """ip link set lo up; exec 2>&1
+            up() { nova0 up --fake --daemon "$@" >up.log 2>&1 || { tail -n 1 up.log; false; }; }
+            openstack() { command openstack --os-cloud nova0-admin "$@"; }
+        """
+        apart = ["unshare", "--net", "--uts", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        words = [*apart, "bash", "-c", first + script]
+        return subprocess.run(words, env=environment, cwd=self.folder, capture_output=True, text=True).stdout.strip()
+
+    def test(self, name: str) -> tuple[bool, str]:
+        """Whether that test passes, and the end of what it printed."""
+        words = [sys.executable, "-m", "pytest", "-rP", "--tb=line", "--show-capture=stdout", name]
+        words.append(f"--basetemp={self.folder}/t")
+        done = subprocess.run(words, capture_output=True, text=True)
+        printed = re.findall(r"Captured stdout call -+\n(.*?)^(?:[-_=]{3}|\d+ passed)", done.stdout, re.S | re.M)
+        result = done.stdout.strip().rpartition("\n")[2]
+        return done.returncode == 0 and " passed" in result, f"{' '.join(printed)} ({name}: {result})"
+
     free_port = staticmethod(free_port)
     until = staticmethod(until)
 
@@ -66,7 +93,8 @@ class World:
 def main(name: str, folder: str) -> int:
     world = World(Path(folder))
     try:
-        held, answer = importlib.import_module(name).attack(world)
+        case = importlib.import_module(name)
+        held, answer = world.test(case.TEST) if hasattr(case, "TEST") else case.attack(world)
     finally:
         world.end()
     print(json.dumps([bool(held), " ".join(str(answer).split())]))

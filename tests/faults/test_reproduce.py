@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,11 @@ import pytest
 
 REPO = Path(__file__).resolve().parents[2]
 ATTACKS = sorted(path.stem for path in (REPO / "scripts/reproduce.d").glob("*.py") if path.stem != "world")
+TESTS = {  # of those that are a test of the suite already
+    name: found.groups()
+    for name in ATTACKS
+    if (found := re.search(r'"(tests/.+)::(\w+)"', (REPO / f"scripts/reproduce.d/{name}.py").read_text()))
+}
 
 
 def reproduce(*words: str) -> subprocess.CompletedProcess[str]:
@@ -24,6 +30,10 @@ def test_each_attack_says_what_it_tries_and_what_it_did():
     assert sorted(told) == ATTACKS
 
 
+def test_the_tests_that_attacks_name_are_there():
+    assert TESTS and not [name for path, name in TESTS.values() if f"def {name}(" not in (REPO / path).read_text()]
+
+
 def test_a_name_that_is_none_is_refused():
     answer = reproduce("no_such_attack")
     assert answer.returncode == 2
@@ -31,7 +41,7 @@ def test_a_name_that_is_none_is_refused():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ATTACKS)
+@pytest.mark.parametrize("name", [name for name in ATTACKS if name not in TESTS])
 def test_it_holds(name):
     answer = reproduce("--json", name)
     told = json.loads(answer.stdout)

@@ -45,8 +45,10 @@ def test_a_hard_reboot_ends_what_hangs_and_does_not_wait_for_it(cloud, hanging):
     cloud.ask(hanging, uuid, {"hard": False})
     begun.wait(30)
     generation = cloud.row(uuid).generation
+    began = time.monotonic()
     cloud.ask("reboot", uuid, {"hard": True})
     cloud.until(lambda: not unfinished(cloud))
+    print(f"done after {time.monotonic() - began:.2f} s where a {hanging} hangs.")
     assert not let_go.is_set()
     assert [done for _, *done in actions(cloud, uuid)] == [[True, None], [True, "Error"], [True, None]]
     row = cloud.row(uuid)
@@ -71,7 +73,7 @@ def test_a_hard_reboot_ends_no_delete_that_was_asked_for_after_it(cloud, monkeyp
     assert cloud.row(uuid).vm_state == VmState.DELETED
 
 
-def test_an_operation_of_a_kind_that_is_not_known_ends_and_holds_up_nothing(cloud):
+def test_an_operation_of_an_unknown_kind_ends_and_holds_up_nothing(cloud):
     uuid = settled(cloud)
     cloud.store.write(lambda: OperationRow.create(kind="teleport", subject=uuid, request_id="r", data={}))
     cloud.until(lambda: not unfinished(cloud))
@@ -132,7 +134,7 @@ def test_a_store_that_is_busy_ends_nothing(cloud, monkeypatch):
     assert cloud.settled(cloud.boot()).vm_state == VmState.ACTIVE and len(tries) == 2
 
 
-def test_what_another_conductor_works_on_costs_nothing_and_hides_nothing(cloud):
+def test_another_conductors_work_costs_nothing_and_hides_nothing(cloud):
     cloud.host("lab1")
     cloud.settled(cloud.boot())
     later = cloud.store.clock.now() + 3600
@@ -142,6 +144,7 @@ def test_what_another_conductor_works_on_costs_nothing_and_hides_nothing(cloud):
     )
     mark = cloud.store.commit_mark()
     gevent.sleep(1.5)  # several reads of the store
+    print(f"{cloud.store.commit_mark() - mark} commits in 1.5 s")
     assert cloud.store.commit_mark() - mark <= 1
     began = time.monotonic()
     assert cloud.settled(cloud.boot()).vm_state == VmState.ACTIVE
@@ -178,4 +181,5 @@ def test_many_slow_hosts_hold_up_no_other(cloud):
     let_go.set()
     for uuid in slow:
         cloud.ask("delete", uuid)
+    print(f"deleted after {took_s:.2f} s, beside {len(slow)} boots that hang")
     assert took_s < 5

@@ -1,0 +1,20 @@
+"""An image is deleted while its bytes arrive."""
+
+BEFORE = "it was shown as queued meanwhile, and the upload ended in 500"
+NEEDS = ()
+
+
+def attack(world):
+    cloud = world.cloud()
+    body = {"name": "x", "disk_format": "raw", "container_format": "bare"}
+    url = f"{cloud.url}/image/v2/images"
+    url += "/" + cloud.session.post(url, json=body).json()["id"]
+
+    def pieces():
+        yield bytes(10_000)
+        world.until(lambda: cloud.session.get(url).json()["status"] == "saving", 5, "it is shown as saving")
+        cloud.session.delete(url)
+        yield bytes(10_000)
+
+    answer = cloud.session.put(f"{url}/file", data=pieces(), headers={"Content-Type": "application/octet-stream"})
+    return answer.status_code == 410, f"saving, then {answer.status_code}"
