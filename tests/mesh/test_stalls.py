@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import logging
 import time
+from types import SimpleNamespace
 
 import gevent
 import pytest
 from cluster import Cluster
 from contract import until
 
+from nova0.mesh.transport import loop_watchdog
 from nova0.mesh.transport.loop_watchdog import LoopWatchdog
 
 
@@ -53,7 +55,33 @@ def test_a_node_counts_its_stalls(tmp_path):
         node.start()
         gevent.sleep(0.2)
         before = node.counts.stalls
-        hold_the_loop(0.6)
+        hold_the_loop(0.8)
         until(lambda: node.counts.stalls > before, 10, "it is counted")
     finally:
         cluster.close()
+
+
+def test_a_moments_work_that_the_watchdog_happens_to_see_is_no_stall():
+    """An idle node logged one every few minutes. The loop here never turns, and is at work at one look only."""
+    looks, reported = iter([False, True, False, False]), []
+
+    class Hub:
+        loop = SimpleNamespace(iteration=0)
+
+        def run(self):
+            """Where a loop waits."""
+
+    def after_a_pause(_, seconds):
+        clock.now += seconds * 1.01
+        at_work = next(looks, None)
+        frame.f_code = (hold_the_loop if at_work else Hub.run).__code__
+        return at_work is None
+
+    watchdog, frame = LoopWatchdog("lab1/host", 100, reported.append), SimpleNamespace()
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now, process_time=lambda: 0.0)
+    watchdog._end, watchdog._report = SimpleNamespace(acquire=after_a_pause), lambda *stall: reported.append(stall)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(loop_watchdog, "time", clock)
+        patch.setattr(loop_watchdog, "sys", SimpleNamespace(_current_frames=lambda: {watchdog._main: frame}))
+        watchdog._look(Hub())
+    assert not reported

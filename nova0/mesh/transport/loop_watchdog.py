@@ -27,6 +27,7 @@ _allocate_lock = monkey.get_original("_thread", "allocate_lock")
 FRAMES = 12  # innermost frames told
 SAID_S = 1.0  # at most one line in so long; more are counted in the next
 HANGING_S = 10.0  # after so long it is told without waiting for an end
+CALM, CALM_TURNS = 4, 10  # a loop that turned at most 10 times since the last look is looked at a quarter as often
 OWN = ("gevent/", "greenlet", "threading.py")
 
 
@@ -100,18 +101,21 @@ class LoopWatchdog:
         turn, well_at, burnt = hub.loop.iteration, time.monotonic(), time.process_time()
         looked, late = well_at, 0.0  # late: how long this thread itself was not run meanwhile
         stack: list[str] = []
-        hanging = False
-        while not self._end.acquire(True, self._period):
+        hanging, pause = False, self._period
+        while not self._end.acquire(True, pause):
             now = time.monotonic()
-            overslept, looked = now - looked - self._period, now
+            overslept, looked = now - looked - pause, now
+            well_at, pause = well_at + pause - self._period, self._period
             if overslept > self._stall_s:
                 late += overslept
             frame = sys._current_frames().get(self._main) if hub.loop.iteration == turn else None
             blocked_s = now - well_at - self._period
             if frame is None or frame.f_code is waits_in:
                 used = time.process_time()
-                if blocked_s > self._stall_s:
+                if stack or late or blocked_s > self._stall_s + self._period:  # seen at work once is no stall
                     self._report(blocked_s, stack, late > blocked_s / 2 and used - burnt < blocked_s / 2)
+                if hub.loop.iteration - turn <= CALM_TURNS:
+                    pause *= CALM
                 turn, well_at, burnt = hub.loop.iteration, now, used
                 late, stack, hanging = 0.0, [], False
             elif overslept <= self._stall_s and blocked_s > self._stall_s and not stack:
