@@ -30,6 +30,7 @@ log = logging.getLogger(__name__)
 LOOK_S = 1.0  # how often the store is read for operations whose time has come
 CALM_LOOK_S = 10.0  # where none is unfinished: another controller's may be, whose process ends before it takes them up
 RECORD_TRIES = 10  # of a step whose end the store refuses, though it takes others
+_ANY_LEFT = "SELECT 1 FROM operation WHERE state IN (?, ?, ?, ?) AND not_before < ? LIMIT 1"  # all an idle one asks
 
 
 class Engine:
@@ -75,10 +76,12 @@ class Engine:
         renewed = checked = time.monotonic()
         calm = False
         while True:
-            self._wakeup.wait(CALM_LOOK_S if calm else LOOK_S)
+            idle = not self._wakeup.wait(CALM_LOOK_S if calm else LOOK_S) and calm
             self._wakeup.clear()
             calm = False
             try:
+                if calm := idle and self.context.store.read(_all_ended):
+                    continue
                 if self._under_way and time.monotonic() - renewed > LEASE_S / 3:
                     renewed = time.monotonic()
                     self.context.store.write(self._renew)
@@ -227,5 +230,4 @@ def _kind(row: OperationRow) -> type[Operation] | None:
 
 def _all_ended() -> bool:
     """No operation is left for anybody, but for those that wait for a signal alone."""
-    left = OperationRow.state.in_(UNFINISHED) & (OperationRow.not_before < NEVER)
-    return not OperationRow.select(OperationRow.id).where(left).exists()
+    return not list(OperationRow.raw(_ANY_LEFT, *UNFINISHED, NEVER).tuples())
