@@ -86,3 +86,15 @@ def test_a_guest_that_ran_as_root_goes_on_and_is_qemus_users_after_its_next_star
     assert status(process(host, made))["Uid"].split()[0] != "0"
     wait_for(after, made.uuid, "nova0-tiny ready", times=1)
     after.remove(made.uuid)
+
+
+def test_the_logs_of_libvirtd_and_qemu_are_bounded_and_go_with_their_guest(driver, host, guest):
+    """A guest can make its QEMU complain without end."""
+    folder = host.state_dir / "libvirt/log"
+    logs = [folder / "libvirtd.log", folder / "qemu" / f"{guest.domain_name}.log"]
+    for log in logs:
+        os.truncate(log, 50 << 20)
+    driver.host_state()
+    assert max(log.stat().st_size for log in logs) < 2 << 20
+    driver.remove(guest.uuid)
+    assert not logs[1].exists()

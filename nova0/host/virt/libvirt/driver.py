@@ -137,7 +137,8 @@ class LibvirtDriver(Driver):
         virt_type = self._opened().virt_type
         state = self._call("reading its capacity", lambda c: capacity.read(c, self.host, self.state_dir, virt_type))
         state.address, state.tunnel_address, state.notes = self.address, self.tunnel_address, list(self.notes)
-        for log in (self.state_dir / "instances").glob(f"*/{guest_xml.CONSOLE_LOG}"):
+        consoles = (self.state_dir / "instances").glob(f"*/{guest_xml.CONSOLE_LOG}")
+        for log in (*consoles, *self.connection.daemon.logs.rglob("*.log")):
             console_log.trim(log)
         return state
 
@@ -225,6 +226,7 @@ class LibvirtDriver(Driver):
                 | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA
                 | libvirt.VIR_DOMAIN_UNDEFINE_NVRAM
             )
+            (self.connection.daemon.logs / "qemu" / f"{domain.name()}.log").unlink(missing_ok=True)
             return about.get("directory")
 
         directory = self._call(f"removing guest {uuid}", work)

@@ -116,6 +116,7 @@ class OwnDaemon:
     def __init__(self, host: str, state_dir: Path) -> None:
         self.host, self.home = host, (state_dir / "libvirt").absolute()
         self.socket = self.home / "run" / "libvirt-sock"
+        self.logs = self.home / "log"  # its own, and below qemu/ what each guest's QEMU prints
         self._pid_file = self.home / "libvirtd.pid"
         self.without_kvm = False
 
@@ -146,7 +147,7 @@ class OwnDaemon:
         program = shutil.which("libvirtd", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin") or "libvirtd"
         binds = [word for name, place in PLACES.items() for word in (name, place)]
         daemon = [program, "-f", str(self.home / "libvirtd.conf"), "-p", str(self._pid_file)]
-        with (self.home / "log" / "start.log").open("wb") as output:
+        with (self.logs / "start.log").open("wb") as output:
             child = subprocess.Popen(
                 ["unshare", "-m", "sh", "-c", _ENTER, "sh", str(self.home), *self._place(), *binds, "--", *daemon],
                 stdin=subprocess.DEVNULL,
@@ -158,7 +159,7 @@ class OwnDaemon:
         deadline = time.monotonic() + START_S
         while not (self.pid() and self._answers()):
             if child.poll() is not None or time.monotonic() > deadline:
-                words = (self.home / "log" / "start.log").read_text(errors="replace").strip()[-300:]
+                words = (self.logs / "start.log").read_text(errors="replace").strip()[-300:]
                 raise DriverError(
                     f"{self.host}: nova0's own libvirtd does not come up: {words or 'it says nothing'}: "
                     f"see {self.home}/log, or start the machine's libvirtd and set libvirt.connection_uri"
@@ -213,7 +214,7 @@ class OwnDaemon:
             namespaces='"mount"' if self._makes_devices() else "",
             most_threads=MOST_THREADS,
         )
-        daemon = LIBVIRTD_CONF.format(host_uuid=identity.read_text().strip(), log=self.home / "log" / "libvirtd.log")
+        daemon = LIBVIRTD_CONF.format(host_uuid=identity.read_text().strip(), log=self.logs / "libvirtd.log")
         return {self.home / "etc" / "qemu.conf": qemu, self.home / "libvirtd.conf": daemon}
 
     def _makes_devices(self) -> bool:
