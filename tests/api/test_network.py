@@ -473,3 +473,24 @@ def test_openstacksdk_lists_everything_without_a_murmur(clients, cloud):
     )
     assert "[] []" in out
     assert "['nova'] []" in out
+
+
+@pytest.mark.parametrize("path", ["networks", "subnets", "ports", "security-groups", "security-group-rules"])
+def test_a_filter_that_is_none_is_refused_and_each_plain_attribute_is_one(cloud, path):
+    """Ignored, a typo would list everything, to a script that deletes what is listed."""
+    network = make_network(cloud.admin, "filtered")
+    make_subnet(cloud.admin, network)
+    make_port(cloud.admin, network)
+    refused(cloud.admin.get(f"{V2}/{path}?nmae=x"), 400, "nmae")
+    one = cloud.admin.get(f"{V2}/{path}").json()[path.replace("-", "_")][0]
+    for name, value in one.items():
+        if not isinstance(value, list | dict):
+            answer = cloud.admin.get(f"{V2}/{path}?{name}={'' if value is None else value}")
+            assert one["id"] in answer.text, (name, answer.text)
+
+
+def test_subnets_are_found_by_what_their_network_is(cloud):
+    subnet = make_subnet(cloud.admin, make_network(cloud.admin, "unshared"))["id"]
+    for name in ("shared", "router:external"):
+        assert subnet in cloud.admin.get(f"{V2}/subnets?{name}=false").text
+        assert subnet not in cloud.admin.get(f"{V2}/subnets?{name}=true").text

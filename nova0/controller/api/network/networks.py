@@ -54,7 +54,8 @@ _CREATE = v.obj(
 )
 _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = ("status", "shared", "admin_state_up", "router:external", "mtu", "provider:network_type",
-            "provider:physical_network", "provider:segmentation_id", "port_security_enabled")  # fmt: skip
+            "provider:physical_network", "provider:segmentation_id", "port_security_enabled",
+            "ipv4_address_scope", "ipv6_address_scope")  # fmt: skip
 
 
 def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any]:
@@ -89,7 +90,7 @@ def _subnets(network_id: str) -> list[str]:
     return [row.id for row in SubnetRow.select().where(SubnetRow.network_id == network_id)]
 
 
-@route("GET", "/networks", needs="reader", query=listing.query(*_FILTERS))
+@route("GET", "/networks", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     def closure() -> list[dict[str, Any]]:
         subnets: dict[str, list[str]] = {}

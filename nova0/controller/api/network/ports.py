@@ -66,7 +66,8 @@ _CREATE = v.obj(
 )
 _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = ("network_id", "mac_address", "device_id", "device_owner", "status", "admin_state_up", "fixed_ips",
-            "security_groups", "binding:host_id", "port_security_enabled")  # fmt: skip
+            "security_groups", "binding:host_id", "port_security_enabled",
+            "binding:vnic_type", "binding:vif_type")  # fmt: skip
 
 _COLUMNS = {
     "id": PortRow.id, "name": PortRow.name, "network_id": PortRow.network_id, "mac_address": PortRow.mac_address,
@@ -118,7 +119,7 @@ def _get(request: Request, id: str) -> PortRow:
     return listing.get(request, PortRow, id, "Port")
 
 
-@route("GET", "/ports", needs="reader", query=listing.query(*_FILTERS))
+@route("GET", "/ports", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     macs = request.query.all("mac_address")
     if macs:

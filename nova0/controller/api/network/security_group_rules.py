@@ -41,7 +41,8 @@ _CREATE = v.obj(
     ["security_group_id", "direction"],
 )
 _FILTERS = ("security_group_id", "direction", "ethertype", "protocol", "port_range_min", "port_range_max",
-            "remote_ip_prefix", "remote_group_id")  # fmt: skip
+            "remote_ip_prefix", "remote_group_id", "remote_address_group_id", "normalized_cidr",
+            "belongs_to_default_sg")  # fmt: skip
 _NUMBERS = {
     "ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": 1, "icmpv6": 58, "igmp": 2, "ipip": 4,
     "ipv6-encap": 41, "ipv6-frag": 44, "ipv6-icmp": 58, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43,
@@ -71,7 +72,7 @@ def view(row: SecurityGroupRuleRow) -> dict[str, Any]:
     }
 
 
-@route("GET", "/security-group-rules", needs="reader", query=listing.query(*_FILTERS))
+@route("GET", "/security-group-rules", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     def closure() -> list[dict[str, Any]]:
         defaults = {row.id for row in SecurityGroupRow.select().where(SecurityGroupRow.name == "default")}
