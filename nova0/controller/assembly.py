@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import gevent
+import peewee
 from gevent.event import Event
 
 from nova0.controller.conductor.engine import Engine
@@ -148,9 +149,9 @@ class Guests:
         """Raises the host's errors, or Unreachable / CallTimeout."""
         return self._controller.bus.stub(ComputeAPI, host).console_log(instance_uuid, most_bytes)
 
-    def update_metadata(self, instance_uuid: str) -> None:
-        """In the background; a host that misses it gets it with its next comparison."""
-        gevent.spawn(self._describe, instance_uuid)
+    def update_metadata(self, *instance_uuids: str) -> None:
+        """In the background, one after the other; a host that misses it gets it with its next comparison."""
+        gevent.spawn(list, map(self._describe, instance_uuids))
 
     def tunnel(self, host: str, network_id: str, ip: str, port: int, project_id: str) -> Stream:
         """Raises NetworkError, NotSupported, or the mesh's errors."""
@@ -172,7 +173,7 @@ class Guests:
             host, instance = controller.store.read(closure)
             if host:
                 controller.bus.stub(ComputeAPI, host).update_metadata(instance)
-        except (MeshError, *REFUSED) as error:
+        except (MeshError, peewee.DoesNotExist, *REFUSED) as error:
             log.warning("metadata of %s not sent to its host: %s", uuid, error)
 
 

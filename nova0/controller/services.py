@@ -42,7 +42,7 @@ class Guests(Protocol):
 
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes: ...
 
-    def update_metadata(self, instance_uuid: str) -> None:
+    def update_metadata(self, *instance_uuids: str) -> None:
         """Push name and properties to the host's metadata service; best effort, in the background."""
 
     def tunnel(self, host: str, network_id: str, ip: str, port: int, project_id: str) -> End:

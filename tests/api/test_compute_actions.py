@@ -272,7 +272,10 @@ def test_security_groups_go_onto_every_port_and_off_again(cloud, compute):
     before = carried()[compute.network_id]
     assert compute.act(uuid, "addSecurityGroup", {"name": "extra"}).status_code == 202
     eventually(lambda: carried()[compute.network_id] > before)  # the host has the new rules
-    eventually(lambda: "extra" in compute.told(uuid).security_groups)
+    for name in ("extra", "renamed", "extra"):
+        path = f"/network/v2.0/security-groups/{group.json()['security_group']['id']}"
+        assert cloud.demo.put(path, {"security_group": {"name": name}}).status_code == 200
+        eventually(lambda name=name: name in compute.told(uuid).security_groups)
     for wanted in (port["security_groups"], [*port["security_groups"], group.json()["security_group"]["id"]]):
         body = {"port": {"security_groups": wanted}}
         assert cloud.demo.put(f"/network/v2.0/ports/{port['id']}", body).status_code == 200

@@ -41,6 +41,15 @@ def count_in(group_id: str) -> int:
     return int(PortGroupRow.select().where(PortGroupRow.group_id == group_id).count())
 
 
+def servers_in(group_id: str) -> list[str]:
+    """The uuids of the servers that have a port with that security group."""
+    carrying = PortGroupRow.select(PortGroupRow.port_id).where(PortGroupRow.group_id == group_id)
+    ports: Any = PortRow.select(PortRow.device_id).where(
+        PortRow.id.in_(carrying), PortRow.device_owner.startswith("compute:")
+    )
+    return [uuid for (uuid,) in ports.distinct().tuples()]
+
+
 def addresses_in(group_ids: Iterable[str]) -> dict[str, list[str]]:
     """group -> addresses of the ports that carry it, in no order."""
     found: dict[str, list[str]] = {group_id: [] for group_id in group_ids}

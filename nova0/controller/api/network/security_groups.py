@@ -50,7 +50,7 @@ def _rules(group_id: str) -> list[SecurityGroupRuleRow]:
     return list(table.select().where(table.security_group_id == group_id).order_by(table.created_at, table.id))
 
 
-@route("GET", "/security-groups", needs="reader", query=listing.query("stateful", "shared"))
+@route("GET", "/security-groups", needs="reader", query=listing.query("stateful", "shared"), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     _make_defaults(request)
 
@@ -107,19 +107,23 @@ def _create(request: Request, item: dict[str, Any]) -> SecurityGroupRow:
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "security_group", _UPDATE, fixed=_CREATE)
 
-    def closure() -> dict[str, Any]:
+    def closure() -> tuple[dict[str, Any], list[str]]:
         row = get(request, id)
         if_match.check(request, row)
         if groups.DEFAULT in (row.name, item.get("name")) and item.get("name", row.name) != row.name:
             raise errors.Conflict("Updating default security group not allowed.", "SecurityGroupCannotUpdateDefault")
+        servers = revision.servers_in(id) if item.get("name", row.name) != row.name else []
         for key in ("name", "description"):
             if key in item:
                 setattr(row, key, item[key])
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
-        return view(row, _rules(id))
+        return view(row, _rules(id)), servers
 
-    return {"security_group": request.store.write(closure)}
+    changed, servers = request.store.write(closure)
+    if servers:
+        request.services.guests.update_metadata(*servers)  # it names their groups
+    return {"security_group": changed}
 
 
 @route("DELETE", "/security-groups/<id>", needs="member", success=204)
