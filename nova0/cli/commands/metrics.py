@@ -5,7 +5,7 @@ or of another asked over the mesh. `metrics_listen` lets Prometheus ask by HTTP.
 
 Example:
     $ nova0 metrics lab2 | grep calls_answered
-    nova0_mesh_calls_answered_total{method="guests",outcome="ok",topic="compute"} 41.0
+    nova0_mesh_calls_answered_total{method="guests",outcome="ok",...} 41.0
     $ nova0 metrics --json | jq '.[].name'
 """
 
