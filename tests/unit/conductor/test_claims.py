@@ -74,7 +74,8 @@ def test_a_server_has_room_on_two_hosts_while_it_moves_and_gives_each_back_once(
     cloud.store.write(lambda: claims.claim(uuid, "lab2", ONE, TWO, purpose="move"))
     assert (used(cloud), used(cloud, "lab2")) == (one, one)
     for _ in range(2):
-        cloud.store.write(lambda: claims.free(uuid, "lab2", "move"))
+        cloud.store.write(lambda: claims.free(uuid, "lab1", "move"))  # it is there for another purpose
+        cloud.store.write(lambda: claims.free(uuid, "lab2"))
         assert (used(cloud), used(cloud, "lab2")) == (one, none)
     for _ in range(2):
         cloud.store.write(lambda: claims.free(uuid))
