@@ -22,6 +22,7 @@ from gevent.event import Event
 
 from nova0 import atomic_file, log
 from nova0.config import CONF
+from nova0.mesh.errors import MeshError
 from nova0.processes import watchdog
 from nova0.processes.node_options import state_dir
 
@@ -30,14 +31,10 @@ logger = logging.getLogger(__name__)
 
 def run(name: str) -> int:
     """Run one of them in the foreground until SIGTERM or SIGINT. 0 on a clean end, 1 when it could not start."""
-    from nova0.controller.db.store import StoreUnavailable
-    from nova0.processes.controller_process import ControllerProcess
-    from nova0.processes.host_process import HostProcess
-
-    processes: dict[str, Callable[[], Any]] = {"controller": ControllerProcess, "host": HostProcess}
-    if name not in processes:
+    if name not in ("controller", "host"):
         print(f"nova0: there is no process {name!r}: controller or host", file=sys.stderr)
         return 2
+    make = _load(name)
     log.setup(
         CONF.log_level, CONF.log_file, most_bytes=CONF.max_logfile_size_mb * 1024 * 1024, kept=CONF.max_logfile_count
     )
@@ -47,7 +44,7 @@ def run(name: str) -> int:
         gevent.signal_handler(number, end.set)
     try:
         with only_one(name):
-            process = processes[name]()
+            process = make()
             process.start()
             _spare_the_collector()
             with announced(name, process.facts()):
@@ -55,10 +52,26 @@ def run(name: str) -> int:
             process.stop()
     except Exception as error:
         logger.debug("start failed", exc_info=True)
-        reason = str(error) if isinstance(error, StoreUnavailable) else getattr(error, "message", None) or error
+        reason = error.message if isinstance(error, MeshError) else error
         print(f"nova0 {name}: {log.plain(str(reason))}", file=sys.stderr, flush=True)
         return 1
     return 0
+
+
+def _load(name: str) -> Callable[[], Any]:
+    """The class of that process, without the other's code. Imports make little garbage: none is looked for."""
+    gc.disable()
+    try:
+        if name == "host":
+            from nova0.processes.host_process import HostProcess
+
+            return HostProcess
+        from nova0.processes.controller_process import ControllerProcess
+
+        return ControllerProcess
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def _spare_the_collector() -> None:

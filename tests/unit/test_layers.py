@@ -94,12 +94,13 @@ def test_an_import_counts_wherever_it_stands(tmp_path):
 @pytest.mark.parametrize(
     ("process", "never"),
     [
-        ("nova0.processes.controller_process", ["nova0.host", "libvirt"]),
-        ("nova0.processes.host_process", ["nova0.controller", "peewee"]),
+        ("controller", ["nova0.host", "libvirt"]),
+        ("host", ["nova0.controller", "peewee"]),
     ],
 )
 def test_a_process_loads_nothing_of_the_other_process(process, never):
-    script = f"import {process}, sys; print([m for m in {never!r} if m in sys.modules])"
+    script = f"import sys; from nova0.processes import lifecycle; lifecycle._load({process!r}); "
+    script += f"print([m for m in {never!r} if m in sys.modules])"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stdout.strip()) == (0, "[]"), done.stderr[-500:]
 
