@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import uuid
 
+from gevent.pool import Group
+
 from nova0.controller.db.identity_tables import AssignmentRow, DomainRow, ProjectRow, RoleRow, UserRow
 from nova0.controller.db.store import Store
 from nova0.controller.identity import passwords
@@ -24,8 +26,10 @@ def bootstrap(store: Store, password: str, demo_password: str | None = None) -> 
 
     An existing user's password stays.
     """
-    hashed = passwords.hash_password(password)  # slow on purpose: outside the transaction
-    hashes = {"admin": hashed, "demo": passwords.hash_password(demo_password) if demo_password else hashed}
+    given = {"admin": password, "demo": demo_password or password}
+    missing = store.read(lambda: [name for name in given if _named(UserRow, name) is None])
+    # slow on purpose: side by side, and outside the transaction
+    hashes = dict(Group().map(lambda name: (name, passwords.hash_password(given[name])), missing))
 
     def closure() -> None:
         DomainRow.insert(id=DOMAIN_ID, name="Default", description="The default domain").on_conflict_ignore().execute()
@@ -35,7 +39,7 @@ def bootstrap(store: Store, password: str, demo_password: str | None = None) -> 
         for name, description in PROJECTS.items():
             if _named(ProjectRow, name) is None:
                 ProjectRow.create(id=uuid.uuid4().hex, name=name, domain_id=DOMAIN_ID, description=description)
-        for name in ("admin", "demo"):
+        for name in missing:
             if _named(UserRow, name) is None:
                 UserRow.create(
                     id=uuid.uuid4().hex,
