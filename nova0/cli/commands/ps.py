@@ -26,12 +26,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from nova0.cli.cluster import own_guests
     from nova0.cli.failure import NoCloud
 
     try:
         return _servers(args)
     except NoCloud as why:
+        from nova0.cli.cluster import own_guests
+
         return own_guests.listed(args, why)
 
 
