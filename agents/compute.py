@@ -13,11 +13,12 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.guests import adopt, by_person, delete, power_off, prepare, start
+from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.host import GuestInfo, HeldGuest, HostState
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkView
+from nova0.objects.network import NetworkPiece, whole
 from nova0.rpcapi.compute import ComputeAPI
 
 LOG = logging.getLogger(__name__)
@@ -40,8 +41,12 @@ class ComputeAgent(ComputeAPI):
 
     # the life of a server
 
-    def prepare(self, instance: Instance, networks: list[NetworkView]) -> GuestInfo:
-        return prepare.prepare(self._guests, instance, networks, self.machine.bus.progress)
+    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
+        try:
+            views = [whole([piece]) for piece in networks]
+        except ValueError as error:
+            raise BadArguments(f"{self._guests.host}: networks: {error}") from error
+        return prepare.prepare(self._guests, instance, views, self.machine.bus.progress)
 
     def start(self, uuid: str, generation: int) -> GuestInfo:
         return start.start(self._guests, uuid, generation)

@@ -7,7 +7,7 @@ from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surf
 from nova0.objects.fields import Count, Generation, Line, Name, PathPart, Seconds, Uuid, Word
 from nova0.objects.host import GuestInfo, HeldGuest, HostState
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkView
+from nova0.objects.network import NetworkPiece
 
 
 class ComputeAPI(Surface):
@@ -18,9 +18,10 @@ class ComputeAPI(Surface):
     served_by = HOST
 
     @call(timeout=LONG, allow=CONTROLLER)
-    def prepare(self, instance: Instance, networks: list[NetworkView]) -> GuestInfo:  # type: ignore[empty-body]
+    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:  # type: ignore[empty-body]
         """Fetch the image, make disks, taps and the guest's definition; start nothing. Idempotent.
 
+        `networks`: each whole in one piece; the host asks for those that are left out.
         Progress: {"stage": "image"|"disk"|"network"|"define", "percent": 0..100}.
         Raises Stale, NoSpace, ImageUnusable, NetworkError, DriverError."""
 

@@ -24,7 +24,7 @@ from nova0 import log  # noqa: E402
 from nova0.config import CONF, load  # noqa: E402
 from nova0.native import offload  # noqa: E402
 from nova0.objects.instance import Instance  # noqa: E402
-from nova0.objects.network import NetworkView  # noqa: E402
+from nova0.objects.network import NetworkView, in_piece  # noqa: E402
 from tests.unit.host.lab import Lab  # noqa: E402
 
 
@@ -37,7 +37,8 @@ class Program:
         self.machine = self.lab.host("lab1", cluster_id="c1a5e2f0dddd", state_dir=state_dir, compute_driver="libvirt")
 
     def prepare(self, instance: Any, view: Any) -> Any:
-        return self.lab.compute().prepare(msgspec.convert(instance, Instance), [msgspec.convert(view, NetworkView)])
+        piece = in_piece(msgspec.convert(view, NetworkView))
+        return self.lab.compute().prepare(msgspec.convert(instance, Instance), [piece])
 
     def start(self, uuid: str, generation: int) -> Any:
         return self.lab.compute().start(uuid, generation)

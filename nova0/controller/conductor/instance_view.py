@@ -8,12 +8,11 @@ import msgspec
 
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import fitting
-from nova0.controller.hosts.fitting import fitting_view
 from nova0.controller.network import facade as networks
 from nova0.objects import fields
 from nova0.objects.fields import checked, guest_name
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkView, Port
+from nova0.objects.network import NetworkPiece, Port, in_piece
 
 
 def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | None = None) -> Instance:
@@ -74,7 +73,7 @@ def _instances(rows: list[InstanceRow], cluster_id: str) -> Callable[[InstanceRo
     return lambda row: instance_of(row, cluster_id, tuple(ports[row.uuid]))
 
 
-def plan(row: InstanceRow, host: str, cluster_id: str) -> tuple[Instance, list[NetworkView]]:
+def plan(row: InstanceRow, host: str, cluster_id: str) -> tuple[Instance, list[NetworkPiece]]:
     """The server and the views of its networks as `host` must carry them, its own ports included. Views of large
     networks are left out: the host asks for them, in pieces, if it does not have them. Raises
     msgspec.ValidationError naming the field that the host would refuse."""
@@ -85,7 +84,7 @@ def plan(row: InstanceRow, host: str, cluster_id: str) -> tuple[Instance, list[N
     views = [networks.view(network_id, host) for network_id in ids if not networks.is_large(network_id)]
     views = [view for view in views if sum(_length(port) for port in view.ports) <= VIEW_ADDRESSES]
     instance = msgspec.structs.replace(instance_of(row, cluster_id, tuple(ports)), admin_password=row.admin_password)
-    return checked(instance), [fitting_view(view) for view in views]
+    return checked(instance), [fitting.fitting_piece(in_piece(view)) for view in views]
 
 
 def _length(port: Port) -> int:

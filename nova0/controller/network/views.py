@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from nova0.controller import errors
 from nova0.controller.db.base_table import DATABASE
 from nova0.controller.db.base_table import part as json_part
-from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.network import making
 from nova0.controller.network.groups import Compiler
@@ -45,6 +45,7 @@ _PLACED = (
     'WHERE "network_id" = ? AND "port"."id" > ? AND ("there"."host" IS NOT NULL OR "here"."host" IS NOT NULL) '
     'ORDER BY "port"."id" LIMIT ?'
 )
+_HOSTNAMES = 'SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN ({})'
 _CARRIED = (
     'SELECT DISTINCT "network_id" FROM "port_binding" JOIN "port" ON "id" = "port_id" WHERE "host" = ? '
     'ORDER BY "network_id"'
@@ -225,6 +226,6 @@ def _hostnames(servers: set[str]) -> dict[str, str]:
     uuids = list(servers)
     found: dict[str, str] = {}
     for start in range(0, len(uuids), AT_ONCE):
-        some: Any = InstanceRow.select(InstanceRow.uuid, InstanceRow.hostname)
-        found |= dict(some.where(InstanceRow.uuid.in_(uuids[start : start + AT_ONCE])).tuples())
+        some = uuids[start : start + AT_ONCE]
+        found.update(DATABASE.execute_sql(_HOSTNAMES.format(", ".join("?" * len(some))), some))
     return found

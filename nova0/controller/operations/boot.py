@@ -39,7 +39,7 @@ from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkView
+from nova0.objects.network import NetworkPiece
 from nova0.objects.states import PowerState, TaskState, VmState
 
 log = logging.getLogger(__name__)
@@ -233,8 +233,8 @@ class Boot(Operation):
         waiting = [o for o in others if o.host is None and o.task_state == TaskState.SCHEDULING]
         return [mine, *(Request.of(other) for other in waiting)], len(placed), row.host is not None
 
-    def _plan(self) -> tuple[Instance, list[NetworkView]]:
-        def closure() -> tuple[Instance, list[NetworkView]]:
+    def _plan(self) -> tuple[Instance, list[NetworkPiece]]:
+        def closure() -> tuple[Instance, list[NetworkPiece]]:
             row = InstanceRow.known("uuid", self.uuid)
             return plan(row, row.host or "", self.context.cluster_id)
 

@@ -44,7 +44,7 @@ from nova0.mesh.transport.link import Pending  # noqa: E402
 from nova0.objects.errors import InstanceNotFound  # noqa: E402
 from nova0.objects.host import GuestInfo, HostState  # noqa: E402
 from nova0.objects.instance import Instance  # noqa: E402
-from nova0.objects.network import NetworkView  # noqa: E402
+from nova0.objects.network import NetworkPiece  # noqa: E402
 from nova0.objects.states import PowerState  # noqa: E402
 from nova0.rpcapi.compute import ComputeAPI  # noqa: E402
 from nova0.rpcapi.conductor import ConductorAPI  # noqa: E402
@@ -196,7 +196,7 @@ class Compute:
     def __init__(self, host: Host) -> None:
         self._host, self._guests = host, host.guests
 
-    def prepare(self, instance: Instance, networks: list[NetworkView]) -> GuestInfo:
+    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
         if instance.uuid not in self._guests:
             self._guests[instance.uuid] = [instance.flavor.memory_mb, False]
             now_mb = sum(memory_mb for memory_mb, _ in self._guests.values())

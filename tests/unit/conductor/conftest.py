@@ -22,7 +22,7 @@ from nova0.objects.errors import InstanceNotFound, StartRefused
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkView
+from nova0.objects.network import NetworkPiece
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState, TaskState, VmState
 from nova0.rpcapi.compute import ComputeAPI
@@ -63,7 +63,7 @@ class ScriptedHost(ComputeAPI):
     def _alone(self, uuid: str) -> RLock:
         return self.locks.setdefault(uuid, RLock())
 
-    def prepare(self, instance: Instance, networks: list[NetworkView]) -> GuestInfo:
+    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
         with self._alone(instance.uuid):
             self._do("prepare", instance.uuid)
             self.guests_here.setdefault(instance.uuid, PowerState.SHUTDOWN)

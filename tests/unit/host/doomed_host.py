@@ -10,6 +10,7 @@ from gevent import monkey
 
 monkey.patch_all()
 
+from nova0.objects.network import in_piece  # noqa: E402
 from tests.unit.host.lab import Lab, a_view, an_instance  # noqa: E402
 
 
@@ -20,7 +21,7 @@ def main(directory: str, uuid: str, *steps: str) -> None:
     instance = an_instance(uuid=uuid)
     for step in steps:
         if step == "prepare":
-            compute.prepare(instance, [a_view(instance)])
+            compute.prepare(instance, [in_piece(a_view(instance))])
         elif step == "start":
             compute.start(uuid, 1)
         elif step == "delete":

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from nova0.objects.errors import Stale
+from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState
 from tests.unit.host.lab import a_view, an_instance
 
@@ -44,7 +45,7 @@ def test_what_was_begun_is_found_and_can_be_gone_on_with(lab, point, steps, stat
     lab.host()
     found = lab.compute().inspect(server.uuid)
     assert (found.power_state, found.leased, found.generation) == (state, leased, 1)
-    lab.compute().prepare(server, [a_view(server)])
+    lab.compute().prepare(server, [in_piece(a_view(server))])
     assert lab.compute().start(server.uuid, 1).power_state == RUNNING
     assert len(lab.machines["lab1"].driver.found()) == 1
 

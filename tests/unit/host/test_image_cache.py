@@ -17,6 +17,7 @@ from nova0.mesh.errors import StreamRefused, Unreachable
 from nova0.mesh.streams import contents
 from nova0.mesh.streams import files as files_module
 from nova0.objects.errors import ImageUnusable, NoSpace, Stale
+from nova0.objects.network import in_piece
 from nova0.rpcapi.images import ImagesAPI
 from tests.disk_images import qcow2
 from tests.local_net import LocalNet
@@ -237,12 +238,12 @@ def test_the_fake_driver_fetches_only_when_told_to(lab, option):
     image = lab.images.add("i1", BODY)
     lab.host()
     first = an_instance(1, image=image)
-    lab.compute().prepare(first, [a_view(first)])
+    lab.compute().prepare(first, [in_piece(a_view(first))])
     assert lab.images.offsets == []
     option("fetch_images", True, group="fake")
     told = []
     second = an_instance(2, image=image)
-    lab.compute(on_progress=told.append).prepare(second, [a_view(first, second, revision=2)])
+    lab.compute(on_progress=told.append).prepare(second, [in_piece(a_view(first, second, revision=2))])
     assert len(lab.images.offsets) == 3
     assert {"stage": "image", "percent": 100} in told
 
@@ -255,7 +256,7 @@ def test_each_server_hears_its_own_progress_of_a_shared_download(lab, option):
     servers = [an_instance(number, image=image) for number in (1, 2)]
     told = [[], []]
     jobs = [
-        gevent.spawn(lab.compute(on_progress=heard.append).prepare, server, [a_view(*servers)])
+        gevent.spawn(lab.compute(on_progress=heard.append).prepare, server, [in_piece(a_view(*servers))])
         for server, heard in zip(servers, told, strict=True)
     ]
     gevent.joinall(jobs, raise_error=True)
@@ -272,7 +273,7 @@ def test_a_delete_does_not_wait_for_the_bytes(lab, option, monkeypatch):
     lab.images.before = lambda offset: go_on.wait(30)
     lab.host()
     server = an_instance(image=image)
-    preparing = gevent.spawn(lab.compute().prepare, server, [a_view(server)])
+    preparing = gevent.spawn(lab.compute().prepare, server, [in_piece(a_view(server))])
     gevent.sleep(0.1)
     with gevent.Timeout(20):
         lab.compute().delete(server.uuid, 2)
@@ -290,7 +291,7 @@ def test_the_timer_ages_only_what_no_server_here_is_made_of(lab, option):
     assert machine.adoption.adopted.wait(30)
     server, gone = an_instance(1, image=used), an_instance(2, image=unused)
     for instance in (server, gone):
-        lab.compute().prepare(instance, [a_view(server, gone)])
+        lab.compute().prepare(instance, [in_piece(a_view(server, gone))])
     lab.compute().delete(gone.uuid, 2)
     machine.agents()[0].run_image_cache_manager_pass()
     assert [path.name for path in machine.images.directory.iterdir()] == ["used"]
@@ -303,7 +304,7 @@ def test_nothing_is_aged_while_a_guest_here_has_no_record(lab, option, caplog):
     machine = lab.host()
     assert machine.adoption.adopted.wait(30)
     server = an_instance(image=lab.images.add("i1", BODY[:100]))
-    lab.compute().prepare(server, [a_view(server)])
+    lab.compute().prepare(server, [in_piece(a_view(server))])
     machine.records.drop(server.uuid)
     machine.agents()[0].run_image_cache_manager_pass()
     assert [path.name for path in machine.images.directory.iterdir()] == ["i1"]

@@ -10,6 +10,7 @@ import pytest
 from nova0.host.guests import power_off
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError, InstanceNotFound, Stale, StartRefused
+from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState
 from tests.unit.host.lab import a_view, an_instance, eventually
 
@@ -30,7 +31,7 @@ def compute(lab, host):
 def running(lab, compute):
     """A server that runs."""
     instance = an_instance()
-    compute.prepare(instance, [a_view(instance)])
+    compute.prepare(instance, [in_piece(a_view(instance))])
     compute.start(instance.uuid, 1)
     return instance
 
@@ -42,7 +43,7 @@ def nothing_is_left(inventory):
 @pytest.mark.covers("S081")
 def test_a_server_is_prepared_started_stopped_and_deleted(lab, compute):
     instance = an_instance()
-    assert compute.prepare(instance, [a_view(instance)]).power_state == SHUTDOWN
+    assert compute.prepare(instance, [in_piece(a_view(instance))]).power_state == SHUTDOWN
     started = compute.start(instance.uuid, 1)
     assert (started.power_state, started.leased, started.host) == (RUNNING, True, "lab1")
     assert compute.stop(instance.uuid, 1, 10.0).power_state == SHUTDOWN
@@ -55,7 +56,7 @@ def test_a_server_is_prepared_started_stopped_and_deleted(lab, compute):
 def test_every_step_may_be_asked_again(compute):
     instance = an_instance()
     for _ in range(2):
-        compute.prepare(instance, [a_view(instance)])
+        compute.prepare(instance, [in_piece(a_view(instance))])
     for _ in range(2):
         assert compute.start(instance.uuid, 1).power_state == RUNNING
     for _ in range(2):
@@ -65,14 +66,14 @@ def test_every_step_may_be_asked_again(compute):
 
 
 def test_preparing_a_running_server_again_leaves_it_running(compute, running):
-    assert compute.prepare(running, [a_view(running)]).power_state == RUNNING
+    assert compute.prepare(running, [in_piece(a_view(running))]).power_state == RUNNING
     assert compute.inspect(running.uuid).leased
 
 
 def test_deleting_leaves_an_empty_inventory(lab, compute):
     instances = [an_instance(number, ports=2, config_drive=True) for number in range(1, 4)]
     for instance in instances:
-        compute.prepare(instance, [a_view(*instances)])
+        compute.prepare(instance, [in_piece(a_view(*instances))])
     compute.start(instances[0].uuid, 1)
     before = compute.inventory()
     assert len(before["guests"]) == len(before["disks"]) == len(before["metadata"]) == 3
@@ -85,7 +86,7 @@ def test_deleting_leaves_an_empty_inventory(lab, compute):
 def test_progress_names_the_stages(lab, host):
     told = []
     instance = an_instance()
-    lab.compute(on_progress=told.append).prepare(instance, [a_view(instance)])
+    lab.compute(on_progress=told.append).prepare(instance, [in_piece(a_view(instance))])
     assert [value["stage"] for value in told] == ["network", "disk", "define", "define"]
     assert told[-1]["percent"] == 100
 
@@ -96,7 +97,7 @@ def test_a_late_start_after_a_delete_is_refused(lab, compute, running):
     with pytest.raises(Stale, match="lab1"):
         compute.start(running.uuid, 1)
     with pytest.raises(Stale):
-        compute.prepare(running, [a_view(running)])
+        compute.prepare(running, [in_piece(a_view(running))])
     assert compute.inspect(running.uuid) is None
     assert len(lab.conductor.asked) == asked
 
@@ -105,21 +106,21 @@ def test_a_delete_of_a_server_never_met_refuses_its_late_prepare(compute):
     instance = an_instance(generation=3)
     compute.delete(instance.uuid, 3)
     with pytest.raises(Stale):
-        compute.prepare(instance, [a_view(instance)])
+        compute.prepare(instance, [in_piece(a_view(instance))])
     assert nothing_is_left(compute.inventory())
 
 
 def test_a_server_may_come_back_under_a_higher_generation(compute, running):
     compute.delete(running.uuid, 2)
     again = an_instance(uuid=running.uuid, generation=3)
-    compute.prepare(again, [a_view(again, revision=2)])
+    compute.prepare(again, [in_piece(a_view(again, revision=2))])
     assert compute.start(again.uuid, 3).power_state == RUNNING
 
 
 def test_an_older_generation_than_seen_is_refused_everywhere(compute, running):
     compute.stop(running.uuid, 5, 0)
     for refused in (
-        lambda: compute.prepare(running, [a_view(running)]),
+        lambda: compute.prepare(running, [in_piece(a_view(running))]),
         lambda: compute.start(running.uuid, 4),
         lambda: compute.stop(running.uuid, 4, 0),
         lambda: compute.reboot(running.uuid, 4, True),
@@ -148,7 +149,7 @@ def test_a_uuid_that_is_none_touches_nothing(lab, compute):
 
 def test_nothing_starts_without_permission(lab, compute):
     instance = an_instance()
-    compute.prepare(instance, [a_view(instance)])
+    compute.prepare(instance, [in_piece(a_view(instance))])
     lab.conductor.refuse = True
     with pytest.raises(StartRefused):
         compute.start(instance.uuid, 1)
@@ -158,7 +159,7 @@ def test_nothing_starts_without_permission(lab, compute):
 
 def test_nothing_starts_after_the_lease_has_run_out(lab, compute):
     instance = an_instance()
-    compute.prepare(instance, [a_view(instance)])
+    compute.prepare(instance, [in_piece(a_view(instance))])
     lab.conductor.lease_ms = 50
     lab.conductor.before_answer = lambda: gevent.sleep(0.1)  # the answer is on its way longer than it holds
     with pytest.raises(StartRefused, match="lease of 50 ms ended"):
@@ -168,7 +169,7 @@ def test_nothing_starts_after_the_lease_has_run_out(lab, compute):
 
 def test_nothing_starts_while_the_controller_cannot_be_asked(lab, host):
     instance = an_instance()
-    lab.compute().prepare(instance, [a_view(instance)])
+    lab.compute().prepare(instance, [in_piece(a_view(instance))])
     other = lab.net.bus("ctl2", "api", roles=("controller",))
     other.start()
     lab.net.kill(lab.controller)
@@ -282,7 +283,7 @@ def test_the_console_log_is_the_guests(compute, running):
 def test_a_failing_guest_can_be_removed_without_a_trace(compute):
     instance = an_instance(metadata={"nova0:fail": "define"})
     with pytest.raises(DriverError, match="lab1: define"):
-        compute.prepare(instance, [a_view(instance)])
+        compute.prepare(instance, [in_piece(a_view(instance))])
     compute.delete(instance.uuid, 2)
     assert nothing_is_left(compute.inventory())
 
@@ -326,7 +327,7 @@ class Overlaps:
 def test_operations_on_one_server_wait_for_each_other_and_others_do_not(host, compute, monkeypatch):
     overlaps = Overlaps(host.driver, monkeypatch)
     one, two = an_instance(1), an_instance(2)
-    jobs = [gevent.spawn(compute.prepare, instance, [a_view(one, two)]) for instance in (one, one, two)]
+    jobs = [gevent.spawn(compute.prepare, instance, [in_piece(a_view(one, two))]) for instance in (one, one, two)]
     gevent.joinall(jobs, raise_error=True)
     assert (overlaps.most_of_one, overlaps.most) == (1, 2)
 
@@ -335,7 +336,7 @@ def test_builds_at_once_are_bounded(lab, option, monkeypatch):
     option("max_concurrent_builds", 2)
     overlaps = Overlaps(lab.host().driver, monkeypatch)
     instances = [an_instance(number) for number in range(1, 5)]
-    jobs = [gevent.spawn(lab.compute().prepare, instance, [a_view(*instances)]) for instance in instances]
+    jobs = [gevent.spawn(lab.compute().prepare, instance, [in_piece(a_view(*instances))]) for instance in instances]
     gevent.joinall(jobs, raise_error=True)
     assert overlaps.most == 2
 
@@ -388,7 +389,7 @@ def test_a_host_without_devices_says_it_cannot_reach_a_guest(lab, compute, runni
 
 def test_a_password_goes_onto_the_config_drive_and_into_no_other_file(lab, compute):
     instance = an_instance(admin_password="Marked-passw0rd")
-    compute.prepare(instance, [a_view(instance)])
+    compute.prepare(instance, [in_piece(a_view(instance))])
     compute.start(instance.uuid, 1)
     kept = [path for path in (lab.directory / "lab1").rglob("*") if path.is_file()]
     assert kept and not [path for path in kept if b"Marked-passw0rd" in path.read_bytes()]

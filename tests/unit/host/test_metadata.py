@@ -14,6 +14,7 @@ from nova0.host.metadata import server as metadata_server
 from nova0.host.metadata.server import MetadataServer
 from nova0.objects.image import ImageRef
 from nova0.objects.metadata import config_drive_tree, tree
+from nova0.objects.network import in_piece
 from tests.unit.host.lab import NETWORK, a_view, an_instance
 
 UUID = "9f2ab1f0-1111-4222-8333-444444444444"
@@ -238,7 +239,7 @@ def test_the_asker_is_known_by_network_and_address_while_the_controller_is_down(
     machine = lab.host()
     other = "22222222-2222-4333-8444-555555555555"
     one, two = an_instance(1), an_instance(2)
-    lab.compute().prepare(one, [a_view(one, two)])
+    lab.compute().prepare(one, [in_piece(a_view(one, two))])
     lab.net.kill(lab.controller)
     lab.kill()
     machine = lab.host()

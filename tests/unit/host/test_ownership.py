@@ -7,6 +7,7 @@ import socket
 import stat
 
 from nova0.host.disk import ownership
+from nova0.objects.network import in_piece
 from tests.unit.host.lab import a_view, an_instance
 
 
@@ -19,7 +20,7 @@ def test_what_a_host_makes_for_guests_is_nobody_elses(lab):
     try:
         lab.host()
         instance = an_instance(config_drive=True)
-        lab.compute().prepare(instance, [a_view(instance)])
+        lab.compute().prepare(instance, [in_piece(a_view(instance))])
     finally:
         os.umask(old)
     state = lab.directory / "lab1"

@@ -9,6 +9,7 @@ from nova0.host.guests import adopt, networks
 from nova0.host.guests.records import Records
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.objects.errors import NetworkError, Stale
+from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState
 from tests.local_net import LocalBus
 from tests.unit.host.lab import NETWORK, a_view, an_instance, eventually
@@ -18,7 +19,7 @@ RUNNING, SHUTDOWN = PowerState.RUNNING, PowerState.SHUTDOWN
 
 def boot(lab, *instances, revision=1):
     for instance in instances:
-        lab.compute().prepare(instance, [a_view(*instances, revision=revision)])
+        lab.compute().prepare(instance, [in_piece(a_view(*instances, revision=revision))])
         lab.compute().start(instance.uuid, instance.generation)
 
 
@@ -141,7 +142,7 @@ def test_what_was_unassigned_under_an_older_generation_is_left_alone(lab):
     from nova0.host.guests.delete import remove_unassigned
 
     again = an_instance(uuid=server.uuid, generation=2)
-    lab.compute().prepare(again, [a_view(again, revision=2)])
+    lab.compute().prepare(again, [in_piece(a_view(again, revision=2))])
     remove_unassigned(machine.guests, server.uuid, 1)
     assert lab.compute().inspect(server.uuid).power_state == RUNNING
 
@@ -194,7 +195,7 @@ def test_tombstones_outlive_the_process(lab):
     lab.kill()
     lab.host()
     with pytest.raises(Stale):
-        lab.compute().prepare(server, [a_view(server)])
+        lab.compute().prepare(server, [in_piece(a_view(server))])
 
 
 def test_tombstones_are_bounded_and_the_newest_stay(tmp_path):

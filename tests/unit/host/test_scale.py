@@ -12,6 +12,7 @@ from gevent.pool import Pool
 
 from nova0.host.guests import adopt
 from nova0.host.virt.fake import FakeGuest
+from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState
 from tests.api.stretches import Stretches
 from tests.unit.host.lab import a_view, an_instance
@@ -37,7 +38,7 @@ def test_a_thousand_hosts_hold_ten_thousand_servers(lab, option):
         compute = lab.compute(name)
         servers = [an_instance(number) for number in range(1, SERVERS_EACH + 1)]
         for server in servers:
-            compute.prepare(server, [a_view(*servers)])
+            compute.prepare(server, [in_piece(a_view(*servers))])
             compute.start(server.uuid, 1)
 
     pool = Pool(20)

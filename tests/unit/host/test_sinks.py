@@ -21,7 +21,7 @@ from nova0.host.network.linux import LinuxNetworkDriver
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.guest_xml import HostCapabilities, guest_xml
 from nova0.objects.errors import DriverError, NetworkError
-from nova0.objects.network import FixedIpv6
+from nova0.objects.network import FixedIpv6, in_piece
 from tests.unit.host import fuzz_sinks
 from tests.unit.host.fuzz_sinks import TARGETS, a_port, a_view, an_address, mutate
 from tests.unit.host.lab import a_view as lab_view
@@ -185,7 +185,7 @@ def test_a_record_of_an_earlier_commit_that_does_not_fit_is_set_aside_and_the_ot
     good, bad = an_instance(1), an_instance(2)
     lab.host()
     for instance in (good, bad):
-        lab.compute().prepare(instance, [lab_view(instance)])
+        lab.compute().prepare(instance, [in_piece(lab_view(instance))])
     lab.kill()
     path = lab.directory / "lab1" / "instances-records" / f"{bad.uuid}.json"
     path.write_text(path.read_text().replace('"hostname":"vm2"', '"hostname":"vm2\\n"'))
@@ -200,7 +200,7 @@ def test_a_record_of_an_earlier_commit_that_does_not_fit_is_set_aside_and_the_ot
 def test_a_record_of_before_ports_had_several_addresses_is_read_without_the_controller(lab):
     instance = an_instance(ports=2)
     lab.host()
-    lab.compute().prepare(instance, [lab_view(instance)])
+    lab.compute().prepare(instance, [in_piece(lab_view(instance))])
     lab.kill()
     path = lab.directory / "lab1" / "instances-records" / f"{instance.uuid}.json"
     record = json.loads(path.read_text())

@@ -12,6 +12,7 @@ from nova0.host.guests.records import Records
 from nova0.host.guests.unassigned_guests import FILE, WINDOW_S, UnassignedGuests
 from nova0.mesh.errors import NotAllowed, StoreMismatch
 from nova0.objects.host import UnassignedGuest
+from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from tests.unit.host.lab import a_view, an_instance
@@ -25,7 +26,7 @@ def booted(lab, count):
     assert machine.adoption.adopted.wait(30)
     servers = [an_instance(number) for number in range(1, count + 1)]
     for server in servers:
-        lab.compute().prepare(server, [a_view(*servers)])
+        lab.compute().prepare(server, [in_piece(a_view(*servers))])
         lab.compute().start(server.uuid, 1)
     lab.conductor.placed, lab.conductor.views = servers, [a_view(*servers)]
     return machine, [server.uuid for server in servers]

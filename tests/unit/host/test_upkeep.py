@@ -10,6 +10,7 @@ from gevent.pool import Pool
 
 from nova0.host.compute import addresses, upkeep
 from nova0.objects.errors import DriverError
+from nova0.objects.network import in_piece
 from tests.unit.host.lab import a_view, an_instance, eventually
 
 
@@ -18,7 +19,7 @@ def running(lab, monkeypatch):
     """A host that looks often, and a server that runs on it."""
     monkeypatch.setattr(upkeep, "LOOK_S", 0.02)
     machine, instance = lab.host(), an_instance()
-    lab.compute().prepare(instance, [a_view(instance)])
+    lab.compute().prepare(instance, [in_piece(a_view(instance))])
     lab.compute().start(instance.uuid, 1)
     return machine, instance
 
@@ -55,7 +56,7 @@ def test_a_guest_whose_tap_is_gone_gets_it_back(lab, running, monkeypatch):
 def test_one_guest_that_cannot_be_looked_at_keeps_no_other_from_it(lab, running, monkeypatch):
     machine, first = running
     second = an_instance(2)
-    lab.compute().prepare(second, [a_view(second)])
+    lab.compute().prepare(second, [in_piece(a_view(second))])
     lab.compute().start(second.uuid, 1)
 
     def mend(uuid, taps):
@@ -93,7 +94,7 @@ def test_a_guest_that_has_not_taken_its_address_is_told_until_it_answers(lab, ru
 def test_guests_that_never_answer_keep_no_other_from_being_asked(lab, running, monkeypatch):
     machine, _ = running
     second = an_instance(2)
-    lab.compute().prepare(second, [a_view(second)])
+    lab.compute().prepare(second, [in_piece(a_view(second))])
     lab.compute().start(second.uuid, 1)
     monkeypatch.setattr(addresses, "BOOTS_S", 0)
     monkeypatch.setattr(machine.upkeep._addresses, "_asking", Pool(1))
