@@ -28,6 +28,8 @@ from nova0.cli.servers import adding_images, distributions
 from nova0.controller import tls
 from tests.disk_images import qcow2
 
+pytestmark = pytest.mark.slow
+
 NOVA0 = [sys.executable, "-m", "nova0.cli.main"]
 DISK = qcow2(3 << 30, l2=(5 << 16 | 1 << 63,))
 
@@ -129,7 +131,6 @@ def test_a_short_name_is_fetched_verified_and_knows_who_logs_in(name, add, mirro
         add(name, mirror=url)
 
 
-@pytest.mark.slow
 def test_the_commands_say_what_to_do_next(cloud, nova0, mirror):
     folder, url = mirror
     lay_out(folder, "debian/12", sha512sum)
@@ -202,7 +203,6 @@ def test_what_hosts_cannot_boot_is_named_before_the_cloud_hears_of_it(cloud, add
     assert names(cloud) == before
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_an_interrupt_while_it_uploads_leaves_no_image(number, cloud, nova0, tmp_path):
     """The file is a disk of many megabytes; it is interrupted once the cloud knows the image."""

@@ -8,6 +8,8 @@ import pytest
 from network_requests import V2, refused
 from served import Cloud, Http
 
+pytestmark = pytest.mark.slow
+
 HERE = Path(__file__).parent
 
 

@@ -17,6 +17,8 @@ from nova0.controller.db.store import Store
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.services import Services
 
+pytestmark = pytest.mark.slow
+
 V3, DAY, HOUR = "/identity/v3", 86400.0, 3600.0
 
 

@@ -11,6 +11,8 @@ from served import PASSWORD, login
 
 from nova0.controller.identity import attempts
 
+pytestmark = pytest.mark.slow
+
 TOKENS = "/identity/v3/auth/tokens"
 
 
@@ -93,7 +95,6 @@ def test_the_memory_of_attempts_is_bounded(monkeypatch):
 
 
 @pytest.mark.covers("S036")
-@pytest.mark.slow
 def test_a_user_that_does_not_exist_is_told_and_waits_the_same(cloud, user):
     answers, times = {}, {}
     for name in (user, "nobody-of-that-name"):
@@ -107,7 +108,6 @@ def test_a_user_that_does_not_exist_is_told_and_waits_the_same(cloud, user):
 
 
 @pytest.mark.covers("S036")
-@pytest.mark.slow
 def test_secrets_of_application_credentials_and_old_passwords_are_guessed_no_faster(cloud, user):
     who = cloud.as_user(user, "demo")
     made = who.post(
@@ -151,7 +151,6 @@ def test_more_guesses_than_may_wait_are_told_to_come_later_in_the_services_words
 
 
 @pytest.mark.covers("S036")
-@pytest.mark.slow
 def test_a_good_log_in_is_quick_beside_a_hundred_guesses(cloud, tmp_path):
     """Half of them guess one account's password, half a new name each time: all from the address of the good one."""
     import subprocess
@@ -197,7 +196,6 @@ def test_a_log_in_that_waits_holds_little_of_what_was_sent(cloud, user):
     assert _essential(body | {"scope": {"domain": {"id": "default"}}})["scope"] == {"domain": {"id": "default"}}
 
 
-@pytest.mark.slow
 def test_passwords_too_long_to_be_right_are_tried_no_faster_than_others(cloud):
     """Else thousands of names that do not exist push what is known of failures out of memory."""
     while sent(cloud, login("demo", "demo"))[0].status_code == 429:  # guesses of the test before are still under way

@@ -16,6 +16,8 @@ from nova0.controller.api.application import make_app
 from nova0.controller.conductor import engine
 from nova0.controller.identity import attempts
 
+pytestmark = pytest.mark.slow
+
 ROUTES = list(routes())
 QUICK, WHOLE = 3, 120  # requests of each route; there are 130,000 in all
 FAULTS = {500, 502, 504, 507}
@@ -63,7 +65,6 @@ def test_no_hostile_request_of_any_route_is_a_fault_or_slow(target):
         _try(target, mount, route, QUICK)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mount", sorted({mount for mount, _ in ROUTES}))
 def test_many_hostile_requests_of_every_route(target, mount):
     for where, route in ROUTES:

@@ -417,6 +417,7 @@ def test_everything_has_an_address_that_answers(cloud):
 
 
 @pytest.mark.covers("S036")
+@pytest.mark.slow
 def test_openstack_client_token_and_catalog(clients, cloud):
     assert len(clients.openstack("token", "issue", "-f", "value", "-c", "id")) > 50
     names = clients.openstack("catalog", "list", "-f", "value", "-c", "Name").split()

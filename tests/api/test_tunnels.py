@@ -23,6 +23,8 @@ from nova0.controller.api.http.server import serve
 from nova0.host.network import tunnels
 from tests.unit.host.lab import eventually
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 
 

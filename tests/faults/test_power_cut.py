@@ -25,6 +25,8 @@ from tests.faults.processes import until
 from tests.power_cut import WAYS, Disk
 from tests.upgrade.cloud import Cloud, lost
 
+pytestmark = pytest.mark.slow
+
 BEGIN = """
 from gevent import monkey; monkey.patch_all()
 import itertools, os, sys
@@ -163,7 +165,6 @@ for n in itertools.count(1):
     assert found is not None and found.mark >= int(marks[-1][0]) and found.store_id == "s" * found.mark
 
 
-@pytest.mark.slow
 def test_a_cloud_goes_on_after_power_cuts(disk):
     cloud, state = Cloud(disk.folder), disk.folder / "lab1"
     try:

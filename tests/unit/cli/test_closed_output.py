@@ -12,6 +12,8 @@ from tests.unit.cli.test_up import NOVA0
 from tests.unit.cli.test_up import box as box  # a fixture
 from tests.unit.cli.test_up import lab as lab  # a fixture
 
+pytestmark = pytest.mark.slow
+
 COMMAND = " ".join(NOVA0)
 
 
@@ -48,7 +50,6 @@ def test_a_full_disk_is_told_once(box):
     assert (done.returncode, done.stderr) == (1, "nova0: standard output: No space left on device\n")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "C", "utf-8"])
 def test_names_that_the_output_cannot_carry_are_written_out(lab, encoding):
     more = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"} if encoding == "C" else {}
@@ -62,7 +63,6 @@ def test_names_that_the_output_cannot_carry_are_written_out(lab, encoding):
     assert "caf\u00e9 \u2713" in [row["name"] for row in rows]
 
 
-@pytest.mark.slow
 def test_what_was_begun_is_done_though_nobody_reads_of_it(box):
     one = box("one")
     up = f"$N up --fake --daemon --no-seed --port {one.port} --host one"

@@ -19,6 +19,8 @@ from tests.unit.cli.test_up import NOVA0
 from tests.unit.cli.test_up import box as box  # a fixture
 from tests.unit.cli.test_up import lab as lab  # a fixture
 
+pytestmark = pytest.mark.slow
+
 
 def test_several_servers_are_stopped_started_and_deleted_and_who_is_missing_is_said(lab):
     for name in ("web1", "web2"):
@@ -55,7 +57,6 @@ def test_launch_takes_the_only_image_invents_a_name_and_makes_no_twin(lab):
     lab.run("rm", name)
 
 
-@pytest.mark.slow
 def test_an_interrupt_says_what_became_of_the_server(box):
     one = box("lab8")
     one.up(NOVA0_FAKE__DELAYS="start:20")
@@ -70,7 +71,6 @@ def test_an_interrupt_says_what_became_of_the_server(box):
     assert said == "nova0: interrupted: slow is BUILD and stays: `nova0 rm slow` removes it"
 
 
-@pytest.mark.slow
 def test_names_of_what_there_is_complete_and_nothing_is_said_when_the_cloud_is_away(lab):
     lab.run("launch", "tiny", "web 1")
 
@@ -87,7 +87,6 @@ def test_names_of_what_there_is_complete_and_nothing_is_said_when_the_cloud_is_a
     lab.run("rm", "web 1")
 
 
-@pytest.mark.slow
 def test_the_token_is_kept_for_its_owner_and_goes_with_the_cloud(box):
     one = box("lab7")
     one.up()
@@ -107,7 +106,6 @@ def test_the_token_is_kept_for_its_owner_and_goes_with_the_cloud(box):
     assert list(one.state.glob("run/token-*.json")) == []
 
 
-@pytest.mark.slow
 def test_watch_shows_what_happens_to_servers(lab):
     watching = subprocess.Popen([*NOVA0, "watch", "--json"], env=lab.environment, stdout=subprocess.PIPE, text=True)
     try:
@@ -128,7 +126,6 @@ def test_watch_shows_what_happens_to_servers(lab):
         watching.wait(30)
 
 
-@pytest.mark.slow
 def test_a_server_that_fits_nowhere_is_told_the_amounts(lab):
     flavor = {"name": "huge", "ram": 64, "vcpus": 1, "disk": 10**6}
     admin = Cloud(clouds.entries_of(lab.clouds)["nova0-admin"])
@@ -172,7 +169,6 @@ def test_a_cloud_that_is_away_is_not_taken_for_the_one_of_this_machine(lab, tmp_
     lab.run("rm", "ours")
 
 
-@pytest.mark.slow
 def test_a_controller_that_has_just_died_is_not_taken_for_another_cloud(box):
     first, second = box("one"), box("two")
     first.up()

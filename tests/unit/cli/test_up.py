@@ -18,6 +18,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 NOVA0 = [sys.executable, "-m", "nova0.cli.main"]
 
 
@@ -119,7 +121,6 @@ def test_one_command_and_a_server_boots_end_to_end(lab):
     assert [row for row in lab.json("ps") if row["name"] == "first"] == []
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S026")
 def test_ps_says_why_a_server_is_in_error(box):
     one = box("lab9")
@@ -129,7 +130,6 @@ def test_ps_says_why_a_server_is_in_error(box):
     assert "fails as ordered" in one.json("ps")[0]["reason"]
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S020")
 def test_the_smoke_script_passes_against_a_live_cloud_and_fails_without(lab, tmp_path):
     nova0 = tmp_path / "nova0"
@@ -173,7 +173,6 @@ def test_a_second_up_says_so_and_changes_nothing(lab):
     assert before == {path: path.stat().st_mtime_ns for path in before}
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S233")
 def test_the_seeds_are_ordinary_things(lab):
     openstack = Path(os.environ.get("NOVA0_TEST_CLIENTS") or Path(sys.executable).parent) / "openstack"
@@ -195,7 +194,6 @@ def test_the_seeds_are_ordinary_things(lab):
     assert {(rule["IP Protocol"], rule["Port Range"]) for rule in rules} >= {("tcp", "22:22"), ("icmp", "")}
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S047")
 def test_agents_ping_and_describe_by_any_member(lab):
     members = {member["node"]: member for member in lab.json("agents")}
@@ -205,7 +203,6 @@ def test_agents_ping_and_describe_by_any_member(lab):
     assert "prepare" in {method["name"] for method in lab.json("agents", "describe", "compute")["compute"]}
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S048")
 def test_a_users_own_agent_file_joins_and_answers(lab):
     (lab.folder / "mine.py").write_text(
@@ -229,7 +226,6 @@ def test_a_users_own_agent_file_joins_and_answers(lab):
         assert mine.wait(60) == 0
 
 
-@pytest.mark.slow
 def test_a_call_that_is_not_allowed_or_wrong_says_which(lab):
     refused = lab.run("call", "compute@lab1", "delete", "uuid=x", "generation=1", code=1).stderr
     assert "may not call delete" in refused
@@ -252,7 +248,6 @@ def test_what_is_not_there_is_said_with_what_is(lab, words, said):
     assert said in done.stderr and done.stderr.count("\n") == 1
 
 
-@pytest.mark.slow
 def test_a_host_that_is_up_is_not_fenced(lab):
     host = next(row["host"] for row in lab.json("agents") if "host" in row["roles"])
     said = lab.run("fence", host, code=1).stderr
@@ -260,7 +255,6 @@ def test_a_host_that_is_up_is_not_fenced(lab):
     assert "no host nowhere" in lab.run("fence", "nowhere", code=1).stderr
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S128")
 def test_schedule_explain_says_why_a_server_goes_where_it_goes(lab):
     shown = lab.json("schedule", "explain", "--flavor", "m1.micro", "--image", "tiny")
@@ -273,7 +267,6 @@ def test_schedule_explain_says_why_a_server_goes_where_it_goes(lab):
     assert "KEY=VALUE" in lab.run("schedule", "explain", "--flavor", "m1.micro", "--hint", "x", code=1).stderr
 
 
-@pytest.mark.slow
 def test_schedule_record_writes_what_simulate_replays(lab, tmp_path):
     lab.run("launch", "tiny", "noted")
     load = tmp_path / "load.jsonl"
@@ -285,7 +278,6 @@ def test_schedule_record_writes_what_simulate_replays(lab, tmp_path):
     lab.run("rm", "noted")
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S018")
 def test_a_killed_process_comes_back_and_servers_stay(lab):
     lab.run("launch", "tiny", "through")
@@ -305,7 +297,6 @@ def test_a_killed_process_comes_back_and_servers_stay(lab):
     lab.run("rm", "through")
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S027", "S028")
 def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
     first, second = box("one"), box("two")
@@ -352,7 +343,6 @@ def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
     assert server()["reason"] == "two: a person there stopped it"
 
 
-@pytest.mark.slow
 def test_in_the_foreground_an_interrupt_ends_it_with_130(box):
     one = box("front")
     process = subprocess.Popen(
@@ -369,7 +359,6 @@ def test_in_the_foreground_an_interrupt_ends_it_with_130(box):
     assert one.run("agents", code=1).stderr.startswith("nova0: no agent of nova0 runs here")
 
 
-@pytest.mark.slow
 @pytest.mark.covers("S055")
 def test_a_public_api_speaks_tls_that_clouds_yaml_trusts(box):
     import yaml
@@ -411,7 +400,6 @@ def test_a_state_directory_of_another_says_what_to_do(box):
     one.state.unlink()
 
 
-@pytest.mark.slow
 def test_a_second_box_is_evicted_by_an_operator_and_comes_back_with_a_new_key(box):
     """Controller and host of a cluster: an operator's calls, eviction at the host, what the evicted sees, return."""
     first, second = box("one"), box("two")

@@ -8,6 +8,7 @@ import gevent
 import peewee
 import pytest
 
+from nova0.controller.conductor import signals
 from nova0.controller.db.compute_tables import ActionRow, FaultRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.operations.reboot import Reboot
@@ -75,6 +76,7 @@ def test_a_hard_reboot_ends_no_delete_that_was_asked_for_after_it(cloud, monkeyp
 
 def test_an_operation_of_an_unknown_kind_ends_and_holds_up_nothing(cloud):
     uuid = settled(cloud)
+    signals.work_recorded()
     cloud.store.write(lambda: OperationRow.create(kind="teleport", subject=uuid, request_id="r", data={}))
     cloud.until(lambda: not unfinished(cloud))
     assert cloud.row(uuid).vm_state == VmState.ERROR
@@ -86,6 +88,7 @@ def test_an_operation_of_an_unknown_kind_ends_and_holds_up_nothing(cloud):
 @pytest.mark.parametrize("data", [{}, {"action_id": "x"}, {"action_id": 10**6}, []], ids=str)
 def test_an_operation_whose_record_is_damaged_ends(cloud, data):
     uuid = settled(cloud)
+    signals.work_recorded()
     cloud.store.write(lambda: OperationRow.create(kind="stop", subject=uuid, request_id="r", data=data))
     cloud.until(lambda: not unfinished(cloud))
     row = cloud.row(uuid)
@@ -164,6 +167,7 @@ def test_a_server_that_another_conductor_works_on_waits_until_that_one_is_silent
     assert not unfinished(cloud)
 
 
+@pytest.mark.slow
 def test_many_slow_hosts_hold_up_no_other(cloud):
     cloud.host("lab1")
     victim = cloud.boot()

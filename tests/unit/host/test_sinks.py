@@ -39,6 +39,7 @@ def flipped(data, size):
 
 
 @pytest.mark.parametrize("name", TARGETS)
+@pytest.mark.slow
 def test_every_record_and_what_is_near_it_is_written_line_for_line_or_refused(name):
     target = TARGETS[name]()
     random.seed(name)
