@@ -14,6 +14,7 @@ from msgspec import Struct
 
 JUMP_S = 60.0  # what the clock of the day may differ by: NTP corrects less than this without anybody's noticing
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_STARTED = time.monotonic()
 
 
 class Moment(Struct, array_like=True, frozen=True):
@@ -33,6 +34,13 @@ def moment() -> Moment:
 def ticks() -> float:
     """Seconds since the machine's start, suspension included."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def until_next(period_s: float) -> float:
+    """Seconds until this process's next multiple of `period_s`, passing over one that is all but there. Timers that
+    sleep so long wake together: waking costs an idle process more than its work. Processes differ by their starts."""
+    left_s = -(time.monotonic() - _STARTED) % period_s
+    return left_s if left_s > period_s / 50 else left_s + period_s
 
 
 @cache

@@ -16,6 +16,7 @@ import gevent
 from gevent import monkey
 from oslo_config import cfg
 
+from nova0.clock import until_next
 from nova0.config import CONF, declare
 from nova0.native import thread
 
@@ -54,8 +55,9 @@ def begin() -> None:
         return
     thread(_stay_awake)
     line = f"{CONF.watchdog_s:g}\n".encode()
-    timer: Any = gevent.get_hub().loop.timer(0, repeat=HEARTBEAT_S)
-    timer.start(_send_heartbeat, timer, pipe, line)
+    timer: Any = gevent.get_hub().loop.timer(until_next(HEARTBEAT_S), repeat=HEARTBEAT_S)
+    timer.start(_send_heartbeat, timer, pipe, line, update=True)
+    _send_heartbeat(timer, pipe, line)
 
 
 def _send_heartbeat(timer: Any, pipe: int, line: bytes) -> None:

@@ -19,6 +19,7 @@ from typing import Any, ClassVar, TypeVar
 import gevent
 import peewee
 
+from nova0.clock import until_next
 from nova0.controller.db import migrations
 from nova0.controller.db.base_table import DATABASE
 from nova0.controller.db.steady_clock import SteadyClock
@@ -190,7 +191,7 @@ class Store:
         """Whenever the store has been quiet, or busy for long."""
         emptied, last, looks = -1, self._mark, 0  # an earlier run may have left a journal
         while True:
-            gevent.sleep(QUIET_S)
+            gevent.sleep(until_next(QUIET_S))
             looks += 1
             quiet, last = self._mark == last, self._mark
             if last == emptied or not (quiet or looks >= LOOKS_MOST):

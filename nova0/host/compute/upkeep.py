@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import gevent
 
+from nova0.clock import until_next
 from nova0.host.compute.addresses import Addresses
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import Record
@@ -95,7 +96,7 @@ class Upkeep:
     def _keep(self) -> None:
         reported, failed = self.troubles(), ""
         while True:
-            gevent.sleep(LOOK_S)
+            gevent.sleep(until_next(LOOK_S))
             try:
                 self.look()
                 failed = ""

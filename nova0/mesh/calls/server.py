@@ -18,6 +18,7 @@ import gevent
 import msgspec
 import zmq
 
+from nova0.clock import until_next
 from nova0.crashpoints import crash_point
 from nova0.mesh import wire
 from nova0.mesh.calls import dispatcher as dispatch
@@ -396,7 +397,7 @@ class CallServer:
     def _keep_alive(self) -> None:
         """Long work keeps its callers waiting, as long as this loop turns."""
         while True:
-            gevent.sleep(WORKING_S)
+            gevent.sleep(until_next(WORKING_S))
             waiting: dict[bytes, list[int]] = {}
             now = time.monotonic()
             for job in self._jobs.values():

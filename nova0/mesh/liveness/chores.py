@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 import gevent
 from gevent.event import Event
 
+from nova0.clock import until_next
 from nova0.mesh.transport import buffers
 from nova0.mesh.transport.zap import ZapHandler
 from nova0.native import offload
@@ -68,6 +69,6 @@ class Chores:
             if self._zap.sweep():
                 offload(buffers.give_back)
             if time.monotonic() >= due:
-                due = time.monotonic() + 1
+                due = time.monotonic() + until_next(1)
                 for chore in self._each_second:
                     chore()

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from gevent.event import Event
 
+from nova0.clock import until_next
 from nova0.mesh import wire
 from nova0.mesh.calls.server import CallServer
 from nova0.mesh.liveness.suspicion import Suspicion, Verdict
@@ -62,7 +63,7 @@ class FailureDetector:
     def run(self) -> None:
         """A look at who is silent, several times a second, until its greenlet is ended."""
         while True:
-            self._doubt.wait(TICK_S if self._suspicion.restless else CALM_TICK_S)
+            self._doubt.wait(TICK_S if self._suspicion.restless else until_next(CALM_TICK_S))
             self._doubt.clear()
             self._probing, self._linked = 0, None
             for verdict in self._suspicion.tick(time.monotonic(), self._roster.peers.values()):

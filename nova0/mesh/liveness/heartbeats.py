@@ -6,6 +6,7 @@ import time
 
 import gevent
 
+from nova0.clock import until_next
 from nova0.mesh import wire
 from nova0.mesh.calls.server import CallServer
 from nova0.mesh.casts.pubsub import PubSub
@@ -59,13 +60,11 @@ class Heartbeats:
 
     def run(self) -> None:
         """One each second, until its greenlet is ended."""
-        due = time.monotonic()
         while True:
             self.send()
             self._topology.count()
             self._pubsub.rest(REST_S if self._topology.many else 0.0)
-            due = max(due + HEARTBEAT_S, time.monotonic())
-            gevent.sleep(due - time.monotonic())
+            gevent.sleep(until_next(HEARTBEAT_S))
 
     def received_unchanged(self, peer: Peer, number: int) -> None:
         """A heartbeat of one who is up, with nothing in it but its number that its last ones did not say."""
