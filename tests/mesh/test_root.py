@@ -5,6 +5,7 @@ from __future__ import annotations
 import stat
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -337,3 +338,20 @@ def test_a_wrong_key_or_file_is_one_clear_line_and_changes_nothing(lab):
     with pytest.raises(JoinRefused, match="before, and cannot be again"):
         changed(lab, old="second.key", new="lab0/root.key")
     assert lab.main.identity.roots.version == 2 and lab.main.identity.trust != before
+
+
+def test_a_new_certificate_reaches_a_peer_that_has_been_at_the_door_and_has_no_session_yet(lab, monkeypatch):
+    """It would never ask at the door again, and go on with the one before."""
+    one, two = host(lab), host(lab, "lab2")
+    all_up(lab.main, one, two)
+    to_one, to_two = two.roster.peers["lab1/host"], one.roster.peers["lab2/host"]
+    until(lambda: all(peer.link and peer.link.up for peer in (to_one, to_two)), what="they are linked")
+    other, me, old = keys.new_signing_key(lab.folder / "other.key"), lab.main.identity, two.identity.certificate
+    more = SignerSet(FORMAT, me.cluster, 50, [*me.signers.signers, keys.public_of(other)])
+    for node in (lab.main, one, two):
+        node.signer_rotation.take(Trust((), sign(key_in(lab, "lab0/root.key"), "signers", more)))
+    new = issue(other, old.cluster, "lab2", old.roles, old.key, node_id=old.node_id, agent_signer=old.agent_signer)
+    monkeypatch.setattr(two.signer_rotation._key_rotation, "_call_server", SimpleNamespace(connected_nodes=()))
+    to_one.link.rest()
+    two.signer_rotation.reissued(two.identity.chain_for(new))
+    until(lambda: to_two.certificate.signer == keys.public_of(other), what="the new certificate is known")

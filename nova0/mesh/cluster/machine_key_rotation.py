@@ -139,11 +139,15 @@ class MachineKeyRotation:
         this.identity.take(fresh)
         if fresh.certificate.key == old.key:
             if this.identity.chain.certificate != before:  # another signer's: who is linked need not ask for it
-                gevent.spawn(self._announce).join(TELL_S)
+                linked = self._linked()
+                # who has seen the one before at the door asks there no more, though it has no session at this moment
+                met = [p for p in self._roster.peers.values() if p.status is Status.UP and (p.chain or p.link)]
+                gevent.spawn(self._announce, [p for p in met if p.node not in linked])
+                gevent.spawn(self._announce, list(linked.values())).join(TELL_S)
             return False
         self._roster.own(fresh.certificate)
         listeners = self._presence.listen_anew()
-        told = gevent.spawn(self._announce)
+        told = gevent.spawn(self._announce, list(self._linked().values()))  # others hear of it at the door, later
         told.join(TELL_S)
         for peer in list(self._roster.peers.values()):
             if peer.link is not None:
@@ -152,10 +156,12 @@ class MachineKeyRotation:
         self._roster.disown(old.key)
         return True
 
-    def _announce(self) -> None:
-        """Everybody with a link to or from here hears of it over the old session; others at the door, later."""
+    def _linked(self) -> dict[str, Peer]:
+        """Everybody with a session to or from here, by node."""
         here = self._call_server.connected_nodes
-        concerned = [p for p in self._roster.peers.values() if p.node in here or (p.link is not None and p.link.up)]
+        return {p.node: p for p in self._roster.peers.values() if p.node in here or (p.link is not None and p.link.up)}
+
+    def _announce(self, concerned: list[Peer]) -> None:
         self._call_client.ask_each(concerned, "moved", chain=self._this.chain(), card=self._this.info())
 
     def _behind(self, key: bytes) -> bool:
