@@ -34,6 +34,7 @@ def net(tmp_path_factory):
     cluster.host.serve(cluster.agent)
     cluster.host.start()
     until(lambda: any(m.host == "lab1" and m.status == Status.UP for m in cluster.main.members()), 20)
+    cluster.main.stub(PaintAPI, "lab1").count("dialled")  # tests look at the link, whichever of them is the first
     yield cluster
     cluster.close()
 

@@ -17,7 +17,7 @@ from nova0.mesh.trust import keys, tombstones
 from nova0.mesh.trust.identity import create_cluster
 
 pytestmark = MARKS
-NET = "10.249.78"
+NET = f"10.248.{os.getpid() % 251}"  # several runs at a time do not meet
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from nova0.mesh.membership.joining import join, mint_token
 from nova0.mesh.trust.identity import create_cluster
 
 pytestmark = MARKS
-NET = "10.249.77"
+NET = f"10.247.{os.getpid() % 251}"  # several runs at a time do not meet
 
 
 @pytest.fixture
