@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from nova0.objects import fields
-from nova0.objects.network import NetworkPiece, NetworkView
+from nova0.objects.network import NetworkPiece
 
 LOG = logging.getLogger(__name__)
 REFUSED = (msgspec.MsgspecError, ValueError, TypeError)
@@ -21,23 +21,16 @@ T = TypeVar("T", bound=msgspec.Struct)
 R = TypeVar("R")
 
 
-def fitting_view(view: NetworkView) -> NetworkView:
-    """The view without neighbours that its host would refuse. Raises msgspec.ValidationError where that is not all:
-    a port of that host left out would be unplugged."""
-    try:
-        return fields.checked(view)
-    except REFUSED:
-        kept = tuple(one for one in view.neighbours if _fits(one))
-        _tell_once(f"network {view.id}", f"{len(view.neighbours) - len(kept)} of its ports elsewhere are left out")
-        return fields.checked(msgspec.structs.replace(view, neighbours=kept))
-
-
 def fitting_piece(piece: NetworkPiece) -> NetworkPiece:
-    """As `fitting_view`, for a piece of one."""
+    """The piece without neighbours that its host would refuse. Raises msgspec.ValidationError where that is not all:
+    a port of that host left out would be unplugged."""
     try:
         return fields.checked(piece)
     except REFUSED:
-        return fields.checked(msgspec.structs.replace(piece, view=fitting_view(piece.view)))
+        view = piece.view
+        kept = tuple(one for one in view.neighbours if _fits(one))
+        _tell_once(f"network {view.id}", f"{len(view.neighbours) - len(kept)} of its ports elsewhere are left out")
+        return fields.checked(msgspec.structs.replace(piece, view=msgspec.structs.replace(view, neighbours=kept)))
 
 
 def each(what: str, rows: Iterable[R], name: Callable[[R], str], make: Callable[[R], T]) -> list[T]:
