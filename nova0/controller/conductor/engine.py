@@ -30,7 +30,8 @@ log = logging.getLogger(__name__)
 LOOK_S = 1.0  # how often the store is read for operations whose time has come
 CALM_LOOK_S = 10.0  # where none is unfinished: another controller's may be, whose process ends before it takes them up
 RECORD_TRIES = 10  # of a step whose end the store refuses, though it takes others
-_ANY_LEFT = "SELECT 1 FROM operation WHERE state IN (?, ?, ?, ?) AND not_before < ? LIMIT 1"  # all an idle one asks
+# written out, for an idle controller asks it again and again
+_ANY_LEFT = f"SELECT 1 FROM operation WHERE state IN {UNFINISHED} AND not_before < ? LIMIT 1"  # noqa: S608 - our words
 
 
 class Engine:
@@ -80,7 +81,8 @@ class Engine:
             self._wakeup.clear()
             calm = False
             try:
-                if calm := idle and self.context.store.read(_all_ended):
+                if idle and self.context.store.read(_all_ended):
+                    calm = True
                     continue
                 if self._under_way and time.monotonic() - renewed > LEASE_S / 3:
                     renewed = time.monotonic()
@@ -230,4 +232,4 @@ def _kind(row: OperationRow) -> type[Operation] | None:
 
 def _all_ended() -> bool:
     """No operation is left for anybody, but for those that wait for a signal alone."""
-    return not list(OperationRow.raw(_ANY_LEFT, *UNFINISHED, NEVER).tuples())
+    return not list(OperationRow.raw(_ANY_LEFT, NEVER).tuples())

@@ -37,8 +37,8 @@ AT_ONCE = 200  # operations under way; more wait their turn in the store
 START_TRIES = 10
 NEW_ID_TRIES = 10  # under another id, of one call whose outcome the host says is lost
 HOST_TIMEOUT_S = 30.0  # how long a host that is not known to be down may stay silent
-PROGRESS_EVERY_S = 0.5  # between two writes of progress
 UNDO_TIMEOUT_S = 2.0  # the same, where it is to take something back: it may do that later
+PROGRESS_EVERY_S = 0.5  # between two writes of progress
 
 
 @dataclass(kw_only=True)
@@ -132,7 +132,7 @@ class Operation(Kind, ABC):
     context: OperationContext
     data: dict[str, Any] = field(init=False)
     asked: set[str] = field(init=False, default_factory=set)  # request ids whose answers hosts still keep
-    given_up: bool = field(init=False, default=False)  # cancelled or superseded while it is under way here
+    _interrupted: bool = field(init=False, default=False)  # cancelled or superseded while it is under way here
     _in_step: bool = field(init=False, default=False)  # forth: a way back is never interrupted
     _aborting: gevent.Greenlet | None = field(init=False, default=None)
     _progress_at: float = field(init=False, default_factory=time.monotonic)
@@ -159,9 +159,9 @@ class Operation(Kind, ABC):
 
     def interrupt(self) -> None:
         """It was cancelled or superseded: the step under way waits for no host any longer, and is aborted, once."""
-        if self.given_up:
+        if self._interrupted:
             return
-        self.given_up = True
+        self._interrupted = True
         if self._in_step:
             asked = list(self.asked)
             if self.step in self.aborts:
@@ -358,7 +358,7 @@ class Operation(Kind, ABC):
                 pause = min(pause * 2, ASK_AGAIN_MOST_S)
 
     def _raise_if_interrupted(self) -> None:
-        if self.given_up and self._in_step:
+        if self._interrupted and self._in_step:
             raise Interrupted
 
     def ask_to_start(self, host: str, method: str, *args: Any) -> Any:
