@@ -151,7 +151,12 @@ class Guests:
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """In the background, one after the other; a host that misses it gets it with its next comparison."""
-        gevent.spawn(list, map(self._describe, instance_uuids))
+
+        def send() -> None:
+            for uuid in instance_uuids:
+                self._describe(uuid)
+
+        gevent.spawn(send)
 
     def tunnel(self, host: str, network_id: str, ip: str, port: int, project_id: str) -> Stream:
         """Raises NetworkError, NotSupported, or the mesh's errors."""
