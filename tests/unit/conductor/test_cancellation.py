@@ -225,3 +225,12 @@ def test_killed_before_and_after_every_commit_it_comes_to_the_same_end(cloud, mo
             break
     print(f"{story}: killed at {moment - 1} moments")
     assert moment > 8
+
+
+def test_a_child_without_a_way_back_runs_to_its_end_and_holds_up_no_cancel(cloud, monkeypatch):
+    monkeypatch.setattr(Move, "undo", {})
+    uuid = begin(cloud, "both", part={})
+    child = cloud.until(lambda: cloud.store.read(lambda: OperationRow.get_or_none(parent=uuid, state="waiting")))
+    cancel(cloud, uuid)
+    assert until(cloud, uuid, *ENDS).state == "cancelled" and confirm(cloud, PART) == 1
+    assert (until(cloud, child.uuid, *ENDS).state, world) == ("done", MOVED)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 import gevent
+import msgspec
 import pytest
 
 from nova0.host.guests import power_off
@@ -137,6 +138,14 @@ def test_an_older_generation_than_seen_is_refused_everywhere(compute, running):
 def test_starting_what_was_not_prepared_says_so(compute):
     with pytest.raises(InstanceNotFound, match="prepare it first"):
         compute.start(an_instance().uuid, 1)
+
+
+@pytest.mark.parametrize("of_ports", [(), (-1,), (7,), (0, 0)], ids=str)
+def test_a_network_whose_rules_do_not_match_its_ports_touches_nothing(compute, of_ports):
+    instance = an_instance()
+    with pytest.raises(BadArguments, match="lab1: networks"):
+        compute.prepare(instance, [msgspec.structs.replace(in_piece(a_view(instance)), of_ports=of_ports)])
+    assert nothing_is_left(compute.inventory())
 
 
 def test_a_uuid_that_is_none_touches_nothing(lab, compute):
