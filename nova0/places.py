@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+GIVEN_FILE = "NOVA0_FILE_OF_UP"  # in the environment
+
 
 def state_home() -> Path:
     """Where state lives unless `state_path` says otherwise: /var/lib/nova0 for root, else under XDG."""
@@ -19,7 +21,9 @@ def absolute(folder: str) -> str:
 
 
 def config_files() -> list[str]:
-    """Configuration files that exist, in reading order."""
+    """Configuration files that exist, in reading order; the one that `nova0 up` was given, for its processes."""
+    if given := os.environ.get(GIVEN_FILE):
+        return [given]
     places = [Path("/etc/nova0/nova0.conf")]
     if os.geteuid() != 0:
         places.append(Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "nova0/nova0.conf")

@@ -7,7 +7,7 @@ import os
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from nova0 import atomic_file, log
+from nova0 import atomic_file, log, places
 from nova0.cli.failure import Failure
 from nova0.cli.machine import state
 
@@ -22,7 +22,11 @@ class Role:
 
     def for_children(self, state_path: Path) -> dict[str, str]:
         """The environment the processes start with; what the person's own shell sets wins."""
+        from nova0.config import CONF
+
+        files = list(getattr(CONF, "config_file", ()))
         return {
+            **({places.GIVEN_FILE: os.path.abspath(files[0])} if files and files != places.config_files() else {}),
             **self.environment,
             **os.environ,
             "NOVA0_STATE_PATH": str(state_path),
