@@ -14,6 +14,8 @@ def attack(world):
         for name in states
     }  # fmt: skip
 
+    words["one"]["NOVA0_MESH__DOOR_PORT"] = str(world.free_port())  # another cloud may take the usual one meanwhile
+
     def run(name, *what, **more):
         return world.nova0(*what, state=states[name], **words[name], **more)
 
@@ -29,7 +31,8 @@ def attack(world):
         world.until(lambda name=name: run("one", "launch", "tiny", f"on-{name}", "--host", name, OS_CLOUD="nova0-admin")
                     .returncode == 0, 60, f"a server on {name}")  # fmt: skip
     run("one", "down")
-    run("one", "up", "--daemon")
+    if (again := run("one", "up", "--daemon")).returncode:
+        return False, f"it did not start again: {again.stderr}"
     left = run("one", "ps", "--all", OS_CLOUD="nova0-admin").stdout
     kept = [name for name in states if f"on-{name}" in left]
     refused = run("one", "destroy", "--purge").returncode, run("one", "destroy", "--yes").returncode

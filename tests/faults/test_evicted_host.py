@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.mesh.errors import Evicted
+from nova0.mesh.errors import Evicted, OutcomeUnknown
 from nova0.mesh.local_client import connect
 from nova0.mesh.membership.joining import join, mint_token
 from nova0.mesh.trust import identity
@@ -54,6 +54,8 @@ def test_servers_of_an_evicted_host_are_unknown_until_it_joins_again(cloud):
                 node.call("compute", "host_state")
             except Evicted as error:
                 return error.message
+            except OutcomeUnknown:  # it learned of it during this very call
+                return ""
         return ""
 
     assert "nova0 join -" in until(refused, 20, "the host knows, and asks for nothing")
