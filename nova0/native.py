@@ -23,6 +23,7 @@ T = TypeVar("T")
 
 _start_new_thread = monkey.get_original("_thread", "start_new_thread")
 _allocate_lock = monkey.get_original("_thread", "allocate_lock")
+_sleep = monkey.get_original("time", "sleep")
 
 _pool: ThreadPool | None = None
 TURN_S = 0.010  # of processor time at a stretch; none may have more than 50 ms
@@ -105,6 +106,31 @@ class Mailbox:
         self._wake.close()
 
 
+class OnLoop:
+    """Runs a function in a greenlet of the loop that made this, from any thread, which waits for its result."""
+
+    def __init__(self) -> None:
+        self._thread = get_native_id()
+        self._mailbox = Mailbox(gevent.spawn)
+
+    def __call__(self, function: Callable[..., T], *args: Any) -> T:
+        if get_native_id() == self._thread:
+            return function(*args)
+        outcome, done = [], _allocate_lock()
+        done.acquire()
+
+        def run() -> None:
+            outcome.append(_outcome(function, args, {}))
+            done.release()
+
+        self._mailbox.post(run)
+        done.acquire()
+        [(value, error)] = outcome
+        if error is not None:
+            raise error
+        return value  # type: ignore[return-value]
+
+
 def apart(function: Callable[[], T]) -> T:
     """Run a function on an OS thread of its own, which ends after it: for what changes the thread itself, as entering
     a network namespace does. Only the calling greenlet waits."""
@@ -118,6 +144,34 @@ def apart(function: Callable[[], T]) -> T:
     if error is not None:
         raise error
     return value  # type: ignore[return-value]
+
+
+class Precedence:
+    """Lets short, urgent work of other threads go before long work. A thread that computes keeps the interpreter for
+    5 ms each time another wants it back, and a commit wants it back after every statement.
+
+    Greenlets of the loop hold it (`with`) while they wait for something urgent; the long work calls `give_way` often.
+    """
+
+    WAIT_S = 0.005  # at most, and after a wait in vain it has as long for itself: nobody starves
+
+    def __init__(self) -> None:
+        self._urgent = 0
+        self._own_until = 0.0
+
+    def __enter__(self) -> None:
+        self._urgent += 1
+
+    def __exit__(self, *error: object) -> None:
+        self._urgent -= 1
+
+    def give_way(self) -> None:
+        if self._urgent and (began := time.monotonic()) > self._own_until:
+            while self._urgent:
+                if time.monotonic() - began > self.WAIT_S:
+                    self._own_until = time.monotonic() + self.WAIT_S
+                    return
+                _sleep(self.WAIT_S / 10)
 
 
 class Worker:
@@ -223,4 +277,4 @@ def is_patched() -> bool:
     return bool(monkey.is_module_patched("socket"))
 
 
-__all__ = ["Aside", "Job", "Mailbox", "Worker", "is_patched", "let_others", "offload", "thread"]
+__all__ = ["Aside", "Job", "Mailbox", "OnLoop", "Precedence", "Worker", "is_patched", "let_others", "offload", "thread"]
