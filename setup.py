@@ -26,7 +26,7 @@ setup(
         "msgspec>=0.19",
         "msgpack>=1",
         "bottle>=0.13",
-        "peewee>=3.17",
+        "peewee>=4.5",
         "zeroconf>=0.154",
         "cryptography>=42",
         "oslo.config>=9",
@@ -45,7 +45,9 @@ setup(
         "large": ["numpy>=1.26"],
         "plot": ["matplotlib>=3.7"],
         "libvirt": ["libvirt-python>=9"],
+        "postgresql": ["psycopg[binary]>=3.2,<4"],
         "test": [
+            "psycopg[binary]>=3.2,<4",
             "pytest>=8",
             "pytest-timeout>=2.3",
             "pytest-rerunfailures>=14",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 
 from nova0.controller.assembly import Controller
-from nova0.controller.db.base_table import part
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.image import catalogue as images
 from nova0.mesh.errors import NotAllowed
@@ -73,10 +72,12 @@ class ImagesAgent(ImagesAPI):
 
         def closure() -> bool:
             here = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null())
-            image, kernel, ramdisk = (
-                part(InstanceRow.spec, f"$.image{which}.id") == image_id for which in ("", ".kernel", ".ramdisk")
-            )
-            return bool(here.where(image | kernel | ramdisk).exists())
+            if here.where(InstanceRow.image_id == image_id).exists():
+                return True
+            # A property may name any id: only what became a part of the server's image counts.
+            named = here.where((InstanceRow.kernel_id == image_id) | (InstanceRow.ramdisk_id == image_id))
+            made_of = (row.shown_spec.image for row in named)
+            return any(part and part.id == image_id for one in made_of if one for part in (one.kernel, one.ramdisk))
 
         if not self.store.read(closure):
             raise NotAllowed(f"{host} has no server made from image {image_id}")

@@ -8,6 +8,7 @@ import collections  # noqa: E402
 import importlib.util  # noqa: E402
 import os  # noqa: E402
 import resource  # noqa: E402
+import sys  # noqa: E402
 from pathlib import Path  # noqa: E402
 
 import pytest  # noqa: E402
@@ -68,6 +69,17 @@ def pytest_report_header() -> list[str]:
     return [f"left out: {name} ({reason})" for name, reason in _skipped.items()]
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--store", choices=("sqlite", "postgresql"), default="sqlite", help="see tests/stores.py")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _databases_are_dropped():
+    yield
+    if stores := sys.modules.get("tests.stores"):
+        stores.drop_all()
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """How long Hypothesis searches. In CI it tries the same each time: what it finds new is no change's fault."""
     settings.register_profile(
@@ -75,9 +87,14 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     settings.register_profile("quick", settings.get_profile("whole"), max_examples=15)
     settings.load_profile("quick" if "not slow" in config.option.markexpr else "whole")
+    if config.option.store == "postgresql":
+        os.environ.update(NOVA0_TEST_STORE="postgresql", NOVA0_CLOSURES_TWICE="1")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.option.store == "postgresql":
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("once")])
+        items[:] = [item for item in items if not item.get_closest_marker("once")]
     if "long" not in config.option.markexpr:  # nobody shall wait an hour for having named a folder
         for item in items:
             if item.get_closest_marker("long"):

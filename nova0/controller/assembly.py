@@ -59,7 +59,7 @@ class Controller:
         )
         self.engine = Engine(self.context, owner)
         self.removals = Removals(self.context)
-        self.upkeep = Upkeep(store)
+        self.upkeep = Upkeep(store, state_dir)
         self.services = Services(
             store=store,
             hosts=self.liveness,

@@ -29,12 +29,6 @@ def each(function: Callable[[T], S], items: Iterable[T]) -> list[S]:
     return done
 
 
-def those(test: Callable[[T], bool], items: Iterable[T]) -> list[T]:
-    """The items that pass."""
-    pairs = each(lambda item: (test(item), item), items)
-    return [item for passes, item in pairs if passes]
-
-
 def encoded(answer: Any) -> bytes:
     """An answer as JSON; long lists in it item by item."""
     return msgspec.json.encode(_in_parts(answer))

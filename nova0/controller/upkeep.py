@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from pathlib import Path
 
 import gevent
 from oslo_config import cfg
@@ -10,7 +11,9 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.db import ageing
 from nova0.controller.db.slow_clock import SlowClock
+from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store
+from nova0.controller.image import catalogue
 
 log = logging.getLogger(__name__)
 DAY_S = 86_400.0
@@ -32,8 +35,8 @@ declare(
 
 
 class Upkeep:
-    def __init__(self, store: Store) -> None:
-        self._store = store
+    def __init__(self, store: Store, state_dir: Path) -> None:
+        self._store, self._state_dir = store, state_dir
         self._clock = SlowClock()
         self._greenlet: gevent.Greenlet | None = None
 
@@ -51,6 +54,7 @@ class Upkeep:
             self._store.clock.keep()
             return self._clock.now()
 
+        catalogue.sweep(self._store, self._state_dir)
         believed = self._store.write(look)
         if CONF.deleted_rows_days:
             purge = ageing.Purge(believed - CONF.deleted_rows_days * DAY_S)
@@ -60,10 +64,16 @@ class Upkeep:
                 log.info("rows deleted over %s days ago have gone: %s", CONF.deleted_rows_days, counts)
         ageing.give_back(self._store, lambda: gevent.sleep(PAUSE_S))
 
+    def _is_due(self) -> bool:
+        """In a transaction: no controller on this store has begun it within the hour."""
+        moment = self._store.clock.now()
+        return leases.take("upkeep", "", moment + EVERY_S - FIRST_S, ended_by=moment)
+
     def _keep(self) -> None:
         while True:
             try:
-                self.once()
+                if self._store.write(self._is_due):
+                    self.once()
             except Exception:
                 log.exception("upkeep of the store failed; tried again in an hour")
             gevent.sleep(EVERY_S)

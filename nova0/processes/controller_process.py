@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import secrets
-import ssl
 from pathlib import Path
 from typing import Any
 
@@ -13,16 +12,17 @@ from nova0.agents.images import ImagesAgent
 from nova0.config import CONF
 from nova0.controller import assembly
 from nova0.controller.api.application import make_app
-from nova0.controller.api.http.server import serve
+from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
-from nova0.controller.db import facts, witness
-from nova0.controller.db.store import Store
+from nova0.controller.db import backends, facts, witness
 from nova0.controller.db.witness import Witness
 from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
 from nova0.mesh.node import Node
 from nova0.processes import node_options
+from nova0.processes.api_workers.pool import Pool
+from nova0.processes.api_workers.shared import Settings
 
 log = logging.getLogger(__name__)
 
@@ -31,12 +31,15 @@ class ControllerProcess:
     def __init__(self) -> None:
         state_dir = node_options.state_dir()
         cluster = cluster_key()
-        self.note = witness.check(state_dir, cluster)
+        self.location = backends.configured(state_dir)
+        with witness.kept_closed(state_dir):  # a restore under way ends first
+            self.note = witness.check(state_dir, cluster, self.location)
+            self.store = backends.open_store(self.location)
         if self.note:
             log.warning("%s", self.note)
-        self.store = Store(witness.store_of(state_dir))
-        store_facts = self.store.write(lambda: facts.opened(cluster))
-        self.witness = Witness(store_facts.store_id, cluster, store_facts.boot)
+        taken = (witness.read(state_dir) or Witness()).this_wanted
+        store_facts = self.store.write(lambda: facts.opened(cluster, take_over=taken))
+        self.witness = Witness(store_facts.store_id, cluster, store_facts.boot, in_file=isinstance(self.location, Path))
         self.see_store()
         known = passwords(state_dir)
         bootstrap(self.store, known["admin"], known["demo"])
@@ -64,15 +67,25 @@ class ControllerProcess:
 
     def start(self) -> None:
         """The API first (a port in use is reported at once), then the mesh, then the work left undone."""
-        self.server = serve(
-            make_app(self.controller.services),
-            CONF.api.osapi_listen,
-            CONF.api.osapi_listen_port,
-            tls=tls(),
-            per_address=CONF.api.connections_per_address,
-        )
+        options, services = CONF.api, self.controller.services
+        files = (options.tls_cert_file, options.tls_key_file) if options.tls_cert_file else None
+        tls = server.tls_context(*files) if files else None
+        listener = server.listen(options.osapi_listen, options.osapi_listen_port)
+        if options.api_workers:
+            settings = Settings(
+                count=options.api_workers,
+                store=self.location,
+                state_dir=services.state_dir,
+                public_url=services.public_url,
+                tls=files,
+            )
+            self.server = Pool(services, listener, settings)
+        else:
+            self.server = server.serve_at(make_app(services), listener, tls, options.connections_per_address)
         self.node.start()
         self.controller.start()
+        if options.api_workers:
+            self.server.start()
         log.info("API at %s", public_url())
 
     def see_store(self) -> None:
@@ -111,16 +124,6 @@ def public_url() -> str:
         return CONF.api.public_url.rstrip("/")
     scheme = "https" if CONF.api.tls_cert_file else "http"
     return f"{scheme}://{CONF.api.osapi_listen}:{CONF.api.osapi_listen_port}"
-
-
-def tls() -> ssl.SSLContext | None:
-    """The server's TLS, where a certificate is configured."""
-    if not CONF.api.tls_cert_file:
-        return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.load_cert_chain(CONF.api.tls_cert_file, CONF.api.tls_key_file)
-    return context
 
 
 def passwords(state_dir: Path) -> dict[str, str]:

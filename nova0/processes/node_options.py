@@ -25,6 +25,14 @@ config.declare(
             "the idle one that has waited longest is closed. Behind a reverse proxy all clients have the proxy's "
             "address: set it to 2000, the bound of all connections together.",
         ),
+        cfg.IntOpt(
+            "api_workers",
+            default=0,
+            min=0,
+            max=64,
+            help="Processes of their own that answer the API, each with its log (api-N.log); one for each core that "
+            "the API may use. 0: the controller's process answers it.",
+        ),
         cfg.StrOpt("tls_cert_file", help="Certificate chain (PEM); with it the API speaks HTTPS only."),
         cfg.StrOpt("tls_key_file", help="Its key (PEM, 0600)."),
     ],

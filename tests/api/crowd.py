@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import json
 import random
-import sqlite3
 import uuid
-from pathlib import Path
+
+from nova0.controller.db import backends
+from nova0.controller.db.sql.connection import Connection
 
 FLAVOR = {
     "flavor_id": "1", "name": "m1.tiny", "vcpus": 1, "memory_mb": 512, "root_gb": 1, "ephemeral_gb": 0,
@@ -24,18 +25,19 @@ STATE = {
 BORN = 1_780_000_000.0
 
 
-def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, projects: int = 1) -> list[str]:
+def fill(
+    where: backends.Location, *, servers: int, hosts: list[str], images: int = 250, projects: int = 1
+) -> list[str]:
     """Into a store that a controller has made, and that no process has open. The first project is demo; hosts that
     are not there yet are made. The servers' uuids, in order."""
     chance = random.Random(8)
-    base = sqlite3.connect(path)
-    base.execute("PRAGMA synchronous = off")
-    [first_vni] = base.execute("SELECT coalesce(max(vni), 1000) + 1 FROM network").fetchone()
-    [demo] = base.execute("SELECT id FROM project WHERE name = 'demo'").fetchone()
+    base = backends.connect(where, write=True)
+    [first_vni] = base.execute_sql("SELECT coalesce(max(vni), 1000) + 1 FROM network").fetchone()
+    [demo] = base.execute_sql("SELECT id FROM project WHERE name = 'demo'").fetchone()
     owners = [demo, *(uuid.UUID(int=chance.getrandbits(128)).hex for _ in range(projects - 1))]
     rows = _Rows(base)
     for number, owner in enumerate(owners[1:]):
-        rows.add("project", id=owner, name=f"p{number}", domain_id="default", description="", enabled=1, tags="[]",
+        rows.add("project", id=owner, name=f"p{number}", domain_id="default", description="", enabled=True, tags="[]",
                  created_at=BORN)  # fmt: skip
 
     def new() -> str:
@@ -46,7 +48,8 @@ def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, proje
         rows.add(
             "host", uuid=new(), service_uuid=new(), host=name, vcpus=20000, memory_mb=20000 * 1024, disk_gb=100000,
             state=json.dumps(STATE | {"host": name, "hypervisor_hostname": name}), vcpus_used=0, memory_mb_used=0,
-            disk_gb_used=0, servers=0, disabled=0, forced_down=0, fenced=0, created_at=BORN, updated_at=BORN,
+            disk_gb_used=0, servers=0, disabled=False, forced_down=False, fenced=False,
+            created_at=BORN, updated_at=BORN,
         )  # fmt: skip
         taken = "vcpus_used + ?, memory_mb_used = memory_mb_used + ?, disk_gb_used = disk_gb_used + ?"
         rows.after(
@@ -57,8 +60,9 @@ def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, proje
     for number, picture in enumerate(pictures):
         properties = {f"os_{key}": f"{number} {key}" for key in ("distro", "version", "type", "admin_user", "shape")}
         rows.add(
-            "image", id=picture, name=f"image {number}", status="active", visibility="public", owner=demo, protected=0,
-            hidden=0, disk_format="qcow2", container_format="bare", size=1000 + number, sha512="ab" * 64, min_disk=0,
+            "image", id=picture, name=f"image {number}", status="active", visibility="public", owner=demo,
+            protected=False, hidden=False,
+            disk_format="qcow2", container_format="bare", size=1000 + number, sha512="ab" * 64, min_disk=0,
             min_ram=0, tags='["a", "b"]', properties=json.dumps(properties), created_at=BORN, updated_at=BORN,
         )  # fmt: skip
     places = []
@@ -66,18 +70,19 @@ def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, proje
         network, subnet, group = new(), new(), new()
         places.append((owner, network, subnet, group))
         rows.add(
-            "network", id=network, name=f"net{number}", description="", project_id=owner, admin_state_up=1, shared=0,
-            external=0, port_security_enabled=1, mtu=1450, vni=first_vni + number, gateway_mac="fa:16:3f:00:00:01",
+            "network", id=network, name=f"net{number}", description="", project_id=owner, admin_state_up=True,
+            shared=False, external=False,
+            port_security_enabled=True, mtu=1450, vni=first_vni + number, gateway_mac="fa:16:3f:00:00:01",
             tags="[]", revision=1, created_at=BORN, updated_at=BORN,
         )  # fmt: skip
         rows.add(
             "subnet", id=subnet, name="s", description="", network_id=network, project_id=owner, ip_version=4,
-            cidr="10.64.0.0/16", gateway_ip="10.64.0.1", enable_dhcp=1, dns_nameservers="[]", host_routes="[]",
+            cidr="10.64.0.0/16", gateway_ip="10.64.0.1", enable_dhcp=True, dns_nameservers="[]", host_routes="[]",
             allocation_pools=json.dumps([{"start": "10.64.0.2", "end": "10.64.255.254"}]), tags="[]", revision=1,
             created_at=BORN, updated_at=BORN,
         )  # fmt: skip
         more = {"project_id": owner, "description": "", "revision": 1, "created_at": BORN, "updated_at": BORN}
-        rows.add("security_group", id=group, name="default", stateful=1, tags="[]", **more)
+        rows.add("security_group", id=group, name="default", stateful=True, tags="[]", **more)
         for direction, remote in (("egress", None), ("ingress", group)):
             rows.add("security_group_rule", id=new(), security_group_id=group, direction=direction, ethertype="IPv4",
                      remote_group_id=remote, **more)  # fmt: skip
@@ -109,12 +114,12 @@ def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, proje
         rows.add(
             "port", id=port, name="", description="", network_id=network, project_id=owner,
             mac_address="fa:16:3e:" + ":".join(f"{(number >> shift) & 255:02x}" for shift in (16, 8, 0)),
-            admin_state_up=1, device_id=server, device_owner="compute:nova", status="ACTIVE",
-            security_groups=json.dumps([group]), allowed_address_pairs="[]", port_security_enabled=1,
-            vnic_type="normal", binding_profile="{}", made_by_us=1, position=0, tags="[]", revision=1,
+            admin_state_up=True, device_id=server, device_owner="compute:nova", status="ACTIVE",
+            security_groups=json.dumps([group]), allowed_address_pairs="[]", port_security_enabled=True,
+            vnic_type="normal", binding_profile="{}", made_by_us=True, position=0, tags="[]", revision=1,
             created_at=BORN, updated_at=BORN,
         )  # fmt: skip
-        rows.add("port_binding", port_id=port, host=host, generation=1, active=1)
+        rows.add("port_binding", port_id=port, host=host, generation=1, active=True)
         address = number // projects + 2
         rows.add("fixed_address", subnet_id=subnet, port_id=port, ip_address=f"10.64.{address >> 8}.{address & 255}")
         rows.add("claim", instance_uuid=server, host=host, vcpus=1, memory_mb=512, disk_gb=1, created_at=BORN)
@@ -125,8 +130,9 @@ def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, proje
             request_id=f"req-{number}", user_id="u", project_id=owner, fence=1, not_before=0, created_at=BORN,
             finished_at=BORN,
         )  # fmt: skip
-    rows.write()
-    base.commit()
+    with base.alone():
+        rows.write()
+        base.set_commit_mark(base.commit_mark())  # as after a copy: PostgreSQL learns how large its tables are
     base.close()
     return made
 
@@ -134,7 +140,7 @@ def fill(path: Path, *, servers: int, hosts: list[str], images: int = 250, proje
 class _Rows:
     """Rows by table, written together."""
 
-    def __init__(self, base: sqlite3.Connection) -> None:
+    def __init__(self, base: Connection) -> None:
         self._base = base
         self._kept: dict[tuple[str, tuple[str, ...]], list[tuple[object, ...]]] = {}
         self._then: list[tuple[str, tuple[object, ...]]] = []
@@ -150,6 +156,10 @@ class _Rows:
         for (table, names), rows in self._kept.items():
             listed = ", ".join(f'"{name}"' for name in names)
             holes = ", ".join("?" * len(names))
-            self._base.executemany(f'INSERT OR IGNORE INTO "{table}" ({listed}) VALUES ({holes})', rows)
+            for start in range(0, len(rows), 500):
+                some = rows[start : start + 500]
+                places = ", ".join([f"({holes})"] * len(some))
+                insert = f'INSERT INTO "{table}" ({listed}) VALUES {places} ON CONFLICT DO NOTHING'
+                self._base.execute_sql(insert, [value for row in some for value in row])
         for statement, values in self._then:
-            self._base.execute(statement, values)
+            self._base.execute_sql(statement, values)

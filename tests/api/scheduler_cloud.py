@@ -4,7 +4,6 @@ answer like compute agents. A test asks for servers as a client would and looks 
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -12,10 +11,10 @@ import gevent
 from served import PASSWORD, Http, image_row, served
 
 from nova0 import config
-from nova0.controller.db.store import Store
 from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.objects.host import HostState
+from tests import stores
 from tests.unit.conductor.conftest import ScriptedHost
 
 IMAGES = {
@@ -163,7 +162,7 @@ class Template:
     def __init__(self, place):
         self.place, self.clouds, self.users = place, 0, {}
         self.file = place / "template.sqlite"
-        store = Store(self.file)
+        store = stores.open_store(self.file)
         bootstrap(store, PASSWORD)
         self.images = store.write(_rows)
         store.close()
@@ -182,7 +181,7 @@ class Template:
         conf.write_text(options if options.startswith("[") else f"[scheduler]\n{options}\n")
         file = self.file if keep else self.place / f"store-{self.clouds}.sqlite"
         if not keep:
-            shutil.copy(self.file, file)
+            stores.duplicate(self.file, file)
         config.load([str(conf)])
         try:
             with served(file, self.place) as cloud:

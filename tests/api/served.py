@@ -17,6 +17,7 @@ from nova0.controller.assembly import Controller
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import Store
 from nova0.controller.services import HostStatus, Services
+from tests import stores
 from tests.local_net import LocalNet
 
 PASSWORD = "correct horse"
@@ -161,7 +162,7 @@ class Cloud:
 def served(file: Path, state_dir: Path) -> Iterator[Cloud]:
     """The real controller on that store, on a bus inside this process, its APIs on a free port."""
     with ExitStack() as ended:
-        store, net = Store(file), LocalNet(timers=False)
+        store, net = stores.open_store(file), LocalNet(timers=False)
         ended.callback(store.close)
         bus = net.bus("ctl", "controller", ("controller",))
         controller = Controller(

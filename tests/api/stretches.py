@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import greenlet
@@ -46,16 +47,16 @@ class Stretches:
 
     def watch(self, store: Store) -> None:
         """Also the batches of this store: before the first is given to it, since they run on its own thread."""
-        run = store._worker._run_batch
 
-        def measured(jobs: list[Any]) -> None:
+        def measured(run: Any, jobs: list[Any]) -> None:
             since = time.thread_time()
             try:
                 run(jobs)
             finally:
                 self._store_s = max(self._store_s, time.thread_time() - since)
 
-        store._worker._run_batch = measured
+        for worker in (store._writer, *store._readers):
+            worker._run_batch = partial(measured, worker._run_batch)
 
     def reset(self) -> None:
         self._loop_s = self._store_s = 0.0

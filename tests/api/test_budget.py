@@ -41,8 +41,11 @@ from nova0.objects.instance import Instance
 from nova0.objects.states import PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
+from tests import stores
 from tests.local_net import LocalNet
 from tests.unit.conductor.conftest import ScriptedHost
+
+pytestmark = pytest.mark.once
 
 LOOP_S, STORE_S = 0.050, 0.250
 WORST = ("/servers/detail?all_tenants=1", "ip=10.64", "end=2030-01-01T00:00:00", "/ports", "sort_key=mac_address")
@@ -99,13 +102,13 @@ class Crowd:
 
 def crowd_of(place: Path, servers: int, hosts: int, projects: int, images: int = 250) -> Crowd:
     path = place / "store.sqlite"
-    store = Store(path)
+    store = stores.open_store(path)
     bootstrap(store, PASSWORD)
     store.write(seed_flavors)
     store.close()
     names = [f"node{number:03d}" for number in range(hosts)]
-    made = fill(path, servers=servers, hosts=names, projects=projects, images=images)
-    store = Store(path)
+    made = fill(stores.location(path), servers=servers, hosts=names, projects=projects, images=images)
+    store = stores.open_store(path)
     liveness = FakeHosts({name: HostStatus(host=name, alive=True, status="up", age_s=0.1) for name in names})
     services = Services(store=store, hosts=liveness, guests=FakeGuests(), state_dir=place, public_url="http://t")
     stretches = Stretches()

@@ -13,9 +13,9 @@ from nova0 import clock
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
 from nova0.controller.db.identity_tables import RevokedTokenRow
-from nova0.controller.db.store import Store
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.services import Services
+from tests import stores
 
 pytestmark = pytest.mark.slow
 
@@ -36,7 +36,7 @@ class Machine:
         self.start()
 
     def start(self):
-        self.store = Store(self._folder / "store.sqlite")
+        self.store = stores.open_store(self._folder / "store.sqlite")
         bootstrap(self.store, PASSWORD)
         services = Services(
             store=self.store, hosts=FakeHosts(), guests=FakeGuests(), state_dir=self._folder, public_url="http://unset"

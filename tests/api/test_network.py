@@ -494,3 +494,20 @@ def test_subnets_are_found_by_what_their_network_is(cloud):
     for name in ("shared", "router:external"):
         assert subnet in cloud.admin.get(f"{V2}/subnets?{name}=false").text
         assert subnet not in cloud.admin.get(f"{V2}/subnets?{name}=true").text
+
+
+def test_a_nul_is_refused_by_the_name_of_its_field(cloud):
+    answer = cloud.demo.post("/network/v2.0/networks", {"network": {"description": "a\0b"}})
+    assert answer.status_code == 400 and "description" in answer.text
+    assert cloud.demo.get("/network/v2.0/networks?name=a%00b").json() == {"networks": []}
+
+
+def test_the_links_of_a_page_lead_back_and_forth(cloud):
+    for _ in range(3):
+        assert cloud.admin.post("/network/v2.0/networks", {"network": {"name": "paged"}}).ok
+    page, ids = cloud.admin.get("/network/v2.0/networks?name=paged&limit=1&sort_key=status").json(), []
+    for way in ("next", "next", "previous", "next"):
+        [href] = [link["href"] for link in page["networks_links"] if link["rel"] == way]
+        page = cloud.admin.get(href.removeprefix(cloud.url)).json()
+        ids += [one["id"] for one in page["networks"]]
+    assert ids[0] < ids[1] and ids[2:] == ids[:2]

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.controller.db.base_table import DATABASE
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
+
+pytestmark = pytest.mark.once
 
 GROUP = {"server_group": {"name": "g", "policies": ["affinity"]}}
 
 
 def test_on_a_full_disk_it_is_507_and_nothing_was_changed(cloud):
     def pages(most):  # SQLite's own bound on the file: what it says at it is what it says on a full disk
-        cloud.store.read(lambda: DATABASE.execute_sql(f"PRAGMA max_page_count = {most}").fetchall())
+        cloud.store.maintain(lambda: DATABASE.execute_sql(f"PRAGMA max_page_count = {most}").fetchall())
 
     large = {"name": "large", "note": "x" * 60_000}
     demo = cloud.demo

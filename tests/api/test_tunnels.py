@@ -15,12 +15,15 @@ import pytest
 from gevent.event import Event
 from served import PASSWORD
 
-from nova0 import websocket
+from nova0 import config, websocket
 from nova0.cli.cloud import clouds
 from nova0.controller import tls
 from nova0.controller.api.application import make_app
-from nova0.controller.api.http.server import serve
+from nova0.controller.api.http.server import listen, serve
 from nova0.host.network import tunnels
+from nova0.processes.api_workers.pool import Pool
+from nova0.processes.api_workers.shared import Settings
+from tests import stores
 from tests.unit.host.lab import eventually
 
 pytestmark = pytest.mark.slow
@@ -137,6 +140,27 @@ def test_twenty_megabytes_go_there_and_back_unchanged(guest, tunnel):
     assert made.reads() == data
     writing.get()
     assert made.ends() == (0, "")
+
+
+def test_so_they_do_through_an_api_worker(cloud, guest, tunnel, stack, tmp_path):
+    config.load([])
+    files, listener, folder = (
+        tls.ensure(tmp_path / "tls", ["127.0.0.1"]),
+        listen("127.0.0.1", 0),
+        cloud.services.state_dir,
+    )
+    url, store = f"https://127.0.0.1:{listener.getsockname()[1]}", stores.location(folder / "store.sqlite")
+    pool = Pool(
+        cloud.services,
+        listener,
+        Settings(count=1, store=store, state_dir=folder, public_url=url, tls=(files.certificate, files.key)),
+    )
+    stack.callback(pool.stop)
+    pool.start()
+    data = os.urandom(5_000_000)
+    made = tunnel(guest(echo), url, tmp_path / "tls" / "ca.pem")
+    gevent.spawn(made.sends, data, last=True)
+    assert made.reads() == data and made.ends() == (0, "")
 
 
 def test_so_they_do_through_tls(cloud, guest, tunnel, stack, monkeypatch, tmp_path):

@@ -18,8 +18,8 @@ from served import PASSWORD, served  # noqa: E402
 
 from nova0.controller.api import network  # noqa: E402
 from nova0.controller.db import migrations  # noqa: E402
-from nova0.controller.db.store import Store  # noqa: E402
 from nova0.controller.identity.bootstrap import bootstrap  # noqa: E402
+from tests import stores  # noqa: E402
 
 ADDITIONS = Path(__file__).parents[1] / "additions/network"
 
@@ -32,7 +32,7 @@ def add() -> None:
 
 def main(folder: Path) -> None:
     add()
-    store = Store(folder / "store.sqlite")
+    store = stores.open_store(folder / "store.sqlite")
     bootstrap(store, PASSWORD)
     store.close()
     with served(folder / "store.sqlite", folder) as cloud:

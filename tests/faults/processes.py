@@ -19,9 +19,11 @@ from typing import Any
 import gevent
 import requests
 
+from nova0.controller.db.backends import Location
 from nova0.mesh.membership.joining import join, mint_token
 from nova0.mesh.settings import MeshSettings
 from nova0.mesh.trust import identity
+from tests import stores
 
 
 def free_port() -> int:
@@ -87,7 +89,8 @@ class Process:
 class Cloud:
     """A controller `ctl` and hosts lab1..labN."""
 
-    def __init__(self, folder: Path, hosts: int = 1, **host_options: str) -> None:
+    def __init__(self, folder: Path, hosts: int = 1, store: Location | None = None, **host_options: str) -> None:
+        self.store = store or stores.location(folder / "ctl/store.sqlite")
         self.folder = folder
         self.port, self.door = free_port(), free_port()
         self.url = f"http://127.0.0.1:{self.port}"
@@ -99,6 +102,7 @@ class Cloud:
             "controller",
             NOVA0_API__OSAPI_LISTEN_PORT=str(self.port),
             NOVA0_MESH__DOOR_PORT=str(self.door),
+            **stores.options(self.store),
         )
         self.hosts = [Process(self, f"lab{n + 1}", "host", **host_options) for n in range(hosts)]
         self.session = requests.Session()
@@ -140,11 +144,27 @@ class Cloud:
         self.session.headers["X-OpenStack-Nova-API-Version"] = "2.37"
         self.project = answer.json()["token"]["project"]["id"]
 
+    def boot_body(self, name: str) -> dict[str, Any]:
+        body = {"name": name, "imageRef": self.image, "flavorRef": self._flavor(), "networks": [{"uuid": self.network}]}
+        return {"server": body}
+
+    def check(self, run: str = "") -> dict[str, dict[str, Any]]:
+        """All servers, once no operation is left: none is stuck, and guests, claims and addresses are those of the
+        ACTIVE ones, each once."""
+        until(lambda: not self.unfinished(), 60, f"{run}: no operation is left")
+        servers = self.servers()
+        states = {(one["status"], one["OS-EXT-STS:task_state"]) for one in servers.values()}
+        assert states <= {("ACTIVE", None), ("ERROR", None)}, run
+        active = sorted(uuid for uuid, found in servers.items() if found["status"] == "ACTIVE")
+        assert sorted(uuid for uuids in self.guests().values() for uuid in uuids) == active, run
+        assert sorted(uuid for uuid, _ in self.claims()) == sorted(self.addresses()) == active, run
+        assert self._query("SELECT sum(servers) FROM host") == [(len(active),)], run
+        return servers
+
     def boot(self, name: str = "s") -> str | None:
         """The id once acknowledged with 202; None when the controller died before it answered."""
-        body = {"name": name, "imageRef": self.image, "flavorRef": self._flavor(), "networks": [{"uuid": self.network}]}
         try:
-            answer = self.session.post(f"{self.url}/v2.1/servers", json={"server": body}, timeout=10)
+            answer = self.session.post(f"{self.url}/v2.1/servers", json=self.boot_body(name), timeout=10)
         except requests.RequestException:
             return None
         assert answer.status_code == 202, answer.text
@@ -202,13 +222,7 @@ class Cloud:
         return self._query("SELECT kind, state, step, subject FROM operation WHERE state IN ('ready', 'running')")
 
     def _query(self, sql: str) -> list[Any]:
-        import sqlite3
-
-        connection = sqlite3.connect(f"file:{self.folder}/ctl/store.sqlite?mode=ro", uri=True)
-        try:
-            return connection.execute(sql).fetchall()
-        finally:
-            connection.close()
+        return stores.sql(self.store, sql)
 
     def _flavor(self) -> str:
         if not hasattr(self, "_nano"):

@@ -89,6 +89,7 @@ def log_of(process):
 
 
 @pytest.mark.slow
+@pytest.mark.once
 def test_a_store_that_cannot_grow_answers_507_and_goes_on_by_itself(cloud):
     """threat: a full disk loses what was asked, or needs a restart."""
     kept = cloud.boot("kept")
@@ -113,6 +114,7 @@ def test_a_store_that_cannot_grow_answers_507_and_goes_on_by_itself(cloud):
 
 
 @pytest.mark.slow
+@pytest.mark.once
 def test_work_under_way_waits_for_room_and_loses_nothing(tmp_path):
     """threat: a full disk fails servers that were promised."""
     cloud = Cloud(tmp_path, hosts=1, NOVA0_FAKE__DELAYS="define:2,start:2")
@@ -132,6 +134,7 @@ def test_work_under_way_waits_for_room_and_loses_nothing(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.root
+@pytest.mark.once
 def test_a_full_file_system_is_507_everywhere_and_an_upload_leaves_nothing(small_disk):
     cloud = Cloud(small_disk, hosts=0)
     try:

@@ -7,7 +7,7 @@ import pytest
 from tests.faults import honest
 from tests.faults.processes import Cloud
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.once]
 NOISE_S = 0.1  # a moment in which the machine did something else
 
 

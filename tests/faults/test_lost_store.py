@@ -11,6 +11,8 @@ import pytest
 
 from tests.faults.processes import free_port
 
+pytestmark = pytest.mark.once
+
 
 @pytest.fixture
 def nova0(tmp_path):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-import sqlite3
 import subprocess
 import sys
 
 import pytest
 
+from tests import stores
 from tests.faults.processes import Cloud, until
 
 SERVERS = 5
@@ -52,9 +52,8 @@ def nova0(cloud, *words, code=0):
 def test_a_lying_controller_gets_no_guest_removed_until_a_person_says_so(cloud, tmp_path):
     servers = booted(cloud)
     cloud.controller.end()
-    with sqlite3.connect(cloud.folder / "ctl/store.sqlite") as store:
-        store.execute("UPDATE instance SET host = 'elsewhere', generation = generation + 3")
-        store.execute("DELETE FROM claim")
+    stores.sql(cloud.store, "UPDATE instance SET host = 'elsewhere', generation = generation + 3")
+    stores.sql(cloud.store, "DELETE FROM claim")
     (tmp_path / "lies").mkdir()
     (tmp_path / "lies/sitecustomize.py").write_text(WITHOUT_DELETES)
     cloud.controller.options["PYTHONPATH"] = str(tmp_path / "lies")

@@ -25,7 +25,7 @@ from tests.faults.processes import until
 from tests.power_cut import WAYS, Disk
 from tests.upgrade.cloud import Cloud, lost
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.once]
 
 BEGIN = """
 from gevent import monkey; monkey.patch_all()
@@ -82,11 +82,11 @@ told(); os.read(0, 1)
 def test_a_store_keeps_what_it_acknowledged(disk, way):
     program = """
 from nova0.controller.db.operation_tables import OutboxRow
-from nova0.controller.db.store import Store
-store = Store(folder / "store.sqlite")
+from nova0.controller.db.backends.sqlite import SqliteStore
+store = SqliteStore(folder / "store.sqlite")
 for n in itertools.count(store.read(lambda: OutboxRow.select().count())):
     store.write(lambda: OutboxRow.create(event_type=f"e{n}", payload={"x": "y" * 20_000}))
-    if n % 20 == 0: store.read(store._overwritten)
+    if n % 20 == 0: store.maintain(store._overwritten)
     told(n)
 """
     for _ in range(2):  # the second goes on with what the first left

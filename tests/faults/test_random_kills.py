@@ -10,7 +10,7 @@ import gevent
 import pytest
 
 from nova0.objects.states import PowerState
-from tests.faults.processes import Cloud, until
+from tests.faults.processes import Cloud
 
 BOOTS = int(os.environ.get("NOVA0_KILL_BOOTS", "200"))
 
@@ -48,13 +48,8 @@ def test_boots_survive_a_controller_killed_at_random(tmp_path):
             found = cloud.rested(server, 120)
             assert found is not None, f"seed {seed}: {server} was acknowledged and is lost"
             assert found["status"] in ("ACTIVE", "ERROR"), f"seed {seed}"
-        until(lambda: not cloud.unfinished(), 60, "no operation is left")
-        servers = cloud.servers()
-        active = sorted(uuid for uuid, found in servers.items() if found["status"] == "ACTIVE")
-        guests = sorted(uuid for uuids in cloud.guests().values() for uuid in uuids)
-        assert guests == active, f"seed {seed}: each ACTIVE server has exactly one guest"
-        assert sorted(claim[0] for claim in cloud.claims()) == active
-        assert sorted(cloud.addresses()) == active
+        servers = cloud.check(f"seed {seed}")
+        active = [uuid for uuid, found in servers.items() if found["status"] == "ACTIVE"]
         assert all(
             found["OS-EXT-STS:power_state"] == PowerState.RUNNING
             for found in servers.values()

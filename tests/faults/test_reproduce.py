@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.once
+
 REPO = Path(__file__).resolve().parents[2]
 ATTACKS = sorted(path.stem for path in (REPO / "scripts/reproduce.d").glob("*.py") if path.stem != "world")
 TESTS = {  # of those that are a test of the suite already

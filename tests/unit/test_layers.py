@@ -98,6 +98,7 @@ def test_an_import_counts_wherever_it_stands(tmp_path):
         ("host", ["nova0.controller", "peewee"]),
     ],
 )
+@pytest.mark.covers("S189")
 def test_a_process_loads_nothing_of_the_other_process(process, never):
     script = f"import sys; from nova0.processes import lifecycle; lifecycle._load({process!r}); "
     script += f"print([m for m in {never!r} if m in sys.modules])"

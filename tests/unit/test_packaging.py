@@ -54,7 +54,7 @@ def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
                 imported.add(node.module.partition(".")[0])
     foreign = imported - set(sys.stdlib_module_names) - {"nova0"}
     with_others = {"greenlet", "libvirt_qemu"}  # come with gevent and libvirt-python
-    extras = ("libvirt", "large", "plot")
+    extras = ("libvirt", "large", "plot", "postgresql")
     assert foreign - declared(*extras) - with_others == set()
     assert declared(*extras) - foreign == set()
 

@@ -17,6 +17,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from nova0.controller.db.base_table import declared
 from tests.faults.processes import until
 from tests.upgrade import fixture
 from tests.upgrade.cloud import MACHINES, Api, Cloud
@@ -25,7 +26,10 @@ PASSWORD = "a password of tests"
 BYTES = b"an image of a few words\n" * 100
 FOR_EVER = "start:100000,remove:100000"  # seconds that hosts take for what is under way at the end
 # what nothing in nova0 writes yet, so that its table has a row to migrate, too
-BY_HAND = """INSERT INTO outbox (event_type, payload, created_at) VALUES ('test', '{"a": 1}', 1.5)"""
+BY_HAND = (
+    """INSERT INTO outbox (event_type, payload, created_at) VALUES ('test', '{"a": 1}', 1.5)""",
+    "INSERT INTO debt (host, method, arguments, created_at) VALUES ('away', 'delete', '[]', 1.5)",
+)
 
 
 def main() -> int:
@@ -67,7 +71,8 @@ def use(cloud: Cloud) -> dict[str, Any]:
     cloud.gone(demo, past)
     cloud.down()
     cloud.nova0("lab1", "manage", "db", "purge", "--days", "0", "--yes")
-    in_store(cloud, BY_HAND)
+    for statement in BY_HAND:
+        in_store(cloud, statement)
     cloud.up()
     going, deleted = cloud.boot(demo, "going"), cloud.boot(demo, "deleted")
     demo("DELETE", f"/v2.1/servers/{deleted}")
@@ -162,7 +167,7 @@ def in_store(cloud: Cloud, question: str) -> list[Any]:
 
 
 def empty_tables(cloud: Cloud) -> list[str]:
-    tables = [name for (name,) in in_store(cloud, "SELECT name FROM sqlite_master WHERE type = 'table'")]
+    tables = [table._meta.table_name for table in declared()]
     return [name for name in tables if not in_store(cloud, f'SELECT 1 FROM "{name}" LIMIT 1')]
 
 

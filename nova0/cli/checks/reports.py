@@ -3,12 +3,9 @@ read takes out its host, and what a host cannot mend by itself waits for a perso
 
 from __future__ import annotations
 
-import sqlite3
-from contextlib import closing
-from urllib.parse import quote
-
 import msgspec
 
+from nova0.cli.failure import Failure
 from nova0.drivers.findings import WARNING, Finding, Look
 
 MOST = 8  # troubles of one host that are shown
@@ -16,13 +13,13 @@ MOST = 8  # troubles of one host that are shown
 
 def check(look: Look) -> list[Finding]:
     """Where no store is, or none that this user may read, of this machine alone."""
+    from nova0.cli.store import access
     from nova0.objects.host import HostState
 
-    path = look.state_path / "store.sqlite"
     try:
-        with closing(sqlite3.connect(f"file:{quote(str(path))}?mode=ro", uri=True, timeout=2.0)) as store:
-            rows = store.execute("SELECT host, state FROM host ORDER BY host").fetchall()
-    except sqlite3.Error:
+        with access.snapshot(look.state_path) as store:
+            rows = store.rows("SELECT host, state FROM host ORDER BY host")
+    except (Failure, OSError):
         rows = _own(look)
     found = []
     for host, state in rows:

@@ -5,10 +5,9 @@ from __future__ import annotations
 
 import os
 import shutil
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
+from nova0.cli.failure import Failure
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
 
 WAL_WARNS_MB = 256  # SQLite begins it again long before, unless a reader never ends
@@ -16,6 +15,7 @@ ROOM_BLOCKS_MB, ROOM_WARNS_MB = 16, 128  # commits go on in less than the machin
 
 
 def check(look: Look) -> list[Finding]:
+    from nova0.config import CONF
     from nova0.controller.db import witness
 
     path = witness.store_of(look.state_path)
@@ -23,28 +23,40 @@ def check(look: Look) -> list[Finding]:
         held = witness.read(look.state_path)
     except OSError:
         return []  # of another user: the other subjects say so
+    if CONF.store:
+        return [_store(look), *_clock(look)]
     if held is None and not os.path.lexists(path):
         return []  # no controller was ever here
-    return [_store(look, path), _room(path), *_wal(path), *_clock(path)]
+    return [_store(look), _room(path), *_wal(path), *_clock(look)]
 
 
-def _store(look: Look, path: Path) -> Finding:
-    from nova0.controller.db import witness
+def _store(look: Look) -> Finding:
+    from nova0.controller.db import backends, witness
+    from nova0.controller.db.store import StoreUnavailable
     from nova0.controller.db.witness import StoreRefused
 
     restore = "put a backup back (docs/backup.md); or nova0 up --new-store, to start over"
     try:
-        found = witness.look(path, write=False)
+        location = backends.configured(look.state_path)
+        path = backends.connect(location).shown
+        found = witness.look(location, write=False)
         held = witness.read(look.state_path)
+    except StoreUnavailable as error:
+        return Finding("store", BLOCKS, str(error), "see docs/postgresql.md")
     except StoreRefused as refused:
-        return Finding("store", BLOCKS, refused.message, restore)
+        return Finding(
+            "store", BLOCKS, refused.message, restore if isinstance(location, Path) else "see docs/postgresql.md"
+        )
     if found is None:
         ran = held is not None and not held.new_wanted
-        state = "is empty" if path.exists() else "is gone"
+        state = "is gone" if isinstance(location, Path) and not location.exists() else "is empty"
         if ran:
             return Finding("store", BLOCKS, f"{path} {state}, but this cloud had a store", restore)
         return Finding("store", OK, "none yet: the next start makes it")
-    about = f"{found.store_id[:8] or 'no id yet'}, commit {found.mark}, {path.stat().st_size >> 20} MB"
+    if found.copy_of:
+        return Finding("store", BLOCKS, f"{path} is a copy that was not finished", "the same nova0 store copy again")
+    where = f"{location.stat().st_size >> 20} MB" if isinstance(location, Path) else f"in {path}"
+    about = f"{found.store_id[:8] or 'no id yet'}, commit {found.mark}, {where}"
     if held is not None and held.store_id and held.store_id != found.store_id:
         return Finding(
             "store",
@@ -89,15 +101,16 @@ def _wal(path: Path) -> list[Finding]:
     return [Finding("store's journal", WARNING, f"{size_mb} MB wait in {path}-wal", remedy)]
 
 
-def _clock(path: Path) -> list[Finding]:
+def _clock(look: Look) -> list[Finding]:
     """What the store last saw of the clock against what it is now."""
     from nova0 import clock
+    from nova0.cli.store import access
     from nova0.controller.db import steady_clock
 
     try:
-        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)) as store:
-            row = store.execute("SELECT value FROM fact WHERE name = ?", (steady_clock.NAME,)).fetchone()
-    except sqlite3.Error:
+        with access.snapshot(look.state_path) as store:
+            row = store.execute_sql("SELECT value FROM fact WHERE name = ?", (steady_clock.NAME,)).fetchone()
+    except (Failure, OSError):
         return []
     kept = steady_clock.read(row[0]) if row else None
     if kept is None:

@@ -58,13 +58,18 @@ def up(args: argparse.Namespace) -> int:
 
 def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
     """The operator's word on a store that a start refuses."""
-    from nova0.controller.db import witness
+    from nova0.cli.store import access
+    from nova0.controller.db import backends, witness
 
     if args.new_store and args.this_store:
         raise Failure("--new-store and --this-store contradict each other: choose one", code=2)
     if args.this_store:
         witness.want_this(state_path)
         return
+    with access.refusals():
+        location = backends.configured(state_path)
+        if not isinstance(location, Path) and witness.look(location) is not None:
+            raise Failure("nova0 empties no database: for --new-store name an empty one in the option store")
     asking.confirm(
         f"begin with an empty store in {state_path}? What was in the old one (servers, networks, images, users) is "
         "known no more; guests run on, and are left alone.",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import sqlite3
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +16,8 @@ from nova0.cli.cluster import held_guests, take_down
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings, state
 from nova0.cli.machine import role as roles
+from nova0.cli.store import access
+from nova0.config import CONF
 from nova0.crashpoints import crash_point
 from nova0.mesh.errors import MeshError
 
@@ -85,6 +86,8 @@ def destroy(args: argparse.Namespace) -> int:
         print(line)
     for line in state.remove(state_path):
         print(f"removed: {line}")
+    if CONF.store:
+        print("kept: the store's database in PostgreSQL; `dropdb` there removes it")
     if there.elsewhere:
         print(f"on {', '.join(there.elsewhere)}: `nova0 leave --without-controller`")
     return 0
@@ -126,18 +129,17 @@ def _count(state_path: Path, answering: set[str]) -> Counted:
         tombstones = Tombstones(identity.load(state_path / "mesh"))
         here = peer_files.hosts_let_in(state_path / "mesh/peers", tombstones)
         out = set(tombstones.for_good) - here - answering
-    path = state_path / "store.sqlite"
-    if not path.exists():
+    if not CONF.store and not (state_path / "store.sqlite").exists():
         return Counted([], 0, [], 0, 0)
     try:
-        with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True, timeout=10)) as store:
+        with access.snapshot(state_path) as store:
             query = "SELECT name, project_id FROM instance WHERE deleted_at IS NULL ORDER BY id"
-            servers = store.execute(query).fetchall()
-            hosts = [name for (name,) in store.execute("SELECT host FROM host ORDER BY host")]
-            images = store.execute("SELECT count(*) FROM image WHERE deleted_at IS NULL").fetchone()[0]
-            networks = store.execute("SELECT count(*) FROM network").fetchone()[0]
-    except sqlite3.Error as error:
-        raise Failure(f"{path} cannot be read ({error}): nothing was removed") from error
+            servers = store.execute_sql(query).fetchall()
+            hosts = [name for (name,) in store.execute_sql("SELECT host FROM host ORDER BY host")]
+            images = store.execute_sql("SELECT count(*) FROM image WHERE deleted_at IS NULL").fetchone()[0]
+            networks = store.execute_sql("SELECT count(*) FROM network").fetchone()[0]
+    except Failure as error:
+        raise Failure(f"the store cannot be read ({error.message}): nothing was removed") from error
     names = ["".join(c if c.isprintable() else "?" for c in name) for name, _ in servers]
     others = [name for name in hosts if name != me and name not in out]
     return Counted(names, len({project for _, project in servers}), others, images, networks)

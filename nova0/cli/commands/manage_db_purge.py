@@ -33,7 +33,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     import datetime
     import time
-    from pathlib import Path
+    from contextlib import closing
 
     import gevent
 
@@ -41,27 +41,19 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import show_json
+    from nova0.cli.store import access
+    from nova0.config import CONF
     from nova0.controller import upkeep
-    from nova0.controller.db import ageing, slow_clock
-    from nova0.controller.db.store import Store
+    from nova0.controller.db import ageing, backends, slow_clock
 
-    conf = settings.load(args)
-    days = conf.deleted_rows_days if args.days is None else args.days
+    state_path = settings.state_path(args)
+    days = CONF.deleted_rows_days if args.days is None else args.days
     if args.days is None and not days:
         raise Failure("deleted_rows_days is 0, which keeps rows for ever: say --days", code=2)
-    path = Path(conf.state_path) / "store.sqlite"
-    try:
-        size = path.stat().st_size
-    except PermissionError:
-        raise Failure(f"{path} is for root, or the user nova0 runs as: use sudo") from None
-    except FileNotFoundError:
-        raise Failure(f"no store in {path.parent}: run this on a controller (see `nova0 agents`)") from None
-    if not size:
-        raise Failure(f"{path} is empty: `nova0 doctor` says what that means")
     cutoff = time.time() - days * upkeep.DAY_S
     before = datetime.datetime.fromtimestamp(cutoff, datetime.UTC)
-    store = Store(path)
-    try:
+    with access.refusals(), closing(backends.open_store(access.own(state_path))) as store:
+        size = store.size()
         found = store.read(lambda: ageing.count(cutoff))
         ahead_s = time.time() - store.read(slow_clock.shown)
         counts = ", ".join(f"{number} {name}" for name, number in found.items() if number) or "nothing"
@@ -84,9 +76,7 @@ def run(args: argparse.Namespace) -> int:
             answer["removed"] = dict(purge.removed)
         if not args.dry_run:
             ageing.give_back(store, lambda: gevent.sleep(upkeep.PAUSE_S))
-    finally:
-        store.close()
-    after = path.stat().st_size
+        after = store.size()
     answer["bytes"] = {"before": size, "after": after}
     if args.json:
         show_json(answer)

@@ -101,6 +101,12 @@ def stop(state_path: Path) -> list[str]:
     return stopped
 
 
+def stop_one(state_path: Path, name: str) -> None:
+    """If it runs. A supervisor starts it again."""
+    if pid := holder(state_path, name):
+        _end(state_path, name, pid, STOP_WITHIN_S)
+
+
 def _end(state_path: Path, name: str, pid: int, wait_s: float) -> None:
     for number, timeout_s in ((signal.SIGTERM, wait_s), (signal.SIGKILL, 5.0)):
         try:

@@ -19,9 +19,24 @@ from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.identity.tokens import Tokens
+from nova0.controller.quota.images import Uploads
 from nova0.controller.services import Services
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
+
+
+def load() -> None:
+    """Import every resource's file now, so that `make_app` is quick."""
+    for package in (compute, identity, image, own, mesh, network):
+        list(routes_of(package))
+
+
+def add_shared(services: Services) -> None:
+    """What all requests of a controller share, where it is not there yet. API workers have stand-ins for each."""
+    services.extras.setdefault("attempts", Attempts())
+    services.extras.setdefault("uploads", Uploads())
+    if "long_poll" not in services.extras:
+        services.extras["long_poll"] = LongPoll(services.store)
 
 
 def make_app(services: Services) -> WsgiApp:
@@ -29,11 +44,8 @@ def make_app(services: Services) -> WsgiApp:
 
     Makes the token key file in services.state_dir if absent.
     """
-    tokens = Tokens(services.store, services.state_dir)
-    services.extras.setdefault("tokens", tokens)
-    services.extras.setdefault("attempts", Attempts())
-    if "long_poll" not in services.extras:
-        services.extras["long_poll"] = LongPoll(services.store)
+    add_shared(services)
+    tokens = services.extras.setdefault("tokens", Tokens(services.store, services.state_dir))
     compute_routes = routes_of(compute)
 
     def service(name: str, mount: str, routes: Iterable[Route], **kind: Any) -> tuple[str, Service]:

@@ -10,14 +10,13 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.request import Query, Request
 from nova0.controller.errors import ApiError
 from nova0.controller.numbers import whole
-from nova0.native import offload
 
 T = TypeVar("T")
 MAX_LIMIT = 1000  # items a page; more is cut to it
+EVERYTHING = 10**9
 QUERY = {"limit": v.TEXT, "marker": v.TEXT}  # add to a route's query
 SORTED_QUERY = QUERY | {"sort_key": v.TEXT, "sort_dir": v.TEXT}
-SORT_KEYS_MOST = 32  # each sorts everything once
-FEW = 1000  # things sorted on the loop; more on a thread
+SORT_KEYS_MOST = 32
 
 
 def limit_of(query: Query, most: int = MAX_LIMIT) -> int:
@@ -72,24 +71,6 @@ def _ways(ways: list[str]) -> bool:
     return True
 
 
-def ordered(items: Sequence[T], keys: list[tuple[str, str]], value_of: Callable[[T, str], Any]) -> list[T]:
-    """`items` sorted by several keys, the first the strongest; None sorts before everything."""
-    return _ordered(items, keys, value_of) if len(items) <= FEW else offload(_ordered, items, keys, value_of)
-
-
-def _ordered(items: Sequence[T], keys: list[tuple[str, str]], value_of: Callable[[T, str], Any]) -> list[T]:
-    result = list(items)
-    for key, way in reversed(keys):
-        result.sort(key=lambda item, k=key: _sortable(value_of(item, k)), reverse=way == "desc")  # type: ignore[misc]
-    return result
-
-
-def _sortable(value: Any) -> tuple[Any, ...]:
-    if value is None:
-        return (0,)
-    return (1, value) if isinstance(value, (int, float)) else (2, str(value))
-
-
 def next_url(request: Request, marker: str, limit: int) -> str:
     """This request's own URL with `marker` moved on, absolute."""
     return _url(request, _moved(request, marker, limit))
@@ -103,7 +84,7 @@ def _moved(request: Request, marker: str, limit: int, **more: str) -> str:
     pairs = [
         (name, value) for name in request.query for value in request.query.all(name) if name not in ("marker", "limit")
     ]
-    pairs = [(name, value) for name, value in pairs if name not in more]
+    pairs = [(name, value) for name, value in pairs if name != "page_reverse"]
     return urlencode([("limit", str(limit)), *pairs, ("marker", marker), *more.items()])
 
 
@@ -134,25 +115,19 @@ def cut_by_bytes(page: Sequence[T], more: bool, length: Callable[[T], int]) -> t
     return page, more
 
 
-def network_page(
-    request: Request, name: str, items: list[T], id_of: Callable[[T], str], view: Callable[[T], Any]
-) -> dict[str, Any]:
-    """Neutron's page: {name: [...], name_links: [next, previous]} with limit, marker, page_reverse."""
-    query = request.query
-    reverse = (query.get("page_reverse") or "").lower() in ("true", "1")
-    asked = limit_of(query, most=10**9)
-    if "limit" not in query or asked == 0:
-        return {name: [view(item) for item in after_marker(items, query.get("marker"), id_of, missing=404)]}
-    line = list(reversed(items)) if reverse else items
-    page, more = cut(after_marker(line, query.get("marker"), id_of, missing=404), asked)
-    shown = list(reversed(page)) if reverse else list(page)
+def network_window(query: Query) -> tuple[int, bool]:
+    """Neutron's limit, where none or 0 is everything, and whether the page is the one before the marker."""
+    limit = limit_of(query, most=EVERYTHING) or EVERYTHING
+    return limit, limit < EVERYTHING and (query.get("page_reverse") or "").lower() in ("true", "1")
+
+
+def network_page(request: Request, name: str, page: dict[str, Any], more: bool) -> dict[str, Any]:
+    """Neutron's {name: [...], name_links: [next, previous]} of id -> what is shown, leading away from the marker."""
+    limit, reverse = network_window(request.query)
+    ids = list(reversed(page) if reverse else page)
     links = []
-    if shown and (more or reverse):
-        links.append({"rel": "next", "href": _url(request, _moved(request, id_of(shown[-1]), asked))})
-    if shown and ((query.get("marker") and not reverse) or (reverse and more)):
-        back = _moved(request, id_of(shown[0]), asked, page_reverse="True")
-        links.append({"rel": "previous", "href": _url(request, back)})
-    answer: dict[str, Any] = {name: [view(item) for item in shown]}
-    if links:
-        answer[f"{name}_links"] = links
-    return answer
+    if ids and (more or reverse):
+        links.append({"rel": "next", "href": _url(request, _moved(request, ids[-1], limit))})
+    if ids and limit < EVERYTHING and (more if reverse else request.query.get("marker")):
+        links.append({"rel": "previous", "href": _url(request, _moved(request, ids[0], limit, page_reverse="True"))})
+    return {name: [page[id] for id in ids]} | ({f"{name}_links": links} if links else {})

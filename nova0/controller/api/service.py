@@ -114,7 +114,7 @@ class Service:
             except StoreDamaged as error:
                 return self._error(ApiError(500, error.message))
             except StoreUnavailable as error:
-                return self._error(ApiError(507 if error.full else 503, error.message))
+                return self._error(ApiError(507 if error.full else 503, error.message, headers={"Retry-After": "5"}))
             except OSError as error:
                 if not atomic_file.is_full(error):
                     return self._unexpected()

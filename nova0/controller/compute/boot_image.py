@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.errors import BadRequest
@@ -48,8 +50,8 @@ def find(image_id: str, context: RequestContext) -> ImageRow | None:
     return None
 
 
-def visible(context: RequestContext) -> list[ImageRow]:
-    """All images a list shows the caller."""
+def visible(context: RequestContext) -> Any:
+    """A select of all images a list shows the caller."""
     mine = ImageRow.owner == context.project_id
     query = ImageRow.select().where(ImageRow.deleted_at.is_null(), ~ImageRow.hidden)
     if not context.is_admin:
@@ -57,4 +59,4 @@ def visible(context: RequestContext) -> list[ImageRow]:
             ImageMemberRow.member_id == context.project_id, ImageMemberRow.status == "accepted"
         )
         query = query.where(mine | (ImageRow.visibility == "public") | ImageRow.id.in_(accepted))
-    return list(query)
+    return query

@@ -16,7 +16,9 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from nova0.controller import numbers
 from nova0.controller.db.compute_tables import KeypairRow
+from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 
 GENERATED_BITS = 2048
@@ -68,8 +70,9 @@ def get(user_id: str, name: str) -> KeypairRow:
     return row
 
 
-def listed(user_id: str) -> list[KeypairRow]:
-    return list(KeypairRow.select().where(KeypairRow.user_id == user_id).order_by(KeypairRow.name))
+def listed(user_id: str, marker: str | None = None, limit: int = numbers.MOST - 1) -> tuple[list[KeypairRow], bool]:
+    """By name, and whether more remain. ApiError 400: unknown marker."""
+    return Order([], KeypairRow.name).page(KeypairRow.select().where(KeypairRow.user_id == user_id), marker, limit)
 
 
 def _certified(private: rsa.RSAPrivateKey) -> tuple[str, str, str]:

@@ -1,13 +1,11 @@
-"""Choosing and ordering servers for a list: SQL for what columns say, then a look at each for the rest.
-
-Runs inside a transaction of the store. Reads narrow tuples first and full rows only for the page asked for.
+"""Choosing and ordering servers for a list. SQL filters, sorts and pages; a regular expression, which is RE2's and no
+database's, is tried on one piece of the rest after the other until the page is full.
 """
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,34 +13,34 @@ import re2
 from peewee import Expression
 
 from nova0.controller.compute import instances
-from nova0.controller.db.base_table import part as json_part
 from nova0.controller.db.compute_tables import InstanceRow as I
+from nova0.controller.db.sql.pages import TRUE, Order, Position, all_of
 from nova0.controller.errors import BadRequest
 
 SORT_COLUMNS: dict[str, Any] = {
-    "access_ip_v4": json_part(I.spec, "$.access_ip_v4"),
-    "access_ip_v6": json_part(I.spec, "$.access_ip_v6"),
-    "auto_disk_config": json_part(I.spec, "$.disk_config"),
+    "access_ip_v4": I.access_ip_v4,
+    "access_ip_v6": I.access_ip_v6,
+    "auto_disk_config": I.disk_config,
     "availability_zone": I.availability_zone,
-    "config_drive": json_part(I.spec, "$.config_drive"),
+    "config_drive": I.config_drive,
     "created_at": I.created_at,
-    "display_description": json_part(I.spec, "$.description"),
+    "display_description": I.description,
     "display_name": I.name,
     "host": I.host,
     "hostname": I.hostname,
     "image_ref": I.image_id,
     "instance_type_id": I.flavor_id,
-    "kernel_id": json_part(I.spec, "$.image.properties.kernel_id"),
-    "key_name": json_part(I.spec, "$.keypair.name"),
-    "launch_index": json_part(I.spec, "$.launch_index"),
+    "kernel_id": I.kernel_id,
+    "key_name": I.key_name,
+    "launch_index": I.launch_index,
     "launched_at": I.launched_at,
     "locked_by": I.locked_by,
     "node": I.node,
     "power_state": I.power_state,
     "progress": I.progress,
     "project_id": I.project_id,
-    "ramdisk_id": json_part(I.spec, "$.image.properties.ramdisk_id"),
-    "root_device_name": json_part(I.spec, "$.root_device_name"),
+    "ramdisk_id": I.ramdisk_id,
+    "root_device_name": I.root_device_name,
     "task_state": I.task_state,
     "terminated_at": I.terminated_at,
     "updated_at": I.updated_at,
@@ -51,6 +49,7 @@ SORT_COLUMNS: dict[str, Any] = {
     "vm_state": I.vm_state,
 }
 ADMIN_SORT_COLUMNS = {"host", "node"}
+TRIED = 2000  # servers on which a regular expression is tried in one transaction
 _PATTERN_MOST = 255
 _PATTERN_MEMORY_BYTES = 256 * 1024  # of the automaton: a pattern that needs more is refused
 _PATTERN_MOST_STEPS = 1000  # of RE2's program: the time of one search is at most so many times the text
@@ -66,91 +65,56 @@ class Asked:
     name: str | None = None
     ip: str | None = None
     ip6: str | None = None
-    tags_all: frozenset[str] = frozenset()
-    tags_any: frozenset[str] = frozenset()
-    tags_not_all: frozenset[str] = frozenset()
-    tags_not_any: frozenset[str] = frozenset()
-    metadata: dict[str, str] = field(default_factory=dict)
     sort: list[tuple[str, str]] = field(default_factory=lambda: [("created_at", "desc"), ("uuid", "desc")])
     marker: str | None = None
     limit: int = 1000
     in_project: str | None = None  # None: all
 
 
-def select(asked: Asked) -> tuple[list[str], bool]:
-    """The uuids of the page, and whether more remain. Raises BadRequest: unknown marker, bad pattern."""
-    order = [SORT_COLUMNS[key].desc() if way == "desc" else SORT_COLUMNS[key].asc() for key, way in asked.sort]
-    by_tags = asked.tags_all or asked.tags_any or asked.tags_not_all or asked.tags_not_any
-    wide = [column for column, read in ((I.name, asked.name), (I.tags, by_tags), (I.metadata, asked.metadata)) if read]
-    query = I.select(I.uuid, *wide).order_by(*order, I.id.desc())
-    conditions = list(asked.where)
-    if asked.in_project is not None:
-        conditions.append(I.project_id == asked.in_project)
-    if conditions:
-        query = query.where(*conditions)
-    if not (wide or asked.ip or asked.ip6 or asked.marker):
-        query = query.limit(asked.limit + 1)
-    wanted = _uuids(query, asked)
-    if asked.marker:
-        wanted = _after(wanted, asked.marker, asked, order)
-    return wanted[: asked.limit], len(wanted) > asked.limit
+class Search:
+    """The pieces of one page; `piece` runs in a transaction of the store. `brief`: rows have only their uuid,
+    name and sort keys. Raises BadRequest: bad pattern."""
 
+    def __init__(self, asked: Asked, *, brief: bool) -> None:
+        self._asked, self._brief = asked, brief
+        self._order = Order([(SORT_COLUMNS[key], way) for key, way in asked.sort], I.uuid)
+        self._few = list({column.name: column for column in (I.name, *self._order.columns)}.values())
+        self._scope = TRUE if asked.in_project is None else I.project_id == asked.in_project
+        texts = {"name": asked.name, "ip": asked.ip, "ip6": asked.ip6}
+        self._patterns = {name: Pattern(name, text) for name, text in texts.items() if text}
+        self._where = [self._scope, *asked.where]
+        if asked.name and _PLAIN.fullmatch(asked.name):
+            self._where.append(I.name.contains(asked.name))
+            del self._patterns["name"]
 
-def rows(uuids: list[str], asked: Asked) -> list[I]:
-    """Those of the servers that are still what was asked for, in this order."""
-    by_uuid = {row.uuid: row for row in I.select().where(I.uuid.in_(uuids), *asked.where)}
-    return [by_uuid[uuid] for uuid in uuids if uuid in by_uuid]
+    def piece(self, position: Position | None, most: int) -> tuple[list[Any], Position | None]:
+        """Up to `most` servers after `position` (None: after the marker, which need not pass the filters any more), and
+        where to go on; None at the end. ApiError 400: unknown marker."""
+        order = self._order
+        if position is None and self._asked.marker:
+            position = order.position(I.select().where(self._scope), self._asked.marker)
+        if not self._patterns:
+            return order.piece(self._rows(all_of(self._where)), position, most)
+        named, position = order.piece(I.select(*self._few).where(all_of(self._where)).namedtuples(), position, TRIED)
+        uuids = self._matching(named)
+        if len(uuids) > most:
+            position = order.position(I, uuids[most - 1])
+        return list(order.after(self._rows(I.uuid.in_(uuids[:most])), None)), position
 
+    def _rows(self, which: Any) -> Any:
+        return I.select(*(self._few if self._brief else ())).where(which)
 
-def _uuids(query: Any, asked: Asked) -> list[str]:
-    tests: list[Callable[[Any], bool]] = []
-    if asked.name:
-        matches = Pattern("name", asked.name)
-        tests.append(lambda row: matches(row.name))
-    if asked.tags_all or asked.tags_any or asked.tags_not_all or asked.tags_not_any:
-        tests.append(lambda row: _tags_fit(set(row.tags), asked))
-    if asked.metadata:
-        tests.append(lambda row: all(row.metadata.get(key) == value for key, value in asked.metadata.items()))
-    if tests:
-        uuids = [row.uuid for row in query.namedtuples() if all(test(row) for test in tests)]
-    else:
-        uuids = [uuid for (uuid,) in query.tuples()]
-    return _with_address(uuids, asked) if asked.ip or asked.ip6 else uuids
-
-
-def _tags_fit(tags: set[str], asked: Asked) -> bool:
-    return (
-        asked.tags_all <= tags
-        and (not asked.tags_any or bool(asked.tags_any & tags))
-        and (not asked.tags_not_all or not asked.tags_not_all <= tags)
-        and not (asked.tags_not_any & tags)
-    )
-
-
-def _with_address(uuids: list[str], asked: Asked) -> list[str]:
-    four = Pattern("ip", asked.ip) if asked.ip else None
-    six = Pattern("ip6", asked.ip6) if asked.ip6 else None
-    fitting = set()
-    for start in range(0, len(uuids), 500):  # SQLite bounds the variables of one statement
-        for uuid, address in instances.bare_addresses_of(uuids[start : start + 500]):
+    def _matching(self, rows: list[Any]) -> list[str]:
+        name, four, six = map(self._patterns.get, ("name", "ip", "ip6"))
+        uuids = [row.uuid for row in rows if name is None or name(row.name)]
+        if four is None and six is None:
+            return uuids
+        fitting = set()
+        for uuid, address in instances.bare_addresses_of(uuids):
             matches = six if ":" in address else four
             if matches is not None and matches(address):
                 fitting.add(uuid)
-    return [uuid for uuid in uuids if uuid in fitting]
-
-
-def _after(uuids: list[str], marker: str, asked: Asked, order: list[Any]) -> list[str]:
-    """What follows the marker, which may itself not pass the filters (it changed state meanwhile)."""
-    if marker in uuids:
-        return uuids[uuids.index(marker) + 1 :]
-    scope: Any = I.select(I.uuid).order_by(*order, I.id.desc()).tuples()
-    if asked.in_project is not None:
-        scope = scope.where(I.project_id == asked.in_project)
-    everything = [uuid for (uuid,) in scope]
-    if marker not in everything:
-        raise BadRequest(f"marker [{marker}] not found")
-    later = set(everything[everything.index(marker) + 1 :])
-    return [uuid for uuid in uuids if uuid in later]
+        return [uuid for uuid in uuids if uuid in fitting]
 
 
 class Pattern:

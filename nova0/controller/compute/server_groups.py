@@ -66,7 +66,5 @@ def add(row: ServerGroupRow, uuids: list[str]) -> None:
 
 def of_server(uuid: str) -> str | None:
     """The group a server is in, or None."""
-    for row in ServerGroupRow.select().where(ServerGroupRow.members.contains(uuid)):
-        if uuid in row.members:
-            return str(row.uuid)
-    return None
+    found: str | None = ServerGroupRow.select(ServerGroupRow.uuid).where(ServerGroupRow.members.has(uuid)).scalar()
+    return found

@@ -16,8 +16,7 @@ from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.operation import OperationContext, record_fault, set_instance
 from nova0.controller.db.compute_tables import AggregateRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
-from nova0.controller.db.store import Store
-from nova0.controller.hosts import host_changes
+from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import PowerState, VmState
@@ -58,7 +57,7 @@ def forget_evicted(store: Store, evicted: Collection[str]) -> list[str]:
 def _close(host: str) -> None:
     """In a transaction: nothing more is placed there, and nothing waits for its word."""
     if HostRow.change({"host": host}, disabled=True, disabled_reason="leaves the cluster", forced_down=True):
-        host_changes.changed(host)
+        notify(Topic.HOSTS, host)
 
 
 def _settle(host: str) -> list[tuple[str, list[str]]]:
@@ -102,4 +101,4 @@ def _forget(host: str) -> None:
             aggregate.save()
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
-    host_changes.changed()
+    notify(Topic.HOSTS)

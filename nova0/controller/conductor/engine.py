@@ -17,11 +17,11 @@ import peewee
 from gevent.event import Event
 from gevent.pool import Pool
 
-from nova0.controller.conductor import cancellation, instance_actions, kinds, signals
+from nova0.controller.conductor import cancellation, instance_actions, kinds
 from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
 from nova0.controller.conductor.operation import AT_ONCE, FenceLost, Operation, OperationContext
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
-from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.log import request as log_request
 from nova0.native import Mailbox
 
@@ -45,11 +45,10 @@ class Engine:
         self._pool = Pool(AT_ONCE)
         self._mailbox = Mailbox(self._wakeup.set)
         self._looking: gevent.Greenlet | None = None
-        self._seen = -1  # work recorded when the bell last rang
 
     def start(self) -> None:
         """Take up what an earlier run left and whatever is recorded from now on."""
-        self.context.store.on_commit(self._committed)
+        self.context.store.subscribe(Topic.WORK, lambda _: self._mailbox.post())
         self._wakeup.set()
         self._looking = gevent.spawn(self._look)
 
@@ -66,12 +65,6 @@ class Engine:
         at once. Raises NotFound; Conflict where it is over, has no way back, or is past the point of return."""
         self.context.store.write(lambda: cancellation.cancel(uuid, reason))
         self._interrupt_ended()
-
-    def _committed(self) -> None:
-        """On the store thread: most commits are our own steps, and no reason to read operations again."""
-        if signals.recorded() != self._seen:
-            self._seen = signals.recorded()
-            self._mailbox.post()
 
     def _look(self) -> None:
         renewed = checked = time.monotonic()
@@ -90,12 +83,13 @@ class Engine:
                 if self._under_way and time.monotonic() - checked > LOOK_S / 2:
                     checked = time.monotonic()
                     self._interrupt_ended()
-                for due in self.context.store.read(self._due):
-                    if len(self._pool) >= AT_ONCE:
-                        break
-                    if row := self._take(due):
+                due = self.context.store.read(self._due)
+                while due and len(self._pool) < AT_ONCE:
+                    if row := self._take(due.pop(0)):
                         self._under_way[row.uuid] = None
                         self._pool.spawn(self._drive, row)
+                    else:  # another conductor is a step ahead in this line, and would stay so
+                        due.reverse()
                 calm = not self._under_way and self.context.store.read(_all_ended)
             except StoreUnavailable:  # the store has logged it, and says when it takes writes again
                 gevent.sleep(LOOK_S)

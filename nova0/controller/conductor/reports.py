@@ -13,6 +13,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import ActionRow, ClaimRow, HostRow, InstanceRow, PastInstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
+from nova0.controller.db.store import after_commit
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.states import PowerState, TaskState, VmState
 
@@ -96,7 +97,8 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
             continue
         power_reported(row, guest.power_state, guest.reason, guest.by_person)
     if unknown:
-        log.warning(
+        _log(
+            logging.WARNING,
             "%s has %d guests that this store never knew, which are left alone: %s%s",
             *(host, len(unknown), ", ".join(unknown[:MOST_NAMED]), ", ..." if len(unknown) > MOST_NAMED else ""),
         )
@@ -140,14 +142,14 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         InstanceRow.update(power_state=power_state).where(InstanceRow.uuid == row.uuid).execute()
     gone = power_state in (PowerState.SHUTDOWN, PowerState.CRASHED)
     if row.vm_state in (VmState.ACTIVE, VmState.PAUSED) and gone:
-        log.info("server %s stopped on %s: %s", row.uuid, row.host, reason or "by itself")
+        _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "by itself")
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         _happened("stop", row, reason or f"it stopped by itself on {row.host}")
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING and by_person:
         InstanceRow.update(vm_state=VmState.ACTIVE, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         _happened("start", row, reason)
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING:
-        log.warning("server %s runs on %s though it should be stopped: stopping it", row.uuid, row.host)
+        _log(logging.WARNING, "server %s runs on %s though it should be stopped: stopping it", row.uuid, row.host)
         InstanceRow.update(task_state=TaskState.POWERING_OFF).where(InstanceRow.uuid == row.uuid).execute()
         instance_actions.begin("stop", row.uuid, system_context(row), {"shutdown_timeout_s": 0})
     elif row.vm_state == VmState.PAUSED and power_state == PowerState.RUNNING:
@@ -155,7 +157,7 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         _happened("unpause", row, f"it runs again on {row.host}")
     elif row.vm_state == VmState.ACTIVE and power_state == PowerState.PAUSED:
         reason = reason or f"it is paused on {row.host} though nobody asked for it: unpause it"
-        log.warning("server %s: %s", row.uuid, reason)
+        _log(logging.WARNING, "server %s: %s", row.uuid, reason)
         InstanceRow.update(vm_state=VmState.PAUSED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         _happened("pause", row, reason)
 
@@ -172,9 +174,13 @@ def system_context(row: InstanceRow) -> RequestContext:
 
 def _missing(row: InstanceRow) -> None:
     if row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED) and row.power_state != PowerState.NOSTATE:
-        log.warning("server %s should be on %s, but that host has no such guest", row.uuid, row.host)
+        _log(logging.WARNING, "server %s should be on %s, but that host has no such guest", row.uuid, row.host)
         InstanceRow.update(power_state=PowerState.NOSTATE).where(InstanceRow.uuid == row.uuid).execute()
 
 
 def _busy(uuid: str) -> bool:
     return OperationRow.select().where(OperationRow.subject == uuid, OperationRow.state.in_(UNDER_WAY)).exists()
+
+
+def _log(level: int, *line: Any) -> None:
+    after_commit(lambda: log.log(level, *line))

@@ -1,6 +1,6 @@
 """Waking what waits: an operation that waits for a signal, and the engine, which reads the store when there is work.
 
-All functions but `recorded` run inside a transaction of `Store.write`.
+All functions run inside a transaction of `Store.write`.
 """
 
 from __future__ import annotations
@@ -8,20 +8,12 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.db.operation_tables import OperationRow
-
-
-class _Recorded:
-    count = 0
-
-
-def recorded() -> int:
-    """How often this process recorded work for an engine: it reads operations when this grew."""
-    return _Recorded.count
+from nova0.controller.db.store import Topic, notify
 
 
 def work_recorded() -> None:
     """An operation is there, or can go on: the engine looks after the commit."""
-    _Recorded.count += 1
+    notify(Topic.WORK)
 
 
 def send(name: str, value: Any = None) -> int:

@@ -64,7 +64,7 @@ def give_ahead(uuid: str, host: str, after: str) -> None:
     StartPermissionRow.delete().where(
         StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after == after, ~StartPermissionRow.is_off
     ).execute()
-    StartPermissionRow.replace(instance_uuid=uuid, host=host, after=after).execute()
+    StartPermissionRow.put(instance_uuid=uuid, host=host, after=after)
 
 
 def went_off(uuid: str, host: str, generation: int) -> None:

@@ -14,7 +14,6 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.db.base_table import DATABASE
 from nova0.controller.db.compute_tables import (
     ActionEventRow,
     ActionRow,
@@ -25,13 +24,12 @@ from nova0.controller.db.compute_tables import (
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.store import Store, after_commit
 
 ROWS = 500  # removed in one transaction
 SERVERS = 100  # looked at in one transaction
 LOOKED_AT = 2000  # rows of the history of living servers
 IMAGES = 20
-PAGES = 256  # given back to the file system in one transaction
 _SHOWN = ("name", "vcpus", "memory_mb", "root_gb", "ephemeral_gb")  # of a flavor, in reports of usage
 
 
@@ -50,8 +48,7 @@ class Purge:
         return self.removed
 
     def piece(self) -> bool:
-        """In a transaction: remove some. False when nothing was left. What it counted is true also where the
-        commit fails: it is for people to read."""
+        """In a transaction: remove some. False when nothing was left."""
         return (
             self._servers()
             or self._images()
@@ -59,6 +56,9 @@ class Purge:
             or self._window("faults", FaultRow, FaultRow.created_at < self.cutoff, _overtaken())
             or self._window("operations", OperationRow, OperationRow.created_at < self.cutoff, _ended(self.cutoff))
         )
+
+    def _count(self, name: str, number: int) -> None:
+        after_commit(lambda: self.removed.update({name: number}))
 
     def _servers(self) -> bool:
         uuids = [uuid for (uuid,) in _servers(self.cutoff, InstanceRow.uuid).limit(SERVERS).tuples()]
@@ -76,21 +76,21 @@ class Purge:
         for row in InstanceRow.select().where(InstanceRow.uuid.in_(uuids)):
             _remember(row)
         InstanceRow.delete().where(InstanceRow.uuid.in_(uuids)).execute()
-        self.removed["servers"] += len(uuids)
+        self._count("servers", len(uuids))
         return True
 
     def _images(self) -> bool:
         ids = [row.id for row in _aged(ImageRow, self.cutoff).limit(IMAGES)]
         ImageMemberRow.delete().where(ImageMemberRow.image_id.in_(ids)).execute()
         ImageRow.delete().where(ImageRow.id.in_(ids)).execute()
-        self.removed["images"] += len(ids)
+        self._count("images", len(ids))
         return bool(ids)
 
     def _rows(self, name: str, table: Any, ids: Any) -> bool:
         found = [row.id for row in ids]
         if found:
             table.delete().where(table.id.in_(found)).execute()
-            self.removed[name] += len(found)
+            self._count(name, len(found))
         return bool(found)
 
     def _window(self, name: str, table: Any, old: Any, which: Any) -> bool:
@@ -99,7 +99,8 @@ class Purge:
         looked_at = list(table.select(table.id).where(table.id > after, old).order_by(table.id).limit(LOOKED_AT))
         if not looked_at:
             return False
-        last = self._windows[name] = looked_at[-1].id
+        last = looked_at[-1].id
+        after_commit(lambda: self._windows.update({name: last}))
         self._rows(name, table, table.select(table.id).where(table.id > after, table.id <= last, which))
         return True
 
@@ -125,17 +126,8 @@ def count(cutoff: float) -> dict[str, int]:
 
 def give_back(store: Store, between: Any = lambda: None) -> None:
     """Give the file's free pages back to the file system, piece by piece."""
-    before = None
-    while free := store.read(_free_pages):
-        if before is not None and free >= before:
-            return  # the file cannot shrink: an earlier version made it
-        before = free
-        store.give_back(PAGES)
+    while store.shrink():
         between()
-
-
-def _free_pages() -> int:
-    return int(DATABASE.execute_sql("PRAGMA freelist_count").fetchone()[0])
 
 
 def _servers(cutoff: float, *columns: Any) -> Any:
@@ -167,4 +159,4 @@ def _remember(row: InstanceRow) -> None:
     kept: dict[str, Any] = {name: getattr(row, name) for name in names}
     kept["flavor"] = {name: getattr(row.shown_spec.flavor, name) for name in _SHOWN}
     kept["terminated_at"] = row.terminated_at or row.deleted_at
-    PastInstanceRow.insert(**kept).on_conflict_replace().execute()
+    PastInstanceRow.put(**kept)

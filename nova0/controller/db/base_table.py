@@ -13,9 +13,9 @@ import msgspec
 import peewee
 
 from nova0.controller import discovery
+from nova0.controller.db.sql.connection import DATABASE
 
 LOG = logging.getLogger(__name__)
-DATABASE = peewee.SqliteDatabase(None, thread_safe=False)  # one thread uses it: see store.py
 
 
 class Table(peewee.Model):
@@ -44,12 +44,24 @@ class Table(peewee.Model):
         """Insert a row and return it, as peewee's own does. Written out for the same reason as `one`."""
         row: Any = cls(**columns)
         meta, values = row._meta, row.__data__
-        written = _insert(cls, tuple(values))
+        numbered = meta.auto_increment and row._pk is None
+        if numbered:
+            values.pop(meta.primary_key.name, None)
+        returning = numbered and meta.database.returning_clause
+        written = _insert(cls, tuple(values)) + (f' RETURNING "{meta.primary_key.column_name}"' if returning else "")
         done = meta.database.execute_sql(written, [meta.fields[name].db_value(value) for name, value in values.items()])
-        if meta.auto_increment and row._pk is None:
-            row._pk = done.lastrowid
+        if numbered:
+            row._pk = done.fetchone()[0] if returning else done.lastrowid
         row._dirty.clear()
         return cast(Self, row)
+
+    @classmethod
+    def put(cls, **columns: Any) -> None:
+        """Insert a row, in place of the one with its primary key if there is one."""
+        meta = cls._meta  # type: ignore[attr-defined]
+        cls.insert(**columns).on_conflict(
+            conflict_target=meta.get_primary_keys(), preserve=meta.sorted_fields
+        ).execute()
 
     @classmethod
     def change(cls, where: dict[str, Any], **columns: Any) -> int:
@@ -75,7 +87,7 @@ def _select(table: type[Table], column: str) -> tuple[str, tuple[str, ...], tupl
     """The statement, the fields it gives, and those whose values are not as SQLite gives them."""
     meta = table._meta  # type: ignore[attr-defined]
     columns = ", ".join(f'"{field.column_name}"' for field in meta.sorted_fields)
-    statement = f'SELECT {columns} FROM "{meta.table_name}" WHERE "{column}" = {meta.database.param}'  # noqa: S608
+    statement = f'SELECT {columns} FROM "{meta.table_name}" WHERE "{column}" = ?'  # noqa: S608
     other = (JsonField, peewee.BooleanField)
     converted = tuple((field.name, field.python_value) for field in meta.sorted_fields if isinstance(field, other))
     return statement, tuple(field.name for field in meta.sorted_fields), converted
@@ -85,7 +97,7 @@ def _select(table: type[Table], column: str) -> tuple[str, tuple[str, ...], tupl
 def _insert(table: type[Table], names: tuple[str, ...]) -> str:
     meta = table._meta  # type: ignore[attr-defined]
     columns = ", ".join(f'"{meta.fields[name].column_name}"' for name in names)
-    places = ", ".join([meta.database.param] * len(names))
+    places = ", ".join("?" * len(names))
     return f'INSERT INTO "{meta.table_name}" ({columns}) VALUES ({places})'  # noqa: S608 - names of our own
 
 
@@ -96,8 +108,8 @@ def _update(table: type[Table], names: tuple[str, ...], known: tuple[str, ...], 
     def column(name: str) -> str:
         return f'"{meta.fields[name].column_name}"'
 
-    changes = ", ".join(f"{column(name)} = {meta.database.param}" for name in names)
-    where = [f"{column(name)} = {meta.database.param}" for name in known] + [f"{column(n)} IS NULL" for n in nulls]
+    changes = ", ".join(f"{column(name)} = ?" for name in names)
+    where = [f"{column(name)} = ?" for name in known] + [f"{column(n)} IS NULL" for n in nulls]
     return f'UPDATE "{meta.table_name}" SET {changes} WHERE {" AND ".join(where)}'  # noqa: S608 - names of our own
 
 
@@ -161,11 +173,6 @@ class StructField(JsonField):
         except (msgspec.DecodeError, RecursionError) as error:
             _log_once(f"column {self.model._meta.table_name}.{self.name}: {error}: {text[:40]!r}")
             raise msgspec.ValidationError(f"{self.name}: {error}") from error
-
-
-def part(column: Any, path: str) -> Any:
-    """SQL: what is at `path` in a JSON column; NULL where that can't be read, which would end the whole statement."""
-    return peewee.Case(None, [(peewee.fn.json_valid(column), peewee.fn.json_extract(column, path))], None)
 
 
 class Unreadable(dict[str, Any]):

@@ -8,6 +8,7 @@ import msgspec
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
 from nova0.controller.db.base_table import JsonField, StructField, Table, new_id, now
+from nova0.controller.db.sql.joined import JoinedField
 from nova0.objects.flavor import Flavor
 from nova0.objects.server_spec import ServerSpec
 
@@ -28,7 +29,7 @@ class FlavorRow(Table):
     disabled = BooleanField(default=False)
     description = TextField(null=True)
     extra_specs = JsonField(default=dict)
-    projects = JsonField(default=list)  # those a private flavor is shown to
+    projects = JoinedField(default=list)  # those a private flavor is shown to
     created_at = FloatField(default=now)
     deleted_at = FloatField(null=True, index=True)
 
@@ -59,9 +60,8 @@ class InstanceRow(Table):
 
     `spec` holds what its user asked for; later changes of the flavor, image or key do not reach it. Columns of their
     own have:
-    - what SQL often searches, joins or sums: `name`, `hostname`, `project_id`, `metadata`, `tags`, `reservation_id`,
-      and of the spec, whose values `create` copies, `flavor_id`, `image_id`, `vcpus` and `memory_mb`. Filters and
-      sort keys that are seldom used read `spec` itself (`compute.server_filters`).
+    - what SQL searches, sorts, joins or sums: `name`, `hostname`, `project_id`, `metadata`, `tags`, `reservation_id`,
+      and values of the spec, repeated. Who changes the spec writes `spec_columns`.
     - what becomes of the server: its generation, states, host, zone, lock, progress and times.
     - what is erased before its row: `user_data` and `admin_password`.
     """
@@ -91,11 +91,20 @@ class InstanceRow(Table):
     updated_at = FloatField(null=True)
     launched_at = FloatField(null=True)
     terminated_at = FloatField(null=True)
-    deleted_at = FloatField(null=True, index=True)
-    # what may be long comes last: SQLite reads past it to columns that follow
+    deleted_at = FloatField(null=True)
+    access_ip_v4 = CharField(null=True)
+    access_ip_v6 = CharField(null=True)
+    config_drive = BooleanField(null=True)
+    description = TextField(null=True)
+    disk_config = CharField(null=True)
+    kernel_id = CharField(null=True)
+    key_name = CharField(null=True)
+    launch_index = IntegerField(null=True)
+    ramdisk_id = CharField(null=True)
+    root_device_name = CharField(null=True)
     locked_reason = TextField(null=True)
-    metadata = JsonField(default=dict)
-    tags = JsonField(default=list)
+    metadata = JoinedField(default=dict, owner="uuid")
+    tags = JoinedField(default=list, owner="uuid")
     spec: ServerSpec = StructField(ServerSpec)  # type: ignore[assignment]
     user_data = TextField(null=True)
 
@@ -105,14 +114,7 @@ class InstanceRow(Table):
     @classmethod
     def create(cls, **columns: Any) -> Self:
         """As every table's, with the columns that repeat values of the spec."""
-        flavor, image = columns["spec"].flavor, columns["spec"].image
-        repeated = {
-            "flavor_id": flavor.flavor_id,
-            "image_id": image.id if image else None,
-            "vcpus": flavor.vcpus,
-            "memory_mb": flavor.memory_mb,
-        }
-        return super().create(**columns | repeated)
+        return super().create(**columns | spec_columns(columns["spec"]))
 
     @property
     def shown_spec(self) -> ServerSpec:
@@ -121,6 +123,35 @@ class InstanceRow(Table):
             return self.spec
         except msgspec.ValidationError:
             return UNREADABLE
+
+
+_LIVING = InstanceRow.deleted_at.is_null()
+_PAGE = (InstanceRow.created_at, InstanceRow.uuid)
+InstanceRow.add_index(InstanceRow.deleted_at, where=InstanceRow.deleted_at.is_null(False))
+InstanceRow.add_index(*_PAGE, where=_LIVING, name="instance_page")
+InstanceRow.add_index(InstanceRow.project_id, *_PAGE, where=_LIVING, name="instance_page_of_project")
+
+
+def spec_columns(spec: ServerSpec) -> dict[str, Any]:
+    """Of InstanceRow: `spec`, and those that repeat its values."""
+    properties = spec.image.properties if spec.image else {}
+    return {
+        "spec": spec,
+        "flavor_id": spec.flavor.flavor_id,
+        "vcpus": spec.flavor.vcpus,
+        "memory_mb": spec.flavor.memory_mb,
+        "image_id": spec.image.id if spec.image else None,
+        "kernel_id": properties.get("kernel_id"),
+        "ramdisk_id": properties.get("ramdisk_id"),
+        "key_name": spec.keypair.name if spec.keypair else None,
+        "access_ip_v4": spec.access_ip_v4,
+        "access_ip_v6": spec.access_ip_v6,
+        "config_drive": spec.config_drive,
+        "description": spec.description,
+        "disk_config": spec.disk_config,
+        "launch_index": spec.launch_index,
+        "root_device_name": spec.root_device_name,
+    }
 
 
 class StartPermissionRow(Table):
@@ -176,9 +207,9 @@ class ActionRow(Table):
     """One thing a user asked of a server."""
 
     id = AutoField()
-    instance_uuid = CharField(index=True)
+    instance_uuid = CharField()
     action = CharField()
-    request_id = CharField(index=True)
+    request_id = CharField()
     user_id = CharField(null=True)
     project_id = CharField(null=True)
     message = TextField(null=True)  # "Error" when it failed
@@ -188,6 +219,7 @@ class ActionRow(Table):
 
     class Meta:
         table_name = "instance_action"
+        indexes = ((("instance_uuid", "id"), False), (("request_id", "instance_uuid"), False))
 
 
 class ActionEventRow(Table):
@@ -274,7 +306,7 @@ class ServerGroupRow(Table):
     user_id = CharField()
     policy = CharField()
     rules = JsonField(default=dict)
-    members = JsonField(default=list)
+    members = JoinedField(default=list, owner="uuid")
     created_at = FloatField(default=now)
 
     class Meta:

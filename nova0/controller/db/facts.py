@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.witness import StoreRefused
 
 
 @dataclass(frozen=True)
@@ -16,8 +17,11 @@ class StoreFacts:
     boot: int
 
 
-def opened(cluster: str = "") -> StoreFacts:
-    """In a transaction, once per start of a controller. `cluster`: hex of its key, kept in the store."""
+def opened(cluster: str = "", *, take_over: bool = True) -> StoreFacts:
+    """In a transaction, once per start of a controller. `cluster`: hex of its key, kept in the store. Without
+    `take_over` raises StoreRefused where another cluster has come first to an empty database."""
+    if cluster and not take_over and _get("cluster") not in (None, cluster):
+        raise StoreRefused("another cluster has just begun its store in this database: give each a database of its own")
     store_id = str(_get("store_id") or new_id())
     if cluster:
         _set("cluster", cluster)
@@ -33,4 +37,4 @@ def _get(name: str) -> object:
 
 
 def _set(name: str, value: object) -> None:
-    FactRow.insert(name=name, value=value).on_conflict_replace().execute()
+    FactRow.put(name=name, value=value)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from peewee import AutoField, BooleanField, CharField, FloatField, TextField
 
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.sql.joined import JoinedField
 
 
 class DomainRow(Table):
@@ -26,7 +27,7 @@ class ProjectRow(Table):
     domain_id = CharField(default="default")
     description = TextField(default="")
     enabled = BooleanField(default=True)
-    tags = JsonField(default=list)
+    tags = JoinedField(default=list)
     created_at = FloatField(default=now)
     extra = JsonField(default=dict)  # attributes under names of the caller's
     options = JsonField(default=dict)

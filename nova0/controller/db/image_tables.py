@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField
 
-from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.sql.joined import JoinedField
 
 
 class ImageRow(Table):
@@ -23,14 +24,18 @@ class ImageRow(Table):
     sha512 = CharField(null=True)  # os_hash_value
     min_disk = IntegerField(default=0)
     min_ram = IntegerField(default=0)
-    tags = JsonField(default=list)
-    properties = JsonField(default=dict)
-    created_at = FloatField(default=now, index=True)
+    tags = JoinedField(default=list)
+    properties = JoinedField(default=dict)
+    created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
-    deleted_at = FloatField(null=True, index=True)
+    deleted_at = FloatField(null=True)
 
     class Meta:
         table_name = "image"
+
+
+ImageRow.add_index(ImageRow.deleted_at, where=ImageRow.deleted_at.is_null(False))
+ImageRow.add_index(ImageRow.created_at, ImageRow.id, where=ImageRow.deleted_at.is_null(), name="image_page")
 
 
 class ImageMemberRow(Table):

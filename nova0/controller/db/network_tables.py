@@ -5,6 +5,7 @@ from __future__ import annotations
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.sql.joined import JoinedField
 
 
 class NetworkRow(Table):
@@ -22,7 +23,7 @@ class NetworkRow(Table):
     vni = IntegerField(unique=True)
     gateway_mac = CharField()
     zone_hints = JsonField(default=list)  # availability zones asked for; every network is in all
-    tags = JsonField(default=list)
+    tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
@@ -44,7 +45,7 @@ class SubnetRow(Table):
     allocation_pools = JsonField(default=list)  # [{"start", "end"}]
     dns_nameservers = JsonField(default=list)
     host_routes = JsonField(default=list)
-    tags = JsonField(default=list)
+    tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
@@ -59,33 +60,33 @@ class PortRow(Table):
     id = CharField(primary_key=True, default=new_id)
     name = CharField(default="")
     description = TextField(default="")
-    network_id = CharField(index=True)
-    project_id = CharField(index=True)
+    network_id = CharField()
+    project_id = CharField()
     mac_address = CharField()
     admin_state_up = BooleanField(default=True)
     device_id = CharField(default="", index=True)
     device_owner = CharField(default="")
     status = CharField(default="DOWN")
-    security_groups = JsonField(default=list)  # ids
+    security_groups = JoinedField(default=list)  # ids
     allowed_address_pairs = JsonField(default=list)
     port_security_enabled = BooleanField(default=True)
     vnic_type = CharField(default="normal")
     binding_profile = JsonField(default=dict)
     made_by_us = BooleanField(default=False)
     position = IntegerField(default=0)  # order of a server's ports
-    tags = JsonField(default=list)
+    tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
     class Meta:
         table_name = "port"
-        indexes = ((("network_id", "mac_address"), True),)
+        indexes = ((("network_id", "mac_address"), True), (("network_id", "id"), False), (("project_id", "id"), False))
 
 
 class PortBindingRow(Table):
     """A host that has the port's tap, or is to have it. The unique index is what keeps a port from being active on two;
-    a trigger of the store deletes bindings with their port."""
+    the database deletes bindings with their port."""
 
     port_id = CharField()
     host = CharField(index=True)
@@ -99,18 +100,6 @@ class PortBindingRow(Table):
 
 
 PortBindingRow.add_index(PortBindingRow.port_id, unique=True, where=PortBindingRow.active, name="port_binding_active")
-
-
-class PortGroupRow(Table):
-    """Which ports carry a security group, to be found by the group. Triggers of the store keep it equal to
-    `PortRow.security_groups`: nobody else writes it."""
-
-    group_id = CharField()
-    port_id = CharField(index=True)
-
-    class Meta:
-        table_name = "port_group"
-        primary_key = CompositeKey("group_id", "port_id")
 
 
 class FixedAddressRow(Table):
@@ -132,7 +121,7 @@ class SecurityGroupRow(Table):
     description = TextField(default="")
     project_id = CharField(index=True)
     stateful = BooleanField(default=True)
-    tags = JsonField(default=list)
+    tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
@@ -144,7 +133,7 @@ class SecurityGroupRow(Table):
 class SecurityGroupRuleRow(Table):
     id = CharField(primary_key=True, default=new_id)
     security_group_id = CharField(index=True)
-    project_id = CharField()
+    project_id = CharField(index=True)
     description = TextField(default="")
     direction = CharField()
     ethertype = CharField(default="IPv4")

@@ -75,6 +75,17 @@ class OutboxRow(Table):
         table_name = "outbox"
 
 
+class LeaseRow(Table):
+    """Who does work that one process alone may do: see `sql/leases.py`."""
+
+    name = CharField(primary_key=True)
+    holder = CharField()
+    until = FloatField()
+
+    class Meta:
+        table_name = "lease"
+
+
 class FactRow(Table):
     """Single values of the store itself: store_id, commit_mark, schema notes."""
 

@@ -12,6 +12,7 @@ import peewee
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import FactRow, OperationRow
+from nova0.controller.db.store import after_commit
 
 PACE = 4.0
 _NAME = "ageing_clock"
@@ -26,9 +27,10 @@ class SlowClock:
     def now(self) -> float:
         """In a transaction: seconds since the epoch, as far as believed."""
         asked_at = time.clock_gettime(time.CLOCK_BOOTTIME)
-        passed, self._asked_at = asked_at - self._asked_at, asked_at
+        passed = asked_at - self._asked_at
+        after_commit(lambda: setattr(self, "_asked_at", asked_at))
         believed = min(now(), shown() + PACE * passed)
-        FactRow.insert(name=_NAME, value=believed).on_conflict_replace().execute()
+        FactRow.put(name=_NAME, value=believed)
         return believed
 
 

@@ -13,10 +13,10 @@ import time
 from typing import Any
 
 import msgspec
-import peewee
 
 from nova0 import clock
 from nova0.clock import Moment
+from nova0.controller.db.sql.connection import DATABASE
 
 log = logging.getLogger(__name__)
 NAME = "steady_clock"
@@ -34,9 +34,8 @@ class Kept(msgspec.Struct, frozen=True):
 class SteadyClock:
     """Made inside a transaction of the store's thread; `now` and `jumped` may be asked from any."""
 
-    def __init__(self, database: peewee.SqliteDatabase) -> None:
-        self._database = database
-        found = database.execute_sql(_READ, (NAME,)).fetchone()
+    def __init__(self) -> None:
+        found = DATABASE.execute_sql(_READ, (NAME,)).fetchone()
         kept = read(found[0]) if found else None
         self._base, self._from = 0.0, clock.ticks()
         if kept is not None:
@@ -53,7 +52,7 @@ class SteadyClock:
 
     def keep(self) -> None:
         """In a transaction: never again earlier than now, whatever becomes of this process or machine."""
-        self._database.execute_sql(_KEEP, (NAME, msgspec.json.encode(Kept(self.now(), clock.moment())).decode()))
+        DATABASE.execute_sql(_KEEP, (NAME, msgspec.json.encode(Kept(self.now(), clock.moment())).decode()))
 
     def jumped(self) -> float:
         """By how many seconds the clock of the day was moved since this was last asked, or since the start; logged."""

@@ -1,54 +1,42 @@
-"""The store: one native thread runs every transaction, so no greenlet switch can happen inside one.
+"""The store's contract, which SQLite and PostgreSQL both keep (`backends`; tests/unit/store/test_contract.py).
 
-Closures given to `write` run in BEGIN IMMEDIATE; those waiting together share one commit (each in its
-own savepoint, so that one failing undoes only itself). A closure must be quick, must not touch the
-loop, and must return plain values or fully read rows.
+- A closure given to `write` is a serializable transaction: it may read, decide and write as if it were alone, whatever
+  other processes do. One given to `read` sees one snapshot, with every write acknowledged before, and cannot write.
+- Closures run on native threads: one writes, and those that wait together share a commit; others read. A closure must
+  be quick, must not touch the loop, and returns plain values or fully read rows.
+- **A closure may run more than once.** It changes nothing but the store; for all else there are its result,
+  `after_commit` and `notify`.
+- After an error of the database (IntegrityError) a closure may only raise.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
-import os
-import shutil
-import sqlite3
-from collections.abc import Callable
-from pathlib import Path
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from contextvars import ContextVar
+from enum import Enum
+from functools import partial
 from typing import Any, ClassVar, TypeVar
 
-import gevent
 import peewee
 
-from nova0.clock import until_next
 from nova0.controller.db import migrations
-from nova0.controller.db.base_table import DATABASE
+from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.steady_clock import SteadyClock
-from nova0.native import Job, Worker
+from nova0.native import Job, Precedence, Worker
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 
-BUSY_MS = 5000
-INCREMENTAL = 2  # of auto_vacuum
-QUIET_S = 1.0  # without a commit, until the journal is emptied
-LOOKS_MOST = 10  # and after so many in any case
-
-_COUNT = "UPDATE fact SET value = CAST(value AS INTEGER) + 1 WHERE name = 'commit_mark'"
-_MARK = "SELECT value FROM fact WHERE name = 'commit_mark'"
-_PRIMARY = 0xFF  # SQLite's extended codes say more in their upper bits
-_DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-_REFUSED = {  # what SQLite says of a file that takes nothing now -> (what it is, the operator's remedy)
-    sqlite3.SQLITE_FULL: ("its disk is full", "free space there, or give state_path a larger disk"),
-    sqlite3.SQLITE_IOERR: ("its disk fails or is full", "free space there; look at quotas and at the kernel's log"),
-    sqlite3.SQLITE_READONLY: ("its disk is read-only", "mount it for writing, or give the file its rights back"),
-    sqlite3.SQLITE_CANTOPEN: ("its journal can't be made", "free space and inodes there, mend the folder's rights"),
-    sqlite3.SQLITE_BUSY: ("another program holds its store locked", "end that program: sqlite3?"),
-}
+READS_TOGETHER = 16  # closures in one snapshot
 
 
 class StoreUnavailable(Exception):
     """The store takes nothing now; nothing of the transaction happened, and it may be tried again. `message` is for
-    everybody and names no path; `full`: a disk that takes no more is why."""
+    everybody and names no path; `full`: a disk of the controller's that takes no more is why."""
 
     kind: ClassVar[str] = "ControllerUnavailable"  # as which it crosses the mesh (nova0.objects.errors)
 
@@ -61,232 +49,205 @@ class StoreUnavailable(Exception):
         self.full = full
 
 
+class CommitUnknown(StoreUnavailable):
+    """The database was lost during a commit and did not come back in time: all of it happened, or nothing."""
+
+    def __init__(self, cause: StoreUnavailable) -> None:
+        super().__init__("", "", full=False)
+        self.args = cause.args
+        self.message = (
+            "The controller lost its database while this was being written: it was done, or not at all. Look before "
+            "you ask again."
+        )
+
+
 class StoreDamaged(StoreUnavailable):
-    """What the file holds is no store any more, or it was taken away under us."""
+    """What the database holds is not what was written to it. Waiting does not help."""
 
-    def __init__(self, path: Path, what: str) -> None:
-        super().__init__("its store is damaged", "`nova0 doctor` there says how", full=False)
-        self.args = (f"{path}: {what}: {REMEDY.format(path=path)}",)
-
-
-REMEDY = (
-    "put a backup back (docs/backup.md, `nova0 down` first), or save what can be read: "
-    "sqlite3 {path} .recover | sqlite3 NEW.sqlite"
-)
+    def __init__(self, where: object, what: str, remedy: str = "put a backup back (docs/backup.md)") -> None:
+        super().__init__("its store is damaged", "`nova0 doctor` and its log say how", full=False)
+        self.args = (f"{where}: {what}: {remedy}",)
 
 
-class Store:
-    """Opens `path` (made 0600 if absent), brings the schema forward, and serves transactions.
+class Topic(Enum):
+    """What a commit may be news of."""
+
+    WORK = "work"  # an operation is there, or can go on
+    HOSTS = "hosts"  # a host's row or aggregates changed; with its name, or None for any
+
+
+_running: ContextVar[tuple[Store, Job]] = ContextVar("closure")
+
+
+def after_commit(callback: Callable[[], None]) -> None:
+    """In a closure of `write`: call this once it is committed, and never if it is not. On the writing thread, before
+    `write` returns: take a note, no more."""
+    _running.get()[1].tags["after"].append(callback)
+
+
+def notify(topic: Topic, value: str | None = None) -> None:
+    """In a closure of `write`: `Store.publish` after the commit."""
+    after_commit(partial(_running.get()[0].publish, topic, value))
+
+
+def commits_first() -> None:
+    """In a closure of `read`, between two of many rows: leave the interpreter to a commit that is under way."""
+    store, job = _running.get()
+    if "after" not in job.tags:
+        store.commits.give_way()
+
+
+class Store(ABC):
+    """Brings the schema forward and serves transactions; `backends.open_store` makes one.
 
     Raises `StoreTooNew` when a later nova0 wrote it, StoreDamaged, StoreUnavailable.
     """
 
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if not path.exists():
-            os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
-        self._emptying: gevent.Greenlet | None = None
+    writes_together: ClassVar[int]  # closures in one commit
+
+    def __init__(self, writing: Connection, reading: Sequence[Connection]) -> None:
+        self.shown = writing.shown
+        self.clock: SteadyClock
+        self.commits = Precedence()
         self._after: list[Callable[[], None]] = []
+        self._subscribers: dict[Topic, list[Callable[[str | None], None]]] = {topic: [] for topic in Topic}
         self._mark = 0
         self._closed = False
-        self._file = os.stat(path)
-        self._trouble = ""  # what was last logged of a file that takes nothing
-        self.clock: SteadyClock
-        self._worker = Worker("store", self._run_batch)
+        self._trouble = ""  # what was last logged of a store that takes nothing
+        self._connections = [writing, *reading]
+        self._writer = Worker("store", partial(self._batch, writing, self._commit), self.writes_together)
+        self._readers = {  # -> closures that wait for it
+            Worker("store", partial(self._batch, one, self._look), READS_TOGETHER): 0 for one in reading
+        }
         try:
-            self._worker.submit(self._open)
-        except peewee.DatabaseError as error:
-            self.close()
-            raise self._store_error(error) from error
+            self.maintain(partial(self._open, writing))
         except BaseException:
             self.close()
             raise
-        self._emptying = gevent.spawn(self._empty_journal)
 
     def write(self, closure: Callable[[], T]) -> T:
         """Run in a transaction and return its result once committed. What it raises undoes it and is raised here;
-        StoreUnavailable where the disk takes nothing."""
-        return self._worker.submit(closure, write=True)
+        StoreUnavailable where the database takes nothing."""
+        with self.commits:
+            return self._writer.submit(closure, since=time.monotonic(), after=[])
 
     def read(self, closure: Callable[[], T]) -> T:
-        """Run without changing anything (a write in it is an error of ours: use `write`)."""
-        return self._worker.submit(closure, write=False)
+        """Run on one snapshot; a write in it is refused (peewee.DatabaseError). Raises StoreUnavailable."""
+        reader = min(self._readers, key=self._readers.__getitem__)
+        self._readers[reader] += 1
+        try:
+            return reader.submit(closure, since=time.monotonic())
+        finally:
+            self._readers[reader] -= 1
+
+    def maintain(self, function: Callable[[], T]) -> T:
+        """Run once on the writing connection, outside any transaction: for what concerns the database, not its rows."""
+        return self._writer.submit(function)
 
     def on_commit(self, callback: Callable[[], None]) -> None:
-        """`callback()` on the store thread after every commit that wrote: set a flag, ring a bell, no more."""
+        """`callback()` on the writing thread after every commit of this process that wrote: set a flag, no more."""
         self._after.append(callback)
+
+    def subscribe(self, topic: Topic, callback: Callable[[str | None], None]) -> None:
+        """`callback(value)` on any thread; a read that is asked for afterwards sees the change."""
+        self._subscribers[topic].append(callback)
+
+    def publish(self, topic: Topic, value: str | None = None) -> None:
+        """To this process's subscribers. API workers pass theirs on to the controller."""
+        for callback in self._subscribers[topic]:
+            callback(value)
 
     def commit_mark(self) -> int:
         """Grows with every commit, for ever: a store restored from an older copy shows a lower one."""
         return self._mark
 
+    def reached(self, mark: int) -> None:
+        """A commit of this process, or of one of its API workers, had that mark."""
+        self._mark = max(self._mark, mark)
+
+    def statements(self) -> int:
+        """How many this process has sent, those that begin and end transactions included."""
+        return sum(one.statements for one in self._connections)
+
+    @abstractmethod
+    def size(self) -> int:
+        """Bytes on disk."""
+
+    @abstractmethod
+    def shrink(self) -> bool:
+        """Give a little of the room of deleted rows back to the file system. False when no more can be."""
+
     def close(self) -> None:
-        """Finish what is queued and close the file; asked again: nothing."""
-        if not self._closed:
-            self._closed = True
-            if self._emptying is not None:
-                self._emptying.kill()
-            self._worker.submit(self._end)
-            self._worker.stop()
+        """Finish what is queued and close the connections; asked again: nothing."""
+        if self._closed:
+            return
+        self._closed = True
+        if hasattr(self, "clock") and not self._trouble:
+            with contextlib.suppress(peewee.PeeweeException, StoreUnavailable):  # the next start reckons the time
+                self.maintain(self._end)
+        for worker, connection in reversed(list(zip([self._writer, *self._readers], self._connections, strict=True))):
+            worker.submit(connection.close)
+            worker.stop()
+
+    def _open(self, connection: Connection) -> None:
+        migrations.run(connection)
+        with connection.alone():
+            self._mark = connection.commit_mark()
+            clock = SteadyClock()
+        self.clock = clock
 
     def _end(self) -> None:
-        with contextlib.suppress(AttributeError, peewee.DatabaseError, StoreDamaged):  # not opened, or nothing to keep
-            self._is_still_there()
-            self.clock.keep()
-        DATABASE.close()
+        self.clock.keep()
 
-    def _open(self) -> None:
-        DATABASE.init(
-            str(self.path),
-            pragmas={
-                "auto_vacuum": 2,  # incremental; before all else: it is decided when a file gets its first page
-                "secure_delete": 1,  # what is deleted is overwritten
-                "journal_mode": "wal",
-                "synchronous": "full",
-                "foreign_keys": 1,
-                "busy_timeout": BUSY_MS,
-                "cache_size": -16000,  # KiB
-            },
-        )
-        DATABASE.connect()
-        migrations.run(DATABASE)
-        self._make_shrinkable()
-        DATABASE.execute_sql("INSERT OR IGNORE INTO fact (name, value) VALUES ('commit_mark', '0')")
-        self._mark = int(DATABASE.execute_sql(_MARK).fetchone()[0])
-        self.clock = SteadyClock(DATABASE)
+    @abstractmethod
+    def _commit(self, connection: Any, jobs: list[Job]) -> None:
+        """`_run` each in one transaction, so that one that fails undoes only itself, then `_committed`. What it raises
+        is the error of all."""
 
-    def _make_shrinkable(self) -> None:
-        """A file of an earlier version is written again once: only then can it shrink, and what was deleted from it
-        is gone. Where that can't be (no room, somebody else reads it) it is tried at the next start."""
-        if DATABASE.execute_sql("PRAGMA auto_vacuum").fetchone()[0] == INCREMENTAL:
-            return
-        try:
-            DATABASE.execute_sql("VACUUM")
-            DATABASE.execute_sql("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-        except peewee.DatabaseError as error:
-            log.warning("%s was not written again, and cannot shrink: %s: tried at the next start", self.path, error)
+    @abstractmethod
+    def _look(self, connection: Any, jobs: list[Job]) -> None:
+        """The same for reads."""
 
-    def give_back(self, pages: int) -> None:
-        """Up to so many free pages of the file go back to the file system. No row changes, so it is no commit to
-        anybody."""
-
-        def closure() -> None:
-            with DATABASE.atomic("IMMEDIATE"):
-                for _ in range(pages):  # Python's sqlite3 steps a statement without rows once, which is one page
-                    DATABASE.execute_sql("PRAGMA incremental_vacuum(1)")
-
-        self._worker.submit(closure)
-
-    def _overwritten(self) -> bool:
-        """On the store thread: what was written lies in the file itself and its journal is emptied, for that
-        holds pages as they were. False while somebody else reads the store."""
-        DATABASE.execute_sql("PRAGMA busy_timeout = 0")
-        try:
-            return not DATABASE.execute_sql("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
-        finally:
-            DATABASE.execute_sql(f"PRAGMA busy_timeout = {BUSY_MS}")
-
-    def _empty_journal(self) -> None:
-        """Whenever the store has been quiet, or busy for long."""
-        emptied, last, looks = -1, self._mark, 0  # an earlier run may have left a journal
-        while True:
-            gevent.sleep(until_next(QUIET_S))
-            looks += 1
-            quiet, last = self._mark == last, self._mark
-            if last == emptied or not (quiet or looks >= LOOKS_MOST):
-                continue
-            with contextlib.suppress(peewee.DatabaseError, StoreUnavailable):
-                if self._worker.submit(self._overwritten):
-                    emptied, looks = last, 0
-
-    def _run_batch(self, jobs: list[Job]) -> None:
-        waiting: list[Job] = []
-        for job in jobs:
-            if job.tags.get("write"):
-                waiting.append(job)
-            else:
-                if waiting:
-                    self._commit(waiting)
-                    waiting = []
-                job.run()
-        if waiting:
-            self._commit(waiting)
-        for job in jobs:
-            job.error = self._store_error(job.error)
-
-    def _commit(self, jobs: list[Job]) -> None:
-        """SQLite may have undone the whole transaction by itself when the disk took nothing: so what is still open
-        is asked, never assumed, and the first error is the one that is told."""
-        try:
-            self._is_still_there()
-            DATABASE.execute_sql("BEGIN IMMEDIATE")
-            before = DATABASE.connection().total_changes
+    def _batch(self, connection: Connection, transact: Callable[[Any, list[Job]], None], jobs: list[Job]) -> None:
+        with connection.bound():
+            if closures := [job for job in jobs if job.tags]:
+                try:
+                    transact(connection, closures)
+                except Exception as error:  # noqa: BLE001 - raised where each is waited for
+                    for job in closures:
+                        job.error, job.value = error, None
+                finally:
+                    connection.abandon()
             for job in jobs:
-                self._in_savepoint(job)
-            if DATABASE.connection().total_changes == before:  # they looked, and found nothing to do: no commit
-                DATABASE.execute_sql("ROLLBACK")
-                return
-            DATABASE.execute_sql(_COUNT)  # in the store, for another process may commit to it, too
-            mark = int(DATABASE.execute_sql(_MARK).fetchone()[0])
-            DATABASE.execute_sql("COMMIT")
-        except Exception as error:  # noqa: BLE001 - none of them happened, and each is told
-            for job in jobs:
-                job.error, job.value = job.error or error, None
-            with contextlib.suppress(peewee.DatabaseError):
-                if DATABASE.connection().in_transaction:
-                    DATABASE.execute_sql("ROLLBACK")
-            return
-        self._mark = mark
-        if self._trouble:
-            log.warning("the store takes writes again")
-            self._trouble = ""
-        for callback in self._after:
-            callback()
+                if not job.tags:
+                    job.run()
+                if job.error is not None:
+                    job.error = self._logged(connection.store_error(job.error))
 
-    @staticmethod
-    def _in_savepoint(job: Job) -> None:
-        DATABASE.execute_sql("SAVEPOINT job")
+    def _run(self, job: Job) -> None:
+        job.error = job.value = None
+        job.tags.get("after", []).clear()
+        before = _running.set((self, job))
         job.run()
-        if job.error is not None:
-            if not DATABASE.connection().in_transaction:
-                raise job.error
-            DATABASE.execute_sql("ROLLBACK TO job")
-        DATABASE.execute_sql("RELEASE job")
+        _running.reset(before)
 
-    def _is_still_there(self) -> None:
-        """SQLite would go on writing into a file that was removed, and all of it would be lost at the next start."""
-        try:
-            there = os.stat(self.path)
-        except OSError as error:
-            raise StoreDamaged(self.path, f"its file was taken away while nova0 runs ({error.strerror})") from None
-        if not os.path.samestat(there, self._file):
-            raise StoreDamaged(self.path, "another file was put in its place while nova0 runs")
-        if not there.st_size:
-            raise StoreDamaged(self.path, "it was emptied while nova0 runs")
+    def _committed(self, jobs: list[Job], mark: int | None) -> None:
+        """`mark`: None where they found nothing to write."""
+        callbacks = [callback for job in jobs if job.error is None for callback in job.tags["after"]]
+        if mark is not None:
+            self.reached(mark)
+            callbacks += self._after
+            if self._trouble:
+                log.warning("the store takes writes again")
+                self._trouble = ""
+        for callback in callbacks:
+            try:
+                callback()
+            except Exception:
+                log.exception("what follows a commit failed; the commit stands")
 
-    def _store_error(self, error: Any) -> Any:
-        """SQLite's word about the file as StoreUnavailable or StoreDamaged, logged once; other errors as they are."""
-        code = getattr(getattr(error, "__context__", None), "sqlite_errorcode", 0) & _PRIMARY
-        if isinstance(error, peewee.DatabaseError) and code in _DAMAGED:
-            error = StoreDamaged(self.path, str(error))
-        elif isinstance(error, peewee.DatabaseError) and code in _REFUSED:
-            what, remedy = _REFUSED[code]
-            full = code != sqlite3.SQLITE_BUSY
-            error = StoreUnavailable(what, remedy, full=full)
-            error.args = (f"{self.path}: {what}{_room(self.path)}: {remedy}",)
+    def _logged(self, error: BaseException) -> BaseException:
         if isinstance(error, StoreUnavailable) and error.message != self._trouble:
             self._trouble = error.message
             log.error("the store takes nothing down: %s; what is under way waits until it does", error)
         return error
-
-
-def _room(path: Path) -> str:
-    with contextlib.suppress(OSError):
-        return f" ({shutil.disk_usage(path.parent).free >> 20} MB are free)"
-    return ""
-
-
-def dump(row: peewee.Model) -> dict[str, Any]:
-    """A row as a plain mapping of its columns."""
-    return dict(row.__data__)

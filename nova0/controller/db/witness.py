@@ -12,17 +12,22 @@ import os
 import re
 import sqlite3
 import time
-from contextlib import closing
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import msgspec
 
 from nova0 import atomic_file
+from nova0.controller.db import backends
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.store import StoreUnavailable
 
 LOOK_BYTES = 256 << 20  # a start looks through a store of this size (about a second); `nova0 doctor` through any
 MAGIC = b"SQLite format 3\0"
 SIDES = ("", "-wal", "-shm")
 _MARK = re.compile(rb"\x03\x23(.)commit_mark", re.DOTALL)  # SQLite's record of two texts: their lengths come first
+UNFINISHED_COPY = "unfinished_copy"  # a fact: the id of the store that is being copied here
 RESTORE = "put a backup back (docs/backup.md)"
 START_OVER = "to start over, with no server, network, image or user known: nova0 up --new-store"
 
@@ -44,6 +49,7 @@ class Witness(msgspec.Struct):
     mark: int = 0
     new_wanted: bool = False  # the operator's word: make a new store
     this_wanted: bool = False  # the operator's word: take the one that is there
+    in_file: bool = True  # False: in PostgreSQL
 
 
 class Found(msgspec.Struct, frozen=True):
@@ -54,6 +60,7 @@ class Found(msgspec.Struct, frozen=True):
     opened: int
     mark: int
     whole: bool
+    copy_of: str = ""  # see UNFINISHED_COPY
 
 
 def path_of(state_dir: Path) -> Path:
@@ -77,23 +84,31 @@ def write(state_dir: Path, witness: Witness) -> None:
     atomic_file.write(path_of(state_dir), msgspec.json.encode(witness))
 
 
-def check(state_dir: Path, cluster: str) -> str:
-    """Before the store is opened: raises StoreRefused where it must not be. Returns a note for people, "" for none."""
-    path, witness = store_of(state_dir), read(state_dir)
+def check(state_dir: Path, cluster: str, location: backends.Location | None = None) -> str:
+    """Before the store is opened: raises StoreRefused where it must not be. Returns a note for people, "" for none.
+    `location`: None for the file in `state_dir`."""
+    location, witness = location or store_of(state_dir), read(state_dir)
+    path = backends.connect(location).shown
     wanted = witness or Witness()
-    found = look(path, LOOK_BYTES)
+    found = look(location, LOOK_BYTES)
     if found is None:
         if not wanted.new_wanted and (witness is not None or _ran_here(state_dir)):
             which = f" ({wanted.store_id[:8]}, opened {wanted.opened} times)" if wanted.store_id else ""
-            state = "is empty" if path.exists() else "is gone"
-            raise StoreRefused(f"{path} {state}, but this cloud had a store{which}: {RESTORE}; {START_OVER}")
+            state = "is gone" if isinstance(location, Path) and not location.exists() else "is empty"
+            moving = (
+                "" if isinstance(location, Path) else "to move it there: nova0 store copy (docs/postgresql.md); or "
+            )
+            raise StoreRefused(f"{path} {state}, but this cloud had a store{which}: {moving}{RESTORE}; {START_OVER}")
         return ""
+    if found.copy_of:
+        raise StoreRefused(f"{path} is a copy that was not finished: the same `nova0 store copy` again goes on with it")
     if wanted.this_wanted:
         return f"store {found.store_id[:8]} is taken as the operator said: once it is right, nova0 store accept"
     take = "if it is the one you want: nova0 up --this-store, then nova0 store accept"
     if found.cluster and cluster and found.cluster != cluster:
+        remedy = RESTORE if isinstance(location, Path) else "give each cluster a database of its own"
         raise StoreRefused(
-            f"{path} is of another cluster ({found.cluster[:12]}, this machine is of {cluster[:12]}): {RESTORE}; {take}"
+            f"{path} is of another cluster ({found.cluster[:12]}, this machine is of {cluster[:12]}): {remedy}; {take}"
         )
     if wanted.store_id and found.store_id != wanted.store_id:
         raise StoreRefused(
@@ -101,6 +116,11 @@ def check(state_dir: Path, cluster: str) -> str:
             f"({wanted.store_id[:8]}): {RESTORE}; {take}"
         )
     if found.opened < wanted.opened or found.mark < wanted.mark:
+        if wanted.in_file != isinstance(location, Path):
+            raise StoreRefused(
+                f"{path} is older than the store in {'SQLite' if wanted.in_file else 'PostgreSQL'} that this cloud "
+                f"worked with last: mend the option store, or copy again while nova0 is down; {take}"
+            )
         return (
             f"the store is an older copy (its commit {found.mark}, this machine has seen {wanted.mark}): hosts stop "
             "and delete nothing on its word until nova0 store accept (docs/backup.md)"
@@ -108,10 +128,16 @@ def check(state_dir: Path, cluster: str) -> str:
     return ""
 
 
-def look(path: Path, most_bytes: int | None = None, *, write: bool = True) -> Found | None:
+def look(path: backends.Location, most_bytes: int | None = None, *, write: bool = True) -> Found | None:
     """What the file is, looked through where it has at most `most_bytes`; None for no store yet (no file, an empty one,
     one without tables). `write` False: where a controller may be at work on it. Raises StoreRefused for what is no
-    good store."""
+    good store, and for a database that does not answer."""
+    if not isinstance(path, Path):
+        try:
+            with closing(backends.connect(path)) as connection, connection.snapshot():
+                return found_in(connection)
+        except StoreUnavailable as error:
+            raise StoreRefused(str(error)) from None
     try:
         with path.open("rb") as file:
             head = file.read(len(MAGIC))
@@ -185,13 +211,30 @@ def _look_through(store: sqlite3.Connection, path: Path, most_bytes: int | None)
     findings = [row[0] for row in store.execute("PRAGMA quick_check(1)")] if whole else ["ok"]
     if findings != ["ok"]:
         raise _damaged(path, findings[0] if findings else "it can't be looked through")
-    facts = {name: _plain(value) for name, value in store.execute("SELECT name, value FROM fact")}
+    return _found(store.execute("SELECT name, value FROM fact"), whole=whole)
+
+
+def found_in(connection: Connection) -> Found | None:
+    """In a transaction: as `look`, by its facts alone. One that no controller has opened is no store yet."""
+    tables = connection.table_names()
+    if not tables:
+        return None
+    if not {"fact", "operation"} <= tables:
+        raise StoreRefused(f"{connection.shown} has tables, but no store of nova0's: name an empty database")
+    facts = [*connection.rows("SELECT name, value FROM fact"), ("commit_mark", connection.commit_mark())]
+    found = _found(facts, whole=False)
+    return found if found.store_id or found.copy_of or found.mark else None
+
+
+def _found(rows: Iterable[tuple[str, object]], *, whole: bool) -> Found:
+    facts = {name: _plain(value) for name, value in rows}
     return Found(
         store_id=str(facts.get("store_id") or ""),
         cluster=str(facts.get("cluster") or ""),
         opened=_number(facts.get("boot")),
         mark=_number(facts.get("commit_mark")),
         whole=whole,
+        copy_of=str(facts.get(UNFINISHED_COPY) or ""),
     )
 
 
@@ -223,14 +266,39 @@ def _ran_here(state_dir: Path) -> bool:
 def want_new(state_dir: Path) -> str:
     """The operator's word: the next start makes a new store; what lies in its place is moved aside. Returns where to,
     "" where nothing was. Raises OSError."""
+    aside = set_aside(state_dir)
+    write(state_dir, Witness(new_wanted=True))
+    return aside
+
+
+@contextmanager
+def kept_closed(state_dir: Path) -> Iterator[None]:
+    """While it holds, no other controller of this machine opens the store; it waits for whoever holds it."""
+    while True:
+        with atomic_file.locked(state_dir / "run/store.held") as held:
+            if held:
+                yield
+                return
+        time.sleep(0.1)  # a lock that is waited for would block the loop
+
+
+def aside_name(state_dir: Path) -> str:
+    """A free one, for a store that is replaced."""
+    name = f"{store_of(state_dir)}.{time.strftime('%Y%m%d-%H%M%S')}"
+    while os.path.lexists(name):
+        name += "+"
+    return name
+
+
+def set_aside(state_dir: Path) -> str:
+    """Move the store's file away, with its journal. Returns where to, "" where nothing was. Raises OSError."""
     path, aside = store_of(state_dir), ""
     if os.path.lexists(path) and (path.is_dir() or path.stat().st_size):
-        aside = f"{path}.{time.strftime('%Y%m%d-%H%M%S')}"
+        aside = aside_name(state_dir)
     for side in SIDES:
         there = Path(f"{path}{side}")
         if os.path.lexists(there):
             there.rename(f"{aside or path}{side}{'' if aside else '.empty'}")
-    write(state_dir, Witness(new_wanted=True))
     return aside
 
 

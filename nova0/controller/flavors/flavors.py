@@ -53,17 +53,14 @@ def visible(row: FlavorRow, context: RequestContext) -> bool:
     return row.is_public or context.is_admin or context.project_id in row.projects
 
 
-def listed(
-    context: RequestContext, *, is_public: bool | None = True, min_disk_gb: int = 0, min_ram_mb: int = 0
-) -> list[FlavorRow]:
-    """Living flavors; `is_public` None means both kinds (admins; others see what they may use)."""
+def listed(context: RequestContext, *, is_public: bool | None = True, min_disk_gb: int = 0, min_ram_mb: int = 0) -> Any:
+    """A select of living flavors; `is_public` None means both kinds (admins; others see what they may use)."""
     query = FlavorRow.select().where(
         FlavorRow.deleted_at.is_null(), FlavorRow.root_gb >= min_disk_gb, FlavorRow.memory_mb >= min_ram_mb
     )
-    rows = list(query)
     if not context.is_admin:
-        return [row for row in rows if visible(row, context)]
-    return rows if is_public is None else [row for row in rows if row.is_public == is_public]
+        return query.where(FlavorRow.is_public | FlavorRow.projects.has(context.project_id))
+    return query if is_public is None else query.where(FlavorRow.is_public == is_public)
 
 
 def create(values: dict[str, Any]) -> FlavorRow:

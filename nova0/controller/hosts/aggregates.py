@@ -9,8 +9,9 @@ from typing import Any
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import AggregateRow, HostRow, InstanceRow
+from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.hosts import host_changes, zones
+from nova0.controller.hosts import zones
 from nova0.controller.numbers import whole
 
 _TOLD = 10  # hosts in an error
@@ -41,7 +42,7 @@ def update(row: AggregateRow, name: str | None, zone: str | None, *, zone_given:
         set_metadata(row, {zones.KEY: zone})
     row.updated_at = now()
     row.save()
-    host_changes.changed()
+    notify(Topic.HOSTS)
 
 
 def delete(row: AggregateRow) -> None:
@@ -118,4 +119,4 @@ def _save(row: AggregateRow) -> None:
                 f"Aggregate {row.id}: One or more hosts contain instances, whose availability zone would change "
                 f"({', '.join(busy)}): move or delete them first"
             )
-    host_changes.changed()
+    notify(Topic.HOSTS)

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from nova0.config import CONF
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import AggregateRow, HostRow, InstanceRow
+from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
-from nova0.controller.hosts import host_changes, zones
+from nova0.controller.hosts import zones
 from nova0.controller.numbers import whole
 from nova0.controller.services import Hosts
 
@@ -110,7 +111,7 @@ def set_status(row: HostRow, *, disabled: bool | None, reason: str | None, force
     if forced_down is not None:
         row.forced_down = forced_down
     row.save()
-    host_changes.changed(row.host)
+    notify(Topic.HOSTS, row.host)
 
 
 def remove(row: HostRow, hosts: Hosts) -> None:
@@ -128,4 +129,4 @@ def remove(row: HostRow, hosts: Hosts) -> None:
             aggregate.hosts = [host for host in aggregate.hosts if host != row.host]
             aggregate.save()
     row.delete_instance()
-    host_changes.changed()
+    notify(Topic.HOSTS)

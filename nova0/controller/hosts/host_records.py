@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import threading
+from typing import Any
 
 import msgspec
 
 from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.sql.pages import TRUE
 from nova0.objects.host import HostState
 
 LOG = logging.getLogger(__name__)
 _logged: dict[str, str] = {}  # host -> what is wrong with its record, said in the log already
+_FIELDS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _lock = threading.Lock()
 
 
@@ -25,6 +30,16 @@ def state_of(row: HostRow) -> HostState | None:
     if _logged:
         _logged.pop(row.host, None)
     return state
+
+
+def reported(name: str, which: Any = TRUE) -> dict[str, Any]:
+    """In a transaction: host -> one field of its record, unchecked, by their names; the rest is not decoded. Hosts
+    whose record lacks it are left out."""
+    found = {}
+    for host, text in DATABASE.execute(HostRow.select(HostRow.host, HostRow.state).where(which).order_by(HostRow.host)):
+        with contextlib.suppress(msgspec.MsgspecError, KeyError, RecursionError):  # `state_of` logs it
+            found[host] = msgspec.json.decode(_FIELDS.decode(text)[name])
+    return found
 
 
 def unreadable(host: str, why: str) -> None:

@@ -45,9 +45,7 @@ class HostLiveness:
         for status in self.all():
             if status.host == host:
                 return status
-        return HostStatus(
-            host=host, alive=False, status=Status.UNKNOWN, age_s=None, detail="no heartbeat since our start"
-        )
+        return unknown_status(host)
 
     def evicted(self) -> dict[str, tuple[str, float]]:
         return self._bus.evicted_hosts()
@@ -65,6 +63,10 @@ class HostLiveness:
                 self._alive.add(member.host)
             else:
                 self._alive.discard(member.host)
+
+
+def unknown_status(host: str) -> HostStatus:
+    return HostStatus(host=host, alive=False, status=Status.UNKNOWN, age_s=None, detail="no heartbeat since our start")
 
 
 def _rank(member: Member) -> int:

@@ -8,17 +8,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from peewee import SQL
-
 from nova0.controller.db.compute_tables import InstanceRow, KeypairRow, QuotaRow, ServerGroupRow
 from nova0.controller.db.identity_tables import ApplicationCredentialRow, AssignmentRow, ProjectRow, UserRow
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.db.sql.pages import TRUE
 
 _GO_ALONG = {  # rows of a project that nobody has to delete first
     PortRow: PortRow.made_by_us,  # with their server
     SecurityGroupRow: SecurityGroupRow.name == "default",
-    SecurityGroupRuleRow: SQL("1"),  # with their group
+    SecurityGroupRuleRow: TRUE,  # with their group
 }
 
 

@@ -15,6 +15,7 @@ import os
 import time
 from collections import OrderedDict
 from dataclasses import dataclass, field
+from mmap import mmap
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,7 @@ LIFETIME_S = 4 * 3600
 CLOCKS_DIFFER_S = 300.0  # a token issued so far ahead of the clock is still taken
 FORGOTTEN_AT_ONCE = 500  # of those taken back, in one transaction
 KEPT_S, KEPT_MOST = 5.0, 1000  # looked-up tokens; a look-up is a third of a small request's work
+GENERATION_BYTES = 8
 IMPLIED = {"admin": ("manager",), "manager": ("member",), "member": ("reader",)}
 
 
@@ -81,13 +83,15 @@ class Identity:
 
 
 class Tokens:
-    """Seals and opens tokens with the key in state_dir/token.key (made 0600 if absent)."""
+    """Seals and opens tokens with the key in state_dir/token.key (made 0600 if absent).
 
-    def __init__(self, store: Store, state_dir: Path) -> None:
+    `generation`: GENERATION_BYTES of memory that all API workers share; a look-up counts while they are unchanged."""
+
+    def __init__(self, store: Store, state_dir: Path, generation: mmap | None = None) -> None:
         self._store = store
         self._fernet = Fernet(_key(state_dir / "token.key"))
-        self._known: OrderedDict[str, tuple[float, Identity]] = OrderedDict()
-        self._changes = 0
+        self._known: OrderedDict[str, tuple[float, bytes, Identity]] = OrderedDict()
+        self._generation = bytearray(GENERATION_BYTES) if generation is None else generation
 
     def issue(self, claims: Claims) -> tuple[str, Identity]:
         """(token text, its holder). TokenInvalid when the scope gives no role."""
@@ -97,23 +101,21 @@ class Tokens:
     def validate(self, text: str) -> Identity:
         """The holder of a token; TokenInvalid when it is not good now. What was looked up is kept for
         KEPT_S, or until `forget`."""
-        at, known = self._known.get(text, (0.0, None))
-        if known is not None and time.monotonic() - at < KEPT_S:
+        generation = bytes(self._generation)  # before the store is read
+        at, then, known = self._known.get(text, (0.0, b"", None))
+        if known is not None and then == generation and time.monotonic() - at < KEPT_S:
             self._in_time(known.claims)
             return known
-        claims, changes = self.open(text), self._changes
+        claims = self.open(text)
         identity = self._store.read(lambda: look_up(claims))
-        if changes != self._changes:
-            return identity  # what was read may be from before the change
-        self._known[text] = (time.monotonic(), identity)
+        self._known[text] = (time.monotonic(), generation, identity)
         while len(self._known) > KEPT_MOST:
             self._known.popitem(last=False)
         return identity
 
     def forget(self) -> None:
         """Something of users, projects, roles or tokens changed: look everything up again."""
-        self._changes += 1
-        self._known.clear()
+        self._generation[:] = os.urandom(GENERATION_BYTES)
 
     def open(self, text: str) -> Claims:
         """What a token of ours says; TokenInvalid when it is none of ours, or not good at this time."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -12,10 +13,11 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import Store
 from nova0.controller.image import storage
 from nova0.controller.image.storage import path
+from nova0.native import offload
 from nova0.objects import fields
 from nova0.objects.image import ImageRef
 
-__all__ = ["activate", "path", "ref", "register_file", "requeue", "turn"]
+__all__ = ["activate", "path", "ref", "register_file", "requeue", "sweep", "turn"]
 
 
 def ref(image_id: str) -> ImageRef | None:
@@ -63,6 +65,19 @@ def turn(image_id: str, before: str, after: str) -> None:
 def requeue() -> None:
     """Inside a store closure, when a controller starts: no upload of its earlier run goes on."""
     ImageRow.update(status="queued").where(ImageRow.status == "saving").execute()
+
+
+def sweep(store: Store, state_dir: Path) -> None:
+    """What a request left undone when its worker died or the store went away: an image whose upload is over is queued
+    again, and the bytes of deleted ones go."""
+    left: Any = ImageRow.select(ImageRow.id, ImageRow.status).where(ImageRow.status.in_(("saving", "deleted")))
+    for image_id, status in store.read(lambda: list(left.tuples())):
+        if status == "deleted":
+            offload(storage.remove, state_dir, image_id)
+            continue
+        with storage.abandoned(state_dir, image_id) as is_over:
+            if is_over:
+                store.write(partial(turn, image_id, "saving", "queued"))
 
 
 def activate(image_id: str, received: storage.Received) -> bool:

@@ -12,11 +12,12 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from nova0 import atomic_file
+from nova0.controller.db.store import CommitUnknown
 from nova0.disk_image import inspection
 from nova0.native import offload
 
@@ -127,6 +128,8 @@ def receive(
                 received = _receive(state_dir, image_id, descriptor, pieces, declared)
                 try:
                     done(received)
+                except CommitUnknown:
+                    raise  # the image may be active: its bytes stay
                 except BaseException:
                     path(state_dir, image_id).unlink(missing_ok=True)
                     raise
@@ -138,6 +141,15 @@ def receive(
             part.unlink(missing_ok=True)  # gone already when it was given its final name
     finally:
         os.close(descriptor)
+
+
+@contextmanager
+def abandoned(state_dir: Path, image_id: str) -> Iterator[bool]:
+    """Whether nobody uploads it; then nobody can while this holds, and what came of it is removed."""
+    with atomic_file.locked(_part(state_dir, image_id)) as held:
+        yield held
+        if held:
+            _part(state_dir, image_id).unlink(missing_ok=True)
 
 
 def _is_still(part: Path, descriptor: int) -> bool:

@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from nova0.controller import errors
-from nova0.controller.db.base_table import DATABASE, now
+from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import PortBindingRow, PortRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network.revision import touch
 from nova0.controller.network.server_ports import OF_SERVER
 
@@ -21,8 +22,8 @@ _BOUND = (
 )
 _PREPARE = (
     'INSERT INTO "port_binding" ("port_id", "host", "generation", "active") '  # noqa: S608
-    f'SELECT "id", ?, ?, 0 FROM "port" WHERE {OF_SERVER} ON CONFLICT ("port_id", "host") '
-    'DO UPDATE SET "generation" = excluded."generation" WHERE excluded."generation" > "generation"'
+    f'SELECT "id", ?, ?, FALSE FROM "port" WHERE {OF_SERVER} ON CONFLICT ("port_id", "host") '
+    'DO UPDATE SET "generation" = excluded."generation" WHERE excluded."generation" > "port_binding"."generation"'
 )
 
 

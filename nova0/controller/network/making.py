@@ -39,7 +39,7 @@ def _next_vni() -> int:
         if vni == start:
             raise errors.Conflict("Every VXLAN network number is in use: delete a network.", "NoNetworkAvailable")
     after = vni + 1 if vni < LAST_VNI else FIRST_VNI
-    FactRow.insert(name=_NEXT_VNI, value=after).on_conflict_replace().execute()
+    FactRow.put(name=_NEXT_VNI, value=after)
     return vni
 
 

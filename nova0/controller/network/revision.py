@@ -8,17 +8,17 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from nova0.controller.db.base_table import DATABASE, now
+from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import (
     NetworkRow,
-    PortGroupRow,
     PortRow,
     SecurityGroupRow,
     SecurityGroupRuleRow,
 )
+from nova0.controller.db.sql.connection import DATABASE
 
 _MEMBERS = (  # written out: a group may have thousands, and every boot reads them
-    'SELECT "group_id", "ip_address" FROM "port_group" JOIN "fixed_address" USING ("port_id") WHERE "group_id" IN'
+    'SELECT "key", "ip_address" FROM "port_security_groups" JOIN "fixed_address" ON "port_id" = "owner" WHERE "key" IN'
 )
 
 
@@ -38,14 +38,13 @@ def group_changed(group_id: str) -> None:
 
 def count_in(group_id: str) -> int:
     """How many ports carry a security group."""
-    return int(PortGroupRow.select().where(PortGroupRow.group_id == group_id).count())
+    return int(PortRow.select().where(PortRow.security_groups.has(group_id)).count())
 
 
 def servers_in(group_id: str) -> list[str]:
     """The uuids of the servers that have a port with that security group."""
-    carrying = PortGroupRow.select(PortGroupRow.port_id).where(PortGroupRow.group_id == group_id)
     ports: Any = PortRow.select(PortRow.device_id).where(
-        PortRow.id.in_(carrying), PortRow.device_owner.startswith("compute:")
+        PortRow.security_groups.has(group_id), PortRow.device_owner.startswith("compute:")
     )
     return [uuid for (uuid,) in ports.distinct().tuples()]
 
@@ -53,7 +52,7 @@ def servers_in(group_id: str) -> list[str]:
 def addresses_in(group_ids: Iterable[str]) -> dict[str, list[str]]:
     """group -> addresses of the ports that carry it, in no order."""
     found: dict[str, list[str]] = {group_id: [] for group_id in group_ids}
-    holes = ", ".join("?" * len(found))
+    holes = ", ".join("?" * len(found)) or "NULL"
     for group_id, address in DATABASE.execute_sql(f"{_MEMBERS} ({holes})", list(found)):
         found[group_id].append(address)
     return found
@@ -61,9 +60,8 @@ def addresses_in(group_ids: Iterable[str]) -> dict[str, list[str]]:
 
 def networks_using(group_ids: Iterable[str]) -> set[str]:
     """Networks with a port whose rules these groups are: their own members'."""
-    carrying = PortGroupRow.port_id == PortRow.id
-    query: Any = PortRow.select(PortRow.network_id).join(PortGroupRow, on=carrying).distinct()
-    return {network_id for (network_id,) in query.where(PortGroupRow.group_id.in_(list(group_ids))).tuples()}
+    query: Any = PortRow.select(PortRow.network_id).where(PortRow.security_groups.has_any(list(group_ids)))
+    return {network_id for (network_id,) in query.distinct().tuples()}
 
 
 def networks_naming(group_ids: Iterable[str]) -> set[str]:

@@ -5,16 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.db.base_table import DATABASE, now
+from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow, SecurityGroupRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses, making
 from nova0.controller.network.groups import ids_of
 from nova0.controller.network.requested import available
 from nova0.controller.network.revision import networks_naming, ports_changed
 
 # written out as in Table.one: every step of a boot asks; device_id alone is a free text of its maker
-OF_SERVER = '"device_id" = ? AND "device_owner" GLOB \'compute:*\''
+OF_SERVER = '"device_id" = ? AND substr("device_owner", 1, 8) = \'compute:\''
 _ROWS = f'SELECT * FROM "port" WHERE {OF_SERVER} ORDER BY "position", "created_at", "id"'  # noqa: S608 - words of our own
 _WIRED = (
     'UPDATE "port" SET "status" = \'ACTIVE\', "revision" = "revision" + 1, "updated_at" = ? '  # noqa: S608
@@ -22,8 +23,8 @@ _WIRED = (
     'AND EXISTS (SELECT 1 FROM "port_binding" WHERE "port_id" = "port"."id" AND "active")'
 )
 _GROUPS_OF_SERVER = (
-    'SELECT DISTINCT "name" FROM "security_group" JOIN "port_group" ON "group_id" = "security_group"."id" '  # noqa: S608
-    f'WHERE "port_id" IN (SELECT "id" FROM "port" WHERE {OF_SERVER}) ORDER BY "name"'
+    'SELECT DISTINCT "name" FROM "security_group" JOIN "port_security_groups" ON "key" = "security_group"."id" '  # noqa: S608
+    f'WHERE "owner" IN (SELECT "id" FROM "port" WHERE {OF_SERVER}) ORDER BY "name"'
 )
 
 

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from nova0.controller import errors
-from nova0.controller.db.base_table import DATABASE
-from nova0.controller.db.base_table import part as json_part
+from nova0.controller import errors, numbers
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.hosts import host_records
 from nova0.controller.network import making
 from nova0.controller.network.groups import Compiler
 from nova0.objects import fields
@@ -35,8 +35,8 @@ Fit = Callable[[str, Callable[[], NetworkPiece]], list[NetworkPiece]]
 
 _READ = (  # written out: a network may hold thousands of ports, and every boot reads some
     'SELECT "port"."id", "mac_address", "device_id", "security_groups", "port_security_enabled", "network_id", '
-    'COALESCE((SELECT GROUP_CONCAT("ip_address") FROM (SELECT "ip_address" FROM "fixed_address" '
-    'WHERE "port_id" = "port"."id" ORDER BY "id")), \'\'), {host}, {here} FROM "port" '
+    'COALESCE((SELECT {{joined}}("ip_address", \',\') FROM (SELECT "ip_address" FROM "fixed_address" '
+    'WHERE "port_id" = "port"."id" ORDER BY "id") AS "own"), \'\'), {host}, {here} FROM "port" '
 )
 _PLACED = (
     _READ.format(host='"there"."host"', here='"here"."host"')
@@ -52,7 +52,7 @@ _CARRIED = (
 )
 _SOME_BOUND = (
     'SELECT COUNT(*) FROM (SELECT 1 FROM "port" JOIN "port_binding" ON "port_id" = "id" AND "active" '
-    'WHERE "network_id" = ? LIMIT ?)'
+    'WHERE "network_id" = ? LIMIT ?) AS "some"'
 )
 
 
@@ -79,11 +79,11 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     """server -> its ports, in their order; only those with an address. Without `rules` they have none: a host has
     them from the views of its networks."""
     found: dict[str, list[Port]] = {uuid: [] for uuid in instance_uuids}
-    holes = ", ".join("?" * len(instance_uuids))
-    of_servers = f'WHERE "device_id" IN ({holes}) AND "device_owner" GLOB \'compute:*\' '
+    holes = ", ".join("?" * len(instance_uuids)) or "NULL"
+    of_servers = f'WHERE "device_id" IN ({holes}) AND substr("device_owner", 1, 8) = \'compute:\' '
     order = 'ORDER BY "position", "port"."created_at", "port"."id"'
-    read = DATABASE.execute_sql(_READ.format(host="NULL", here="NULL") + of_servers + order, instance_uuids)
-    rows = [row for row in map(_Row._make, read) if row.addresses]
+    read = _rows(_READ.format(host="NULL", here="NULL") + of_servers + order, instance_uuids)
+    rows = [row for row in read if row.addresses]
     known: dict[str, tuple[NetworkRow, SubnetRow | None]] = {
         network_id: (NetworkRow.known("id", network_id), making.subnet_of(network_id))
         for network_id in {row.network_id for row in rows}
@@ -145,9 +145,13 @@ def is_large(network_id: str) -> bool:
     return int(DATABASE.execute_sql(_SOME_BOUND, (network_id, LARGE + 1)).fetchone()[0]) > LARGE
 
 
-def _placed(network_id: str, host: str, after: str = "", most: int = -1) -> list[_Row]:
+def _placed(network_id: str, host: str, after: str = "", most: int = numbers.MOST) -> list[_Row]:
     """Its ports that are active on some host or bound to this one, by id."""
-    return [_Row._make(row) for row in DATABASE.execute_sql(_PLACED, (host, network_id, after, most))]
+    return _rows(_PLACED, [host, network_id, after, most])
+
+
+def _rows(statement: str, values: list[Any]) -> list[_Row]:
+    return [_Row._make(row) for row in DATABASE.execute_sql(statement.format(joined=DATABASE.string_agg), values)]
 
 
 def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
@@ -183,9 +187,8 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
 def _tunnel_addresses(hosts: set[str]) -> dict[str, str]:
     """host -> address its VXLAN endpoint listens on, as last reported; of these only: a cloud may have thousands.
     One that reported something else has no tunnel, and no other host gets its address."""
-    address: Any = HostRow.select(HostRow.host, json_part(HostRow.state, "$.tunnel_address"))
-    reported = address.where(HostRow.host.in_(list(hosts))).tuples()
-    return {host: where for host, where in reported if one_machines(where)}
+    reported = host_records.reported("tunnel_address", HostRow.host.in_(list(hosts))).items()
+    return {host: where for host, where in reported if isinstance(where, str) and one_machines(where)}
 
 
 class _Ports:

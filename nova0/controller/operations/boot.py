@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
+from functools import partial
 from typing import ClassVar
 
 from gevent.event import Event
@@ -32,12 +33,13 @@ from nova0.controller.conductor.operation import (
 )
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.store import after_commit
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import NoValidHost
+from nova0.objects.errors import ControllerUnavailable, NoValidHost
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece
 from nova0.objects.states import PowerState, TaskState, VmState
@@ -45,6 +47,7 @@ from nova0.objects.states import PowerState, TaskState, VmState
 log = logging.getLogger(__name__)
 
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
+STORE_TRIES = 3  # each is recorded, so the store was back in between
 SETTLE_LOOK_S = 2.0  # how often a silent host that may have started a guest is asked
 
 
@@ -55,6 +58,7 @@ class Boot(Operation):
     starts_guest = True
     steps = ("schedule", "address", "prepare", "start", "finish")
     _decides: bool = False
+    _unclaimed: tuple[str, list[tuple[str, str]]] | None = None  # chosen, and not in the store: see `claims_lost`
     _deciding: ClassVar[dict[str, Event]] = {}  # batches being decided in this process
 
     def schedule(self) -> Done | RetryAfter:
@@ -63,6 +67,7 @@ class Boot(Operation):
         self._wait_for_the_batch()
         if self.row.attempt > CLAIM_TRIES:
             raise Failed("No valid host was found: every host chosen had lost its room before it could be claimed")
+        turn = scheduler.turn()
         requests, placed, mine = self.context.store.read(self._requests)
         if mine:  # with the others of its batch
             return Done(commit=lambda: set_instance(self.uuid, task_state=TaskState.NETWORKING))
@@ -77,23 +82,26 @@ class Boot(Operation):
             for request, host in zip(requests, chosen, strict=False)
         ]
 
+        self._unclaimed = turn, [(host, request.uuid) for request, host, _, _ in places]
+
         def commit() -> None:
+            if not scheduler.keeps_turn(turn):
+                raise StepAgain
             try:
                 for request, host, limits, zone in places:
                     row = InstanceRow.known("uuid", request.uuid)
                     if row.host is not None or (row.uuid != self.uuid and row.task_state != TaskState.SCHEDULING):
-                        scheduler.refused(host, request.uuid)  # placed meanwhile by another of its batch, or deleted
+                        # placed meanwhile by another of its batch, or deleted
+                        after_commit(partial(scheduler.refused, host, request.uuid))
                         continue
                     claims.claim(request.uuid, host, request.takes, limits)
                     claims.hold_to_group(request, host)
                     set_instance(request.uuid, host=host, node=host, availability_zone=zone)
             except claims.ClaimLost as lost:
-                for request, host, _, _ in places:
-                    scheduler.refused(host, request.uuid)
                 raise StepAgain from lost
             set_instance(self.uuid, task_state=TaskState.NETWORKING)
 
-        return Done(commit=commit)
+        return Done(commit=commit, then=lambda: setattr(self, "_unclaimed", None))
 
     def address(self) -> Done:
         """Ports and addresses, bound to the host."""
@@ -112,6 +120,12 @@ class Boot(Operation):
         instance, views = self._plan()
         try:
             self.ask(host, "prepare", instance, views, on_progress=self.progress)
+        except ControllerUnavailable:  # it asked us for the image while our store was away: no fault of that host's
+            self.data["unavailable"] = self.data.get("unavailable", 0) + 1
+            if self.data["unavailable"] > STORE_TRIES:
+                return self._elsewhere(row, Failed(f"{host} says again and again that the controller has no store"))
+            self.next_round()
+            return RetryAfter(seconds=0.5, at_work=True)
         except MeshError as error:
             return self._elsewhere(row, error)
         return Done(then=self._tell_networks)
@@ -217,6 +231,9 @@ class Boot(Operation):
         if self._decides:
             self._decides = False
             self._deciding.pop(self.data["batch"]).set()
+        unclaimed, self._unclaimed = self._unclaimed, None
+        if unclaimed:
+            self.context.scheduler.claims_lost(*unclaimed)
 
     def _requests(self) -> tuple[list[Request], int, bool]:
         """This server's request first, then those of the servers asked for with it that have no host yet; how
@@ -296,7 +313,7 @@ class Boot(Operation):
     def _end_in_error(self, host: str | None, message: str, details: str) -> None:
         claims.free(self.uuid)
         if host:
-            self.context.scheduler.refused(host, self.uuid)
+            after_commit(partial(self.context.scheduler.refused, host, self.uuid))
         networks.release(self.uuid)
         start_permission.withdraw(self.uuid)
         set_instance(

@@ -112,7 +112,7 @@ class Delete(Operation):
         row = InstanceRow.known("uuid", self.uuid)
         if row.deleted_at is not None:
             return
-        for group in ServerGroupRow.select().where(ServerGroupRow.members.contains(self.uuid)):
+        for group in ServerGroupRow.select().where(ServerGroupRow.members.has(self.uuid)):
             group.members = [member for member in group.members if member != self.uuid]
             group.save()
         set_instance(

@@ -98,11 +98,18 @@ def room(project_id: str) -> int | None:
 
 
 class Uploads:
-    """Bytes that come in now, by project: they count before they are stored. For one process; the transaction that
+    """Bytes that come in now, by project: they count before they are stored. The transaction that
     makes an image active counts again, and has the last word."""
 
     def __init__(self) -> None:
         self._under_way: Counter[str] = Counter()
+
+    def add(self, project_id: str, size: int) -> int:
+        """So many more (or fewer) are under way. How many are now."""
+        total = self._under_way.pop(project_id, 0) + size
+        if total:
+            self._under_way[project_id] = total
+        return total
 
     def watched(
         self,
@@ -115,28 +122,25 @@ class Uploads:
         others of the project have said, later where no length was said. `room` asks the store."""
         counted = came = looked_at = 0
         try:
-            self._check(project_id, room(), length or 1)  # from its answer to the next line nothing else runs
-            counted = length or 0
-            self._under_way[project_id] += counted
+            left, counted = room(), length or 0
+            self._check(project_id, left, self.add(project_id, counted) - counted, length or 1)
             for piece in pieces:
                 came += len(piece)
                 if came > counted:
-                    self._under_way[project_id] += came - counted
+                    self.add(project_id, came - counted)
                     counted = came
                     if came - looked_at >= LOOK_BYTES:
                         looked_at = came
-                        self._check(project_id, room(), 0)
+                        self._check(project_id, room(), self.add(project_id, 0), 0)
                 yield piece
         finally:
-            self._under_way[project_id] -= counted
-            if not self._under_way[project_id]:
-                del self._under_way[project_id]
+            self.add(project_id, -counted)
 
-    def _check(self, project_id: str, room: int | None, more: int) -> None:
-        if room is not None and self._under_way[project_id] + more > room:
+    def _check(self, project_id: str, room: int | None, under_way: int, more: int) -> None:
+        if room is not None and under_way + more > room:
             raise OverLimit(
                 f"Project {project_id} is over a limit for [Resource {SIZE}: {max(0, room) >> 20} MiB are left, "
-                f"{self._under_way[project_id] >> 20} MiB are being uploaded]. {REMEDY}"
+                f"{under_way >> 20} MiB are being uploaded]. {REMEDY}"
             )
 
 

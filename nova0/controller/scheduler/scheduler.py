@@ -6,13 +6,20 @@ Touches no socket; the store is read only to refresh the cache, and its conditio
 
 from __future__ import annotations
 
+import math
 import time
+from functools import partial
 
+import gevent
+from gevent.lock import RLock
 from msgspec import structs
 
 from nova0.config import CONF
+from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import HostRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.operation_tables import LeaseRow
+from nova0.controller.db.sql import leases
+from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.scheduler import options  # noqa: F401  (declares what is read here)
 from nova0.controller.scheduler.driver import SchedulerContext, dispatch
@@ -24,6 +31,9 @@ from nova0.controller.scheduler.selection import Trace
 from nova0.objects.errors import NotSupported, NoValidHost
 
 ALTERNATES = 2  # hosts named besides the best one, for the tries that may follow
+LEASE = "placement"
+LEASE_S = 0.1  # after its last claim a scheduler counts as busy
+TURN_S = 1.0  # so long another waits for a busy one
 
 
 class Scheduler:
@@ -42,6 +52,38 @@ class Scheduler:
         )
         self.driver = policy(chosen.scheduler_driver, SchedulerContext(self.host_states))
         self._started = time.monotonic()
+        self._turn: str | None = None
+        self._asking = RLock()
+        store.subscribe(Topic.HOSTS, self.stale)
+
+    def turn(self) -> str:
+        """Before choosing: wait until it is this scheduler's turn, and return its token. Of several on one store one
+        places at a time, having read what the others did, or each would take the same host for the emptiest. One that
+        is alone keeps its first turn."""
+        with self._asking:
+            deadline = time.monotonic() + TURN_S
+            while self._turn is None:
+                token, moment = new_id(), self._store.clock.now()
+                ended_by = moment if time.monotonic() < deadline else math.inf
+                if self._store.write(partial(leases.take, LEASE, token, moment + LEASE_S, ended_by=ended_by)):
+                    self._turn = token
+                    self.host_states.start_over()
+                else:
+                    gevent.sleep(LEASE_S / 2)
+            return self._turn
+
+    def keeps_turn(self, token: str) -> bool:
+        """In the transaction of a claim: whether nobody else has placed since that turn began."""
+        return leases.renew(LEASE, token, self._store.clock.now() + LEASE_S)
+
+    def claims_lost(self, token: str, chosen: list[tuple[str, str]]) -> None:
+        """What was chosen in that turn, [(host, server)], did not reach the store."""
+        for host, uuid in chosen:
+            self.refused(host, uuid)
+        if self._turn == token:
+            lease = self._store.read(lambda: LeaseRow.one("name", LEASE))
+            if self._turn == token and (lease is None or lease.holder != token):
+                self._turn = None
 
     def still_gathering(self) -> bool:
         """True shortly after our own start, while a host in the store has sent no heartbeat yet."""

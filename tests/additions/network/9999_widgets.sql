@@ -10,3 +10,4 @@ CREATE TABLE "widget" (
     "updated_at" REAL NOT NULL
 );
 CREATE INDEX "widget_project_id" ON "widget" ("project_id");
+CREATE JOIN TABLE FOR LIST "widget"."tags" BY "id";

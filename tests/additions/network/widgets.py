@@ -11,7 +11,8 @@ from nova0.controller.api.network import if_match, limits, listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.sql.joined import JoinedField
 
 
 class WidgetRow(Table):
@@ -20,7 +21,7 @@ class WidgetRow(Table):
     description = TextField(default="")
     project_id = CharField(index=True)
     size = IntegerField(default=1)
-    tags = JsonField(default=list)
+    tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
@@ -53,8 +54,8 @@ def get(request: Request, id: str) -> WidgetRow:
 
 @route("GET", "/widgets", needs="reader", query=listing.query("size"))
 def index(request: Request) -> dict[str, Any]:
-    views = request.store.read(lambda: [view(row) for row in listing.visible(request, WidgetRow)])
-    return listing.page(request, "widgets", views)
+    selected = listing.visible(request, WidgetRow)
+    return listing.page(request, "widgets", selected, {"size": WidgetRow.size}, lambda rows: map(view, rows))
 
 
 @route("GET", "/widgets/<id>", needs="reader", query=listing.FIELDS)

@@ -23,7 +23,7 @@ from nova0.cli.checks import (
 )
 from nova0.cli.main import main
 from nova0.controller.db import facts, witness
-from nova0.controller.db.store import Store
+from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.witness import Witness
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Look
 from nova0.host.virt.fake import FakeDriver
@@ -206,7 +206,7 @@ def test_what_other_users_can_read_of_guests_is_told():
 
 
 def a_store(state_path):
-    store_ = Store(witness.store_of(state_path))
+    store_ = SqliteStore(witness.store_of(state_path))
     opened = store_.write(lambda: facts.opened("aa"))
     witness.write(state_path, Witness(opened.store_id, "aa", opened.boot, store_.commit_mark()))
     store_.close()

@@ -8,8 +8,8 @@ import time
 import pytest
 
 from nova0.cli import main
+from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.store import Store
 
 DAY_S = 86_400
 
@@ -17,7 +17,7 @@ DAY_S = 86_400
 @pytest.fixture
 def state(tmp_path, monkeypatch):
     monkeypatch.setenv("NOVA0_STATE_PATH", str(tmp_path))
-    store = Store(tmp_path / "store.sqlite")
+    store = SqliteStore(tmp_path / "store.sqlite")
 
     def fill():
         for days in (1, 40, 100):
@@ -30,7 +30,7 @@ def state(tmp_path, monkeypatch):
 
 
 def images(state):
-    store = Store(state / "store.sqlite")
+    store = SqliteStore(state / "store.sqlite")
     try:
         return store.read(lambda: sorted(row.id for row in ImageRow.select(ImageRow.id)))
     finally:

@@ -15,7 +15,6 @@ from nova0.controller.conductor import engine, instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.store import Store
 from nova0.controller.operations import boot, delete
 from nova0.mesh.errors import CallTimeout, Unreachable
 from nova0.objects.errors import InstanceNotFound, StartRefused
@@ -27,6 +26,7 @@ from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState, TaskState, VmState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
+from tests import stores
 from tests.local_net import LocalBus, LocalNet
 
 TINY = Flavor(flavor_id="1", name="m1.tiny", vcpus=1, memory_mb=512, root_gb=1)
@@ -146,7 +146,7 @@ class Cloud:
     def __init__(self, tmp_path: Any) -> None:
         self.tmp_path = tmp_path
         self.net = LocalNet(timers=False)
-        self.store = Store(tmp_path / "store.sqlite")
+        self.store = stores.open_store(tmp_path / "store.sqlite")
         self.runs = 0
         self.open()
 

@@ -6,7 +6,7 @@ import gevent
 import pytest
 
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, ClaimRow, FaultRow, HostRow
-from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
+from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusable, NoSpace
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState, VmState
 
@@ -137,3 +137,15 @@ def test_a_host_that_dies_with_permission_keeps_the_server_until_it_returns(clou
     again.guests_here[uuid] = PowerState.RUNNING
     row = cloud.until(lambda: row if (row := cloud.row(uuid)).vm_state == VmState.ACTIVE else None, 20)
     assert row.host == "lab1" and ("start", uuid) not in again.asked
+
+
+@pytest.mark.parametrize(("times", "ends"), [(1, VmState.ACTIVE), (99, VmState.ERROR)])
+def test_a_host_that_found_our_store_away_is_asked_again_but_not_for_ever(cloud, times, ends):
+    refusals = [ControllerUnavailable("its database does not answer")] * times
+
+    def prepare(uuid):
+        if refusals:
+            raise refusals.pop()
+
+    cloud.host("lab1").script["prepare"] = prepare
+    assert cloud.settled(cloud.boot()).vm_state == ends

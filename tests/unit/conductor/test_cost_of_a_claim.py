@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.controller.db.base_table import DATABASE, new_id
+from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import ClaimRow, HostRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.hosts.host_view import Taken
 from nova0.objects.flavor import Flavor
@@ -58,6 +59,7 @@ def costs(store):
 
 
 @pytest.mark.covers("S160")
+@pytest.mark.once
 def test_a_claim_takes_as_many_statements_and_rows_with_a_thousand_servers_as_with_one(cloud):
     Slots(cloud.net, "lab1", memory_mb=ROOM, vcpus=ROOM).join()
     cloud.host("lab2", memory_mb=ROOM, vcpus=ROOM)

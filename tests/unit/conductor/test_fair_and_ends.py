@@ -14,6 +14,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.operations.reboot import Reboot
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import VmState
+from tests import stores
 from tests.unit.conductor.test_delete_and_power import unfinished
 
 
@@ -76,8 +77,8 @@ def test_a_hard_reboot_ends_no_delete_that_was_asked_for_after_it(cloud, monkeyp
 
 def test_an_operation_of_an_unknown_kind_ends_and_holds_up_nothing(cloud):
     uuid = settled(cloud)
-    signals.work_recorded()
     cloud.store.write(lambda: OperationRow.create(kind="teleport", subject=uuid, request_id="r", data={}))
+    cloud.store.write(signals.work_recorded)
     cloud.until(lambda: not unfinished(cloud))
     assert cloud.row(uuid).vm_state == VmState.ERROR
     assert faults(cloud, uuid) == ["this controller knows no operation 'teleport': a later nova0 recorded it"]
@@ -88,8 +89,8 @@ def test_an_operation_of_an_unknown_kind_ends_and_holds_up_nothing(cloud):
 @pytest.mark.parametrize("data", [{}, {"action_id": "x"}, {"action_id": 10**6}, []], ids=str)
 def test_an_operation_whose_record_is_damaged_ends(cloud, data):
     uuid = settled(cloud)
-    signals.work_recorded()
     cloud.store.write(lambda: OperationRow.create(kind="stop", subject=uuid, request_id="r", data=data))
+    cloud.store.write(signals.work_recorded)
     cloud.until(lambda: not unfinished(cloud))
     row = cloud.row(uuid)
     assert row.task_state is None and row.vm_state in (VmState.ERROR, VmState.STOPPED)
@@ -107,7 +108,7 @@ def test_a_commit_that_fails_for_good_ends_in_a_fault(cloud, monkeypatch, broken
     monkeypatch.setattr(claims, "claim", fail)
     uuid = cloud.boot()
     row = cloud.settled(uuid)
-    assert row.vm_state == VmState.ERROR and len(tries) == 1
+    assert row.vm_state == VmState.ERROR and len(tries) == stores.runs()
     assert "UNIQUE constraint failed" in faults(cloud, uuid)[0]
 
 

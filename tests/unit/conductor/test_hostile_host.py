@@ -50,6 +50,7 @@ def test_a_host_that_never_ends_what_it_is_asked_keeps_no_boot_elsewhere_waiting
     assert not cloud.controller.context.asked
 
 
+@pytest.mark.once
 def test_an_error_of_megabytes_is_cut_where_it_enters(cloud, caplog):
     """threat: a host's words fill the controller's log and store."""
     evil = cloud.host("evil", memory_mb=16384, vcpus=16)

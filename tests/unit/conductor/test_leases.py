@@ -18,6 +18,7 @@ from nova0.controller.operations.pause import Pause
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.errors import StartRefused
 from nova0.objects.states import VmState
+from tests import stores
 from tests.unit.conductor.conftest import ScriptedHost
 
 
@@ -170,7 +171,10 @@ def test_a_claim_that_is_lost_again_and_again_ends_the_boot(cloud, monkeypatch):
     uuid = cloud.boot()
     assert cloud.settled(uuid, 3).vm_state == VmState.ERROR
     fault = cloud.store.read(lambda: FaultRow.get(FaultRow.instance_uuid == uuid).message)
-    assert fault.startswith("No valid host was found: every host chosen had lost its room") and len(tries) == 4
+    assert (
+        fault.startswith("No valid host was found: every host chosen had lost its room")
+        and len(tries) == 4 * stores.runs()
+    )
 
 
 def test_a_host_keeps_no_answer_that_is_written_down(cloud):

@@ -16,6 +16,7 @@ from nova0.rpcapi.conductor import ConductorAPI
 
 
 @pytest.mark.covers("S002")
+@pytest.mark.once
 def test_an_idle_cloud_writes_nothing_to_disk(cloud, monkeypatch):
     host = cloud.host("lab1")
     uuid = cloud.boot()

@@ -10,9 +10,11 @@ import gevent
 import pytest
 
 from nova0.controller.db import migrations
-from nova0.controller.db.store import Store
+from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.objects.errors import DriverError
 from nova0.objects.states import VmState
+
+pytestmark = pytest.mark.once
 
 PASSWORD, DATA = "Marked-passw0rd-%s", "TWFya2VkIHVzZXIgZGF0YQ-%s"
 LONG = "eA" * 6000  # over several pages
@@ -103,8 +105,8 @@ def test_a_store_of_an_earlier_version_forgets_at_its_first_start(tmp_path):
 import sys
 from pathlib import Path
 from nova0.controller.db import migrations
-from nova0.controller.db.store import Store
-Store(Path(sys.argv[1])).close()
+from nova0.controller.db.backends.sqlite import SqliteStore
+SqliteStore(Path(sys.argv[1])).close()
 """
     subprocess.run([sys.executable, "-c", program, str(path)], check=True, timeout=60)
     files = b"".join(file.read_bytes() for file in tmp_path.glob("old.sqlite*"))
@@ -117,16 +119,16 @@ def test_what_a_killed_controller_left_in_the_journal_goes_at_the_next_start(tmp
 import os, signal, sys
 from pathlib import Path
 from nova0.controller.db import migrations
-from nova0.controller.db.store import Store
+from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.operation_tables import OutboxRow
-store = Store(Path(sys.argv[1]))
+store = SqliteStore(Path(sys.argv[1]))
 store.write(lambda: OutboxRow.create(event_type="Marked-to-go", payload={}) and None)
 store.write(lambda: OutboxRow.delete().execute())
 os.kill(os.getpid(), signal.SIGKILL)
 """
     subprocess.run([sys.executable, "-c", program, str(path)], timeout=60)
     assert b"Marked-to-go" in (tmp_path / "store.sqlite-wal").read_bytes()
-    store = Store(path)
+    store = SqliteStore(path)
     with gevent.Timeout(30):
         while any(b"Marked-to-go" in file.read_bytes() for file in tmp_path.iterdir()):
             gevent.sleep(0.05)

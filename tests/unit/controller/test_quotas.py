@@ -5,19 +5,19 @@ from __future__ import annotations
 import pytest
 
 from nova0.controller.db.compute_tables import InstanceRow, KeypairRow
-from nova0.controller.db.store import Store
 from nova0.controller.errors import Forbidden
 from nova0.controller.quota import check, limits
 from nova0.controller.quota.images import OverLimit, Uploads
 from nova0.objects.flavor import Flavor
 from nova0.objects.server_spec import ServerSpec
+from tests import stores
 
 SPEC = ServerSpec(flavor=Flavor(flavor_id="1", name="f", vcpus=2, memory_mb=1024, root_gb=1))
 
 
 @pytest.fixture
 def store(tmp_path):
-    made = Store(tmp_path / "store.sqlite")
+    made = stores.open_store(tmp_path / "store.sqlite")
     made.write(lambda: limits.set_limits("p", {"cores": 4}))  # room for two servers
     yield made
     made.close()

@@ -7,24 +7,23 @@ monkey.patch_all()
 import contextlib  # noqa: E402
 import sqlite3  # noqa: E402
 
-import peewee  # noqa: E402
 import pytest  # noqa: E402
 
 from nova0.controller.context import RequestContext  # noqa: E402
-from nova0.controller.db import migrations  # noqa: E402
+from nova0.controller.db import backends, migrations  # noqa: E402
 from nova0.controller.db.compute_tables import HostRow, InstanceRow  # noqa: E402
+from nova0.controller.db.migrations import dialects  # noqa: E402
 from nova0.controller.db.network_tables import (  # noqa: E402
     FixedAddressRow,
     NetworkRow,
     PortBindingRow,
-    PortGroupRow,
     PortRow,
     SecurityGroupRow,
     SecurityGroupRuleRow,
     SubnetRow,
 )
 from nova0.controller.db.operation_tables import FactRow  # noqa: E402
-from nova0.controller.db.store import Store  # noqa: E402
+from nova0.controller.db.sql.connection import DATABASE  # noqa: E402
 from nova0.controller.errors import ApiError  # noqa: E402
 from nova0.controller.network import (  # noqa: E402
     addresses,
@@ -36,6 +35,7 @@ from nova0.controller.network.views import carried_by  # noqa: E402
 from nova0.objects.flavor import Flavor  # noqa: E402
 from nova0.objects.network import FixedIpv4  # noqa: E402
 from nova0.objects.server_spec import ServerSpec  # noqa: E402
+from tests import stores  # noqa: E402
 
 SPEC = ServerSpec(flavor=Flavor(flavor_id="1", name="f", vcpus=1, memory_mb=512, root_gb=1))
 DEMO = RequestContext(request_id="req-1", project_id="p", roles=frozenset({"member", "reader"}))
@@ -43,7 +43,7 @@ DEMO = RequestContext(request_id="req-1", project_id="p", roles=frozenset({"memb
 
 @pytest.fixture(scope="module")
 def opened(tmp_path_factory):
-    store = Store(tmp_path_factory.mktemp("networks") / "store.sqlite")
+    store = stores.open_store(tmp_path_factory.mktemp("networks") / "store.sqlite")
     yield store
     store.close()
 
@@ -278,7 +278,7 @@ def test_numbers_on_the_wire_are_not_used_again_at_once(store):
 
 
 def carrying(group):
-    return {row.port_id for row in PortGroupRow.select().where(PortGroupRow.group_id == group)}
+    return {row.id for row in PortRow.select().where(PortRow.security_groups.has(group))}
 
 
 def test_ports_are_found_by_their_groups_whatever_is_done_to_them(store):
@@ -295,7 +295,7 @@ def test_ports_are_found_by_their_groups_whatever_is_done_to_them(store):
         PortRow.update(security_groups=[]).where(PortRow.id == two.id).execute()
         assert (carrying("g2"), carrying("g3")) == (set(), {one.id})
         PortRow.delete().execute()
-        assert not PortGroupRow.select().exists()
+        assert not DATABASE.rows("SELECT 1 FROM port_security_groups")
 
     store.write(closure)
 
@@ -305,7 +305,7 @@ def after_the_upgrade(path, schema, ports, question):
     base = sqlite3.connect(path)
     for number, file in migrations.numbered():
         if number <= schema:
-            base.executescript(file.read_text())
+            base.executescript(";".join(dialects.statements(file.read_text(), "sqlite")))
             base.execute(f"PRAGMA user_version = {number}")
     needed = {row[1]: "" for row in base.execute("PRAGMA table_info('port')") if row[3]}
     for port in ports:
@@ -314,7 +314,7 @@ def after_the_upgrade(path, schema, ports, question):
         base.execute(f"INSERT INTO port ({names}) VALUES ({', '.join('?' * len(columns))})", list(columns.values()))
     base.commit()
     base.close()
-    migrated = peewee.SqliteDatabase(str(path))
+    migrated = backends.connect(path, write=True)
     migrations.run(migrated)
     found = migrated.execute_sql(question).fetchall()
     migrated.close()
@@ -323,7 +323,7 @@ def after_the_upgrade(path, schema, ports, question):
 
 def test_a_store_of_an_earlier_version_learns_the_groups_of_its_ports(tmp_path):
     ports = [{"id": "p1", "security_groups": '["g1","g2"]'}]
-    question = "SELECT group_id, port_id FROM port_group ORDER BY group_id"
+    question = "SELECT key, owner FROM port_security_groups ORDER BY key"
     assert after_the_upgrade(tmp_path / "old.sqlite", 3, ports, question) == [("g1", "p1"), ("g2", "p1")]
 
 
@@ -393,6 +393,7 @@ def test_a_port_goes_to_no_host_that_was_not_prepared_and_leaves_none_where_it_i
         store.write(lambda: facade.drop_binding(vm, "lab1"))
 
 
+@pytest.mark.once
 def test_of_two_transactions_that_make_a_port_active_one_is_refused(store, moving):
     """The second read before the first was committed, as another controller may."""
     _, vm = moving

@@ -8,15 +8,15 @@ from types import SimpleNamespace
 import pytest
 
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, UserRow
-from nova0.controller.db.store import Store
 from nova0.controller.identity import tokens
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.identity.tokens import Claims, TokenInvalid, Tokens
+from tests import stores
 
 
 @pytest.fixture
 def store(tmp_path):
-    made = Store(tmp_path / "store.sqlite")
+    made = stores.open_store(tmp_path / "store.sqlite")
     bootstrap(made, "secret")
     yield made
     made.close()

@@ -18,6 +18,8 @@ from nova0.controller.scheduler.selection import Trace, Weighing
 from nova0.controller.scheduler.weigher import Weigher
 from tests.unit.scheduler.made import flavor, host, image, request, taken
 
+pytestmark = pytest.mark.once
+
 SERVERS = ["a", "b", "c", "d"]
 names = st.integers(0, 10**6)
 values = st.sampled_from(["1", "2", "x"])

@@ -22,6 +22,8 @@ from nova0.controller.scheduler.selection import Trace, Weighing
 from nova0.controller.scheduler.weigher import Weigher
 from tests.unit.scheduler.made import flavor, host, image, request, taken
 
+pytestmark = pytest.mark.once
+
 FILTER = {name: found() for name, found in sorted(built_in(FILTERS).items()) if issubclass(found, Filter)}
 WEIGHER = {name: found() for name, found in sorted(built_in(WEIGHTS).items()) if issubclass(found, Weigher)}
 

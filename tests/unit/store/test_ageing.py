@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 import time
+from pathlib import Path
 
 import gevent
 import pytest
@@ -22,21 +23,22 @@ from nova0.controller.db.compute_tables import (
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.db.store import Store
 from nova0.controller.upkeep import DAY_S, Upkeep
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState
+from tests import stores
 
 FLAVOR = {"name": "m1.tiny", "vcpus": 2, "memory_mb": 512, "root_gb": 1, "flavor_id": "1", "extra_specs": {"a": "b"}}
 SPEC = ServerSpec(flavor=Flavor(**FLAVOR))
 KINDS = (InstanceRow, ActionRow, ActionEventRow, FaultRow, OperationRow, ImageRow, ImageMemberRow, FlavorRow)
+NOWHERE = Path("/nonexistent")  # no image has bytes
 
 
 @pytest.fixture
 def store(tmp_path):
-    made = Store(tmp_path / "store.sqlite")
+    made = stores.open_store(tmp_path / "store.sqlite")
     yield made
     made.close()
 
@@ -152,6 +154,7 @@ def test_usage_reports_are_the_same_before_and_after(store):
 
 
 @pytest.mark.slow
+@pytest.mark.once
 def test_ten_thousand_go_in_pieces_that_keep_nobody_waiting_and_the_file_shrinks(store):
     def fill(first):
         for number in range(first, first + 500):
@@ -159,7 +162,7 @@ def test_ten_thousand_go_in_pieces_that_keep_nobody_waiting_and_the_file_shrinks
 
     for first in range(0, 10_000, 500):
         store.write(lambda first=first: fill(first))
-    store.read(store._overwritten)
+    store.maintain(store._overwritten)
     full = store.path.stat().st_size
     longest = 0.0
 
@@ -182,7 +185,7 @@ def test_ten_thousand_go_in_pieces_that_keep_nobody_waiting_and_the_file_shrinks
     ageing.give_back(store)
     assert removed["servers"] == 10_000 and removed.total() == 50_000
     assert longest < 0.25, f"{longest:.3f} s of processor time in one transaction"
-    store.read(store._overwritten)
+    store.maintain(store._overwritten)
     assert store.path.stat().st_size < full / 3, (full, store.path.stat().st_size)
 
 
@@ -211,12 +214,12 @@ class Clocks:
 def test_a_clock_that_jumps_ages_nothing(store, monkeypatch):
     clocks = Clocks(monkeypatch)
     store.write(lambda: a_server("x", 10))
-    keeping = Upkeep(store)
+    keeping = Upkeep(store, NOWHERE)
     keeping.once()
     clocks.wall += 400 * DAY_S  # while it runs
     keeping.once()
     for _ in range(5):
-        Upkeep(store).once()  # and at restarts
+        Upkeep(store, NOWHERE).once()  # and at restarts
     clocks.pass_(1)
     keeping.once()
     assert counts(store)["InstanceRow"] == 1
@@ -233,9 +236,9 @@ def test_a_clock_that_jumps_ages_nothing(store, monkeypatch):
 def test_a_store_that_rested_for_long_makes_up_for_it(store, monkeypatch):
     clocks = Clocks(monkeypatch)
     store.write(lambda: a_server("x", 0))
-    Upkeep(store).once()
+    Upkeep(store, NOWHERE).once()
     clocks.wall += 91 * DAY_S  # switched off
-    keeping = Upkeep(store)
+    keeping = Upkeep(store, NOWHERE)
     keeping.once()
     assert counts(store)["InstanceRow"] == 1
     clocks.pass_(31)
@@ -247,32 +250,33 @@ def test_the_option_turns_it_off(store):
     store.write(lambda: list(map(a_server, ("x", "new"), (4000, None))))
     CONF.set_override("deleted_rows_days", 0)
     try:
-        Upkeep(store).once()
+        Upkeep(store, NOWHERE).once()
     finally:
         CONF.clear_override("deleted_rows_days")
     assert counts(store)["InstanceRow"] == 2
-    Upkeep(store).once()
+    Upkeep(store, NOWHERE).once()
     assert counts(store)["InstanceRow"] == 1
 
 
 @pytest.mark.slow
+@pytest.mark.once
 def test_a_store_of_an_earlier_version_shrinks_too(tmp_path):
     path = tmp_path / "old.sqlite"
-    Store(path).close()
+    stores.open_store(path).close()
     old = sqlite3.connect(path, isolation_level=None)
     old.execute("PRAGMA auto_vacuum = 0")
     old.execute("PRAGMA journal_mode = delete")
     old.execute("VACUUM")
     assert old.execute("PRAGMA auto_vacuum").fetchone()[0] == 0
     old.close()
-    store = Store(path)
+    store = stores.open_store(path)
     try:
         store.write(lambda: [an_image(f"i{n}", 100, properties={"x": "y" * 50_000}) for n in range(100)] and None)
-        store.read(store._overwritten)
+        store.maintain(store._overwritten)
         full = path.stat().st_size
         aged(store)
         ageing.give_back(store)
-        store.read(store._overwritten)
+        store.maintain(store._overwritten)
         assert full > 5_000_000 > 1_000_000 > path.stat().st_size
     finally:
         store.close()

@@ -9,11 +9,14 @@ import msgspec
 import pytest
 
 from nova0.controller.db import migrations
-from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.backends.sqlite import SqliteStore
+from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_columns
+from nova0.controller.db.migrations import dialects
 from nova0.objects.fields import checked
 from nova0.objects.instance import GuestSpec
 from tests.upgrade import fixture
+
+pytestmark = pytest.mark.once
 
 
 def plain(value):
@@ -42,14 +45,14 @@ def store(tmp_path):
     with closing(sqlite3.connect(path)) as old:
         for number, file in migrations.numbered():
             if number < 12:
-                old.executescript(file.read_text())
+                old.executescript(";".join(dialects.statements(file.read_text(), "sqlite")))
         old.execute("PRAGMA user_version = 11")
         for more in ({"uuid": "u1"}, {"uuid": "u2", "flavor": "{"}):
             values = COLUMNS | more
             places = ", ".join("?" * len(values))
             old.execute(f"INSERT INTO instance ({', '.join(values)}) VALUES ({places})", list(values.values()))
         old.commit()
-    made = Store(path)
+    made = SqliteStore(path)
     yield made
     made.close()
 
@@ -80,10 +83,12 @@ def test_every_server_of_an_earlier_commit_has_a_spec(archive, tmp_path):
     fixture.unpack(archive, tmp_path)
     path = tmp_path / "lab1/store.sqlite"
     with closing(sqlite3.connect(path)) as old:
-        before = dict(old.execute("SELECT uuid, json_extract(flavor, '$.name') FROM instance"))
-    store = Store(path)
+        name = "flavor, '$.name'" if old.execute("PRAGMA user_version").fetchone()[0] < 13 else "spec, '$.flavor.name'"
+        before = dict(old.execute(f"SELECT uuid, json_extract({name}) FROM instance"))
+    store = SqliteStore(path)
     try:
-        after = {row.uuid: row.spec.flavor.name for row in store.read(lambda: list(InstanceRow.select()))}
+        rows = store.read(lambda: list(InstanceRow.select()))
     finally:
         store.close()
-    assert after == before and before
+    assert {row.uuid: row.spec.flavor.name for row in rows} == before and before
+    assert all(getattr(row, name) == value for row in rows for name, value in spec_columns(row.spec).items())

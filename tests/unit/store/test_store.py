@@ -1,4 +1,4 @@
-"""The store keeps what it acknowledged, undoes what failed, and moves its schema forward only."""
+"""The store in its SQLite file keeps what it acknowledged, undoes what failed, and moves forward only."""
 
 from __future__ import annotations
 
@@ -12,16 +12,19 @@ import peewee
 import pytest
 from gevent import monkey
 
-from nova0.controller.db import base_table, migrations
-from nova0.controller.db.base_table import DATABASE
+from nova0.controller.db import ageing, backends, migrations
+from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.operation_tables import FactRow, OutboxRow
-from nova0.controller.db.store import Store, StoreDamaged, StoreUnavailable
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from tests.upgrade import fixture
+
+pytestmark = pytest.mark.once
 
 
 @pytest.fixture
 def store(tmp_path):
-    made = Store(tmp_path / "store.sqlite")
+    made = SqliteStore(tmp_path / "store.sqlite")
     yield made
     made.close()
 
@@ -34,33 +37,17 @@ def names(store):
     return store.read(lambda: [row.event_type for row in OutboxRow.select().order_by(OutboxRow.id)])
 
 
-def test_what_a_closure_raises_undoes_it_alone_and_is_raised(store):
-    def bad():
-        add("bad")
-        raise ValueError("no")
-
-    def run(closure):
-        try:
-            return store.write(closure)
-        except ValueError as error:
-            return str(error)
-
-    jobs = [gevent.spawn(run, bad if n % 3 == 0 else lambda n=n: add(f"good{n}")) for n in range(30)]
-    gevent.joinall(jobs)
-    assert sorted(names(store)) == sorted(f"good{n}" for n in range(30) if n % 3)
-    assert [job.value for job in jobs[::3]] == ["no"] * 10
-
-
 @pytest.mark.covers("S166")
 def test_acknowledged_writes_survive_a_kill(tmp_path):
     program = """
 from gevent import monkey; monkey.patch_all()
 import sys, os, signal
 from pathlib import Path
-from nova0.controller.db.base_table import DATABASE
-from nova0.controller.db.store import Store, StoreDamaged, StoreUnavailable
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.backends.sqlite import SqliteStore
+from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.db.operation_tables import OutboxRow
-store = Store(Path(sys.argv[1]))
+store = SqliteStore(Path(sys.argv[1]))
 for n in range(50):
     store.write(lambda: OutboxRow.create(event_type=f"e{n}", payload={}))
     print(n, flush=True)
@@ -81,25 +68,18 @@ def schema(database):
         if not table.startswith("sqlite_"):
             columns = database.execute_sql(f'PRAGMA table_info("{table}")').fetchall()
             indexes = [row[1:3] for row in database.execute_sql(f'PRAGMA index_list("{table}")')]
-            found[table] = (sorted(row[1:4] for row in columns), sorted(indexes))
+            found[table] = (
+                sorted((row[1], row[2].replace("BOOLEAN", "INTEGER"), row[3]) for row in columns),
+                sorted(indexes),
+            )
     return found
-
-
-@pytest.mark.covers("S167")
-def test_migrations_make_the_schema_of_the_tables(tmp_path):
-    migrated = peewee.SqliteDatabase(str(tmp_path / "a.sqlite"))
-    migrations.run(migrated)
-    declared = peewee.SqliteDatabase(":memory:")
-    with declared.bind_ctx(base_table.declared()):
-        declared.create_tables(base_table.declared(), safe=False)
-    assert schema(migrated) == schema(declared)
 
 
 @pytest.mark.covers("S167")
 @pytest.mark.parametrize("archive", fixture.archives(), ids=lambda path: path.name)
 def test_a_store_of_an_earlier_commit_gets_the_schema_of_a_new_one(archive, tmp_path):
     fixture.unpack(archive, tmp_path)
-    old, new = (peewee.SqliteDatabase(str(tmp_path / name)) for name in ("lab1/store.sqlite", "new.sqlite"))
+    old, new = (backends.connect(tmp_path / name, write=True) for name in ("lab1/store.sqlite", "new.sqlite"))
     triggers = "SELECT name, sql FROM sqlite_master WHERE type = 'trigger' ORDER BY name"
     for database in (old, new):
         migrations.run(database)
@@ -111,32 +91,24 @@ def test_each_step_of_an_old_store_is_named_in_the_log(tmp_path, caplog, monkeyp
     caplog.set_level("INFO")
     steps = migrations.numbered()
     monkeypatch.setattr(migrations, "numbered", lambda: steps[:-2])
-    Store(tmp_path / "s.sqlite").close()
+    SqliteStore(tmp_path / "s.sqlite").close()
     assert "schema" not in caplog.text
     monkeypatch.undo()
     caplog.set_level("INFO")
-    Store(tmp_path / "s.sqlite").close()
+    SqliteStore(tmp_path / "s.sqlite").close()
     told = [record.args[0] for record in caplog.records if "schema" in record.getMessage()]
     assert told == [path.stem for _, path in steps[-2:]]
 
 
-@pytest.mark.covers("S065")
-def test_a_store_of_a_later_version_is_refused_with_the_remedy(tmp_path):
-    path = tmp_path / "s.sqlite"
-    sqlite3.connect(path).execute("PRAGMA user_version = 9999")
-    with pytest.raises(migrations.StoreTooNew, match="install the newer nova0"):
-        Store(path)
-
-
 def test_the_file_is_for_its_owner_only_and_the_mark_grows(tmp_path):
     path = tmp_path / "s.sqlite"
-    store = Store(path)
+    store = SqliteStore(path)
     before = store.commit_mark()
     store.write(lambda: add("x"))
     assert store.commit_mark() == before + 1
     store.close()
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
-    again = Store(path)
+    again = SqliteStore(path)
     assert again.commit_mark() == before + 1
     assert again.read(lambda: FactRow.get(FactRow.name == "commit_mark").value) == before + 1
     again.close()
@@ -153,22 +125,19 @@ def test_a_transaction_that_changes_nothing_is_no_commit(store):
     assert (store.commit_mark(), heard) == (before + 1, [1])
 
 
-def test_free_pages_are_given_back_as_many_as_asked_for(store):
+def test_free_pages_are_given_back_piece_by_piece(store, monkeypatch):
+    monkeypatch.setattr("nova0.controller.db.backends.sqlite.PAGES", 20)
+
     def free():
         return store.read(lambda: DATABASE.execute_sql("PRAGMA freelist_count").fetchone()[0])
 
     store.write(big)
     store.write(lambda: OutboxRow.delete().execute())
     before = free()
-    store.give_back(20)
+    assert store.shrink()
     assert free() == before - 20
-    store.give_back(before)
+    ageing.give_back(store)
     assert free() == 0
-
-
-def test_readers_see_what_was_written_before_them(store):
-    store.write(lambda: add("a"))
-    assert names(store) == ["a"]
 
 
 @pytest.mark.covers("S058")
@@ -183,7 +152,7 @@ def test_the_loop_runs_on_while_the_store_is_busy(store):
 
 def full(store, pages=None):
     """SQLite's own bound on the file: what it says at it is what it says on a full disk. Without `pages`: none."""
-    store.read(lambda: DATABASE.execute_sql(f"PRAGMA max_page_count = {pages or 1 << 30}").fetchall())
+    store.maintain(lambda: DATABASE.execute_sql(f"PRAGMA max_page_count = {pages or 1 << 30}").fetchall())
 
 
 def big():
@@ -217,7 +186,8 @@ def test_what_fits_is_written_beside_what_does_not(store):
 
 def test_a_commit_that_fails_undoes_every_closure_of_it(store, monkeypatch):
     """As SQLite does when the journal cannot grow: it has rolled back by itself, and a second ROLLBACK is an error."""
-    real = DATABASE.execute_sql
+    writing = store._connections[0]
+    real = writing.execute_sql
 
     def fails(sql, *rest, **more):
         if sql != "COMMIT":
@@ -229,7 +199,7 @@ def test_a_commit_that_fails_undoes_every_closure_of_it(store, monkeypatch):
         error.__context__ = cause
         raise error
 
-    monkeypatch.setattr(DATABASE, "execute_sql", fails)
+    monkeypatch.setattr(writing, "execute_sql", fails)
     for _ in range(2):
         with pytest.raises(StoreUnavailable):
             store.write(lambda: add("lost"))
@@ -251,7 +221,7 @@ def test_the_journal_is_emptied_again_once_a_full_disk_has_room(store, monkeypat
             raise error
         return True
 
-    monkeypatch.setattr("nova0.controller.db.store.QUIET_S", 0.01)
+    monkeypatch.setattr("nova0.controller.db.backends.sqlite.QUIET_S", 0.01)
     monkeypatch.setattr(store, "_overwritten", overwritten)
     store.write(lambda: add("one"))
     with gevent.Timeout(10):
@@ -267,10 +237,10 @@ def test_a_store_taken_away_while_it_is_open_takes_nothing_more(store, done):
         store.write(lambda: add("would be lost"))
 
 
-def test_a_store_locked_by_another_program_is_not_called_full(store):
+def test_a_store_locked_by_another_program_is_not_called_full(store, monkeypatch):
     holder = sqlite3.connect(store.path, isolation_level=None)
     holder.execute("BEGIN IMMEDIATE")
-    store.read(lambda: DATABASE.execute_sql("PRAGMA busy_timeout = 10").fetchall())
+    monkeypatch.setattr("nova0.controller.db.backends.sqlite.BUSY_MS", 10)
     with pytest.raises(StoreUnavailable, match="locked") as told:
         store.write(lambda: add("x"))
     assert not told.value.full

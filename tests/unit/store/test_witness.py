@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from nova0.controller.db import facts, witness
-from nova0.controller.db.store import Store
+from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.witness import StoreRefused, Witness
+
+pytestmark = pytest.mark.once
 
 CLUSTER, OTHER = "aa" * 32, "bb" * 32
 
@@ -21,7 +23,7 @@ CLUSTER, OTHER = "aa" * 32, "bb" * 32
 def run(state, cluster=CLUSTER, writes=0):
     """As a controller's start and end do."""
     note = witness.check(state, cluster)
-    store = Store(witness.store_of(state))
+    store = SqliteStore(witness.store_of(state))
     opened = store.write(lambda: facts.opened(cluster))
     for _ in range(writes):
         store.write(lambda: None)
@@ -170,16 +172,16 @@ import os, shutil, sys
 from pathlib import Path
 from nova0.controller.db import facts, witness
 from nova0.controller.db.operation_tables import FactRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.backends.sqlite import SqliteStore
 state, cluster = Path(sys.argv[1]), sys.argv[2]
-store = Store(witness.store_of(state))
+store = SqliteStore(witness.store_of(state))
 
 def write(value, times):
     for _ in range(times):
         store.write(lambda: FactRow.insert(name="asked", value=value).on_conflict_replace().execute())
 
 def empty():
-    assert store._worker.submit(store._overwritten)
+    assert store.maintain(store._overwritten)
 
 opened = store.write(lambda: facts.opened(cluster))
 write("yesterday", 20)
@@ -218,6 +220,6 @@ def test_a_copy_put_back_beside_the_journal_of_the_store_that_was_there_is_refus
 
 def test_what_a_killed_controller_left_in_its_journal_is_taken(crashed):
     assert witness.check(crashed, CLUSTER) == ""
-    store = Store(witness.store_of(crashed))
+    store = SqliteStore(witness.store_of(crashed))
     assert store.read(lambda: facts._get("asked")) == "last"
     store.close()

@@ -10,6 +10,7 @@ from nova0.controller.api.compute.views import flavor as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import FlavorRow
+from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest
 from nova0.controller.flavors import flavors
 from nova0.controller.numbers import signed
@@ -105,16 +106,14 @@ def _list(request: Request, view: Any) -> dict[str, Any]:
     query = request.query
     keys = paging.sort_keys(query, [("flavorid", "asc")], list(_SORT))
     limit = paging.limit_of(query)
-    rows = request.store.read(
-        lambda: flavors.listed(
-            request.context,
-            is_public=_is_public(query.get("is_public"), request.context.is_admin),
-            min_disk_gb=_least(query.get("minDisk"), "minDisk"),
-            min_ram_mb=_least(query.get("minRam"), "minRam"),
-        )
+    selected = flavors.listed(
+        request.context,
+        is_public=_is_public(query.get("is_public"), request.context.is_admin),
+        min_disk_gb=_least(query.get("minDisk"), "minDisk"),
+        min_ram_mb=_least(query.get("minRam"), "minRam"),
     )
-    rows = paging.ordered(rows, keys, lambda row, key: getattr(row, _SORT[key]))
-    page, more = paging.cut(paging.after_marker(rows, query.get("marker"), lambda row: row.flavor_id), limit)
+    order = Order([(getattr(FlavorRow, _SORT[key]), way) for key, way in keys], FlavorRow.flavor_id)
+    page, more = request.store.read(lambda: order.page(selected, query.get("marker"), limit))
     last = page[-1].flavor_id if page else ""
     return {"flavors": [view(request, row) for row in page]} | paging.compute_links(
         request, "flavors", page, limit, more, last

@@ -6,13 +6,16 @@ import re
 from typing import Any
 
 import msgspec
+from peewee import fn
 
+from nova0.controller import numbers
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.sql.pages import TRUE, Order
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts.compute_services import OF_CONTROLLER
 from nova0.controller.numbers import whole
@@ -73,20 +76,14 @@ def _list(request: Request, view: Any) -> dict[str, Any]:
         raise BadRequest(
             "Paging over hypervisors with the hypervisor_hostname_pattern query parameter is not supported."
         )
-    rows = request.store.read(lambda: list(HostRow.select().order_by(HostRow.id)))
-    if pattern:
-        rows = [row for row in rows if pattern in row.host]
-        if not rows:
-            raise NotFound(f"No hypervisor matching '{pattern}' could be found.")
-    links: dict[str, Any] = {}
-    if request.at_least("2.33"):
-        limit = paging.limit_of(request.query)
-        page, more = paging.cut(
-            paging.after_marker(rows, request.query.get("marker"), lambda row: str(_id(request, row))), limit
-        )
-        rows = list(page)
-        last = str(_id(request, rows[-1])) if rows else ""
-        links = paging.compute_links(request, "hypervisors", rows, limit, more, last)
+    selected = HostRow.select().where(fn.REPLACE(HostRow.host, pattern, "") != HostRow.host if pattern else TRUE)
+    paged = request.at_least("2.33")
+    limit, marker = (paging.limit_of(request.query), request.query.get("marker")) if paged else (numbers.MOST - 1, None)
+    order = Order([(HostRow.id, "asc")], HostRow.uuid if request.at_least("2.53") else HostRow.id.cast("TEXT"))
+    rows, more = request.store.read(lambda: order.page(selected, marker, limit))
+    if pattern and not rows:
+        raise NotFound(f"No hypervisor matching '{pattern}' could be found.")
+    links = paging.compute_links(request, "hypervisors", rows, limit, more, str(_id(request, rows[-1])) if rows else "")
     named = _servers(request, rows)
     return {"hypervisors": [view(request, row) | named.get(row.host, {}) for row in rows]} | links
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from nova0.controller import turns
@@ -10,7 +9,7 @@ from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.links import pair
-from nova0.controller.api.image.views import length
+from nova0.controller.api.image import search
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import boot_image
@@ -71,48 +70,36 @@ def _image(request: Request, image_id: str) -> ImageRow:
 
 def _list(request: Request, view: Any) -> dict[str, Any]:
     query = request.query
-    rows = request.store.read(lambda: boot_image.visible(request.context))
-    for test in _tests(request):
-        rows = turns.those(test, rows)
+    conditions = [_condition(name, text) for name in _FILTERS if (text := query.get(name))]
     keys = paging.sort_keys(query, [("created_at", "desc"), ("id", "desc")], ["created_at", "id", "name", "status"])
-    rows = paging.ordered(rows, keys, getattr)
     limit = paging.limit_of(query)
-    page, more = paging.cut(paging.after_marker(rows, query.get("marker"), lambda row: row.id), limit)
-    page, more = paging.cut_by_bytes(page, more, length)
+    page, more = search.rows(request, boot_image.visible(request.context), conditions, keys, limit)
     last = page[-1].id if page else ""
     return {"images": turns.each(lambda row: view(request, row), page)} | paging.compute_links(
         request, "images", page, limit, more, last
     )
 
 
-def _tests(request: Request) -> list[Callable[[ImageRow], bool]]:
-    """One for each filter, read once. Raises BadRequest."""
-    found = []
-    for name in _FILTERS:
-        text = request.query.get(name)
-        if text:
-            found.append(_test(name, text))
-    return found
-
-
-def _test(name: str, text: str) -> Callable[[ImageRow], bool]:
+def _condition(name: str, text: str) -> Any:
+    """Raises BadRequest."""
+    properties = ImageRow.properties
     if name == "name":
-        return lambda row: row.name == text
+        return ImageRow.name == text
     if name == "status":
-        return lambda row: _status(row)[0] == text.upper()
+        if text.upper() == "UNKNOWN":
+            return ImageRow.status.not_in(list(_STATUS))
+        return ImageRow.status.in_([status for status, (shown, _) in _STATUS.items() if shown == text.upper()])
     if name == "server":
-        server = text.rsplit("/", 1)[-1]
-        return lambda row: row.properties.get("instance_uuid") == server
+        return properties.has("instance_uuid", text.rsplit("/", 1)[-1])
     if name == "type":
-        return lambda row: row.properties.get("image_type", "base") == text
+        typed = properties.has("image_type", text)
+        return typed | ~properties.has("image_type") if text == "base" else typed
     if name == "changes-since":
-        moment = _time(text)
-        return lambda row: row.updated_at >= moment
+        return ImageRow.updated_at >= _time(text)
     number = whole(text)
     if number is None:
         raise BadRequest(f"Invalid {name} filter [{text}]")
-    column = {"minRam": "min_ram", "minDisk": "min_disk"}[name]
-    return lambda row: getattr(row, column) >= number
+    return {"minRam": ImageRow.min_ram, "minDisk": ImageRow.min_disk}[name] >= number
 
 
 def _time(text: str) -> float:

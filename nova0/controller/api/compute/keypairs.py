@@ -35,11 +35,11 @@ _QUERY_ONE = {"2.1": {}, "2.10": _USER}
 @route("GET", "/os-keypairs", needs="any", query=_QUERY, query_strict="2.75")
 def listed(request: Request) -> dict[str, Any]:
     user_id = _owner(request, request.query.get("user_id"))
-    rows = request.store.read(lambda: keypairs.listed(user_id))
     if not request.at_least("2.35"):
+        rows, _ = request.store.read(lambda: keypairs.listed(user_id))
         return {"keypairs": [{"keypair": _brief(request, row)} for row in rows]}
     limit = paging.limit_of(request.query)
-    page, more = paging.cut(paging.after_marker(rows, request.query.get("marker"), lambda row: row.name), limit)
+    page, more = request.store.read(lambda: keypairs.listed(user_id, request.query.get("marker"), limit))
     last = page[-1].name if page else ""
     return {"keypairs": [{"keypair": _brief(request, row)} for row in page]} | paging.compute_links(
         request, "keypairs", page, limit, more, last

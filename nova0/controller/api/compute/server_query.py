@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 from peewee import fn
@@ -14,6 +14,7 @@ from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.compute.server_filters import ADMIN_SORT_COLUMNS, SORT_COLUMNS, Asked
 from nova0.controller.db.compute_tables import InstanceRow as I
+from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.numbers import signed
 from nova0.objects.states import AT_ITS_HOST, TaskState, VmState
@@ -59,7 +60,8 @@ _EQUAL = {  # filters that compare with text
 _NUMBERS = {name: SORT_COLUMNS[name] for name in ("launch_index", "power_state", "progress")}
 _TIMES = {name: SORT_COLUMNS[name] for name in ("created_at", "updated_at", "launched_at", "terminated_at")}
 _USERS = {"changes-since", "changes-before", "flavor", "image", "ip", "name", "status", "reservation_id", "locked"}
-_USERS_2_26 = {"tags", "tags-any", "not-tags", "not-tags-any"}
+_METADATA_MOST = 32  # pairs in one filter
+_USERS_2_26 = set(TAG_FILTERS)
 _USERS_2_83 = {
     "availability_zone", "config_drive", "key_name", "created_at", "launched_at", "terminated_at",
     "power_state", "task_state", "vm_state", "progress", "user_id",
@@ -67,7 +69,7 @@ _USERS_2_83 = {
 
 
 def read(request: Request) -> Asked | None:
-    """None: nothing can match. In a transaction. Raises BadRequest, Forbidden naming the filter."""
+    """None: nothing can match. Raises BadRequest, Forbidden naming the filter."""
     query, context = request.query, request.context
     admin = context.is_admin
     asked = Asked(limit=paging.limit_of(query), marker=query.get("marker") or None)
@@ -77,7 +79,7 @@ def read(request: Request) -> Asked | None:
     asked.in_project = _project(request)
     if asked.in_project == "":
         return None  # a token of a domain or the system: no project, no servers
-    conditions, asked.where = asked.where, asked.where
+    conditions = asked.where
     deleted = _deleted(request, given)
     if not _status(request, conditions, deleted):
         return None
@@ -99,10 +101,9 @@ def read(request: Request) -> Asked | None:
         conditions.append(I.locked_by.is_null(not locked))
     asked.name = given.get("name") or (given.get("display_name") if admin else None)
     asked.ip, asked.ip6 = given.get("ip"), query.get("ip6") if admin or request.at_least("2.5") else None
-    asked.tags_all, asked.tags_any = _tags(given, "tags"), _tags(given, "tags-any")
-    asked.tags_not_all, asked.tags_not_any = _tags(given, "not-tags"), _tags(given, "not-tags-any")
-    if given.get("metadata"):
-        asked.metadata = _metadata(given["metadata"])
+    conditions += [I.tags.tag_filter(name, tags) for name in TAG_FILTERS if (tags := _tags(given, name))]
+    if metadata := _metadata(given.get("metadata") or "{}"):
+        conditions.append(I.metadata.has_items(metadata))
     return asked
 
 
@@ -204,9 +205,11 @@ def _tags(given: dict[str, str], name: str) -> frozenset[str]:
 
 def _metadata(text: str) -> dict[str, str]:
     try:
-        return msgspec.json.decode(text, type=dict[str, str])
+        return msgspec.json.decode(text, type=Annotated[dict[str, str], msgspec.Meta(max_length=_METADATA_MOST)])
     except msgspec.DecodeError:
-        raise BadRequest(f"Invalid filter metadata: {text} is no JSON object of texts.") from None
+        raise BadRequest(
+            f"Invalid filter metadata: {text} is no JSON object of up to {_METADATA_MOST} texts."
+        ) from None
 
 
 def _boolean(name: str, text: str) -> bool:

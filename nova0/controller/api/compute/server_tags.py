@@ -12,6 +12,7 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.base_table import now
+from nova0.controller.db.store import after_commit
 from nova0.controller.errors import BadRequest, NotFound
 
 PATH = "/servers/<server_id>/tags"
@@ -46,7 +47,7 @@ def add(request: Request, server_id: str, tag: str) -> Answer:
     new: list[bool] = []
 
     def with_it(had: set[str]) -> set[str]:
-        new.append(tag not in had)
+        after_commit(lambda: new.append(tag not in had))
         return had | {tag}
 
     _change(request, server_id, with_it)

@@ -18,7 +18,8 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import instances, preconditions, server_actions, server_filters
 from nova0.controller.compute.create import canonical
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import InstanceRow, spec_columns
+from nova0.controller.db.sql.pages import Position
 
 PIECE = 250  # servers read from the store and shown at once
 
@@ -26,7 +27,7 @@ PIECE = 250  # servers read from the store and shown at once
 @route("GET", "/servers", needs="reader", query=schemas.QUERY, query_strict="2.75")
 def brief_list(request: Request) -> dict[str, Any]:
     """Id, name and links."""
-    return _page(request, lambda rows: None, lambda row, known: views.brief(request, row))
+    return _page(request, lambda rows: None, lambda row, known: views.brief(request, row), brief=True)
 
 
 @route("GET", "/servers/detail", needs="reader", query=schemas.QUERY, query_strict="2.75")
@@ -71,13 +72,12 @@ def update(request: Request, server_id: str) -> dict[str, Any]:
     def closure() -> tuple[InstanceRow, views.Gathered]:
         row = instances.get(server_id, request.context)
         preconditions.check("update", preconditions.UPDATE, row, request.context)
-        if of_spec:
-            changes["spec"] = msgspec.structs.replace(row.spec, **of_spec)
-        for name, value in changes.items():
+        columns = changes | (spec_columns(msgspec.structs.replace(row.spec, **of_spec)) if of_spec else {})
+        for name, value in columns.items():
             setattr(row, name, value)
-        if changes:
+        if columns:
             row.updated_at = now()
-            row.save(only=[*changes, "updated_at"])
+            row.save(only=[*columns, "updated_at"])
         return row, views.gather(request, [row], one=True)
 
     row, known = request.store.write(closure)
@@ -92,27 +92,31 @@ def delete(request: Request, server_id: str) -> None:
 
 
 def _page(
-    request: Request, gather: Callable[[list[InstanceRow]], Any], view: Callable[[InstanceRow, Any], dict[str, Any]]
+    request: Request,
+    gather: Callable[[list[InstanceRow]], Any],
+    view: Callable[[InstanceRow, Any], dict[str, Any]],
+    *,
+    brief: bool = False,
 ) -> dict[str, Any]:
-    """Which servers, and the first PIECE of them, in one transaction: a list so short is never torn. Of those that are
-    read later, what has changed so that it is not asked for any more is left out."""
+    """PIECE servers in one transaction: a list so short is never torn. In a longer one, a server whose sort key changes
+    meanwhile is shown at most once."""
+    asked = server_query.read(request)
+    if asked is None:
+        return {"servers": []}
+    search = server_filters.Search(asked, brief=brief)
 
-    def chosen() -> tuple[server_filters.Asked, list[str], bool, Any]:
-        asked = server_query.read(request)
-        if asked is None:
-            return server_filters.Asked(), [], False, ([], None)
-        uuids, more = server_filters.select(asked)
-        return asked, uuids, more, read(asked, uuids[:PIECE])
+    def read(after: Position | None, most: int) -> tuple[list[InstanceRow], Any, Position | None]:
+        rows, position = search.piece(after, most)
+        return rows, gather(rows), position
 
-    def read(asked: server_filters.Asked, uuids: list[str]) -> tuple[list[InstanceRow], Any]:
-        rows = server_filters.rows(uuids, asked)
-        return rows, gather(rows)
-
-    asked, uuids, more, (rows, known) = request.store.read(chosen)
-    shown = turns.each(lambda row: view(row, known), rows)
-    for start in range(PIECE, len(uuids), PIECE):
-        rows, known = request.store.read(partial(read, asked, uuids[start : start + PIECE]))
-        shown += turns.each(lambda row, known=known: view(row, known), rows)  # type: ignore[misc]
-    limit = paging.limit_of(request.query)
-    last = uuids[-1] if uuids else ""
-    return {"servers": shown} | paging.compute_links(request, "servers", uuids, limit, more, last)
+    shown: dict[str, dict[str, Any]] = {}
+    position = None
+    while True:
+        rows, known, position = request.store.read(partial(read, position, min(PIECE, asked.limit - len(shown))))
+        shown.update(turns.each(lambda row, known=known: (row.uuid, view(row, known)), rows))  # type: ignore[misc]
+        if position is None or len(shown) >= asked.limit:
+            break
+    links = paging.compute_links(
+        request, "servers", rows, asked.limit, position is not None, rows[-1].uuid if rows else ""
+    )
+    return {"servers": list(shown.values())} | links

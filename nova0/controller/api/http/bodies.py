@@ -71,7 +71,19 @@ def read_json(
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise ApiError(400, f"The body is not valid JSON: {error}") from None
     check_size(value)
+    if b"\\u0000" in raw:
+        _refuse_nul(value, "body")
     return value
+
+
+def _refuse_nul(value: Any, name: str) -> None:
+    """PostgreSQL keeps none in a text, and both databases answer alike."""
+    if isinstance(value, str) and "\0" in value:
+        raise ApiError(400, f"Invalid input for field/attribute {name[:80]}. It holds the control character NUL.")
+    for one in value if isinstance(value, dict | list) else ():
+        _refuse_nul(one, name)
+        if isinstance(value, dict):
+            _refuse_nul(value[one], one)
 
 
 def _check_tokens(raw: bytes) -> None:

@@ -323,12 +323,20 @@ def serve(
 ) -> Handle:
     """Listen on host:port (0: any free one) and serve `app` in the background; `per_address` connections from one
     address at most. PortTaken when that can't be."""
+    return serve_at(app, listen(host, port), tls, per_address)
+
+
+def serve_at(
+    app: Callable[..., Any], listener: socket.socket, tls: ssl.SSLContext | None, per_address: int, processes: int = 1
+) -> Handle:
+    """As `serve`, at a port that so many processes serve: each takes its share of one address's connections."""
     if not is_patched():
         raise RuntimeError("the API server needs gevent's patches: run monkey.patch_all() at the process's entry")
-    listener = _listen(host, port)
     more: dict[str, Any] = {"ssl_context": tls} if tls else {}
     server = _Server(listener, app, spawn=Pool(), log=None, error_log=None, **more)
-    server.connections = Connections(_most(), per_address)
+    server.connections = Connections(_most(), max(1, per_address // processes))
+    if processes > 1:
+        server.max_accept = 1  # the next is for whoever has time
     server.access_log = AccessLog()
     server.start()
     return Handle(server)
@@ -343,7 +351,15 @@ def _most() -> int:
     return may_have // 2
 
 
-def _listen(host: str, port: int) -> socket.socket:
+def tls_context(certificate_file: str, key_file: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.load_cert_chain(certificate_file, key_file)
+    return context
+
+
+def listen(host: str, port: int) -> socket.socket:
+    """Raises PortTaken."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -10,7 +10,7 @@ import peewee
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.identity import attributes
-from nova0.controller.api.identity.listing import DESCRIPTION, collection, filters, matching
+from nova0.controller.api.identity.listing import DESCRIPTION, collection, filters, matching, narrowed
 from nova0.controller.api.identity.rows import found
 from nova0.controller.api.network import resources
 from nova0.controller.api.request import Request
@@ -55,7 +55,7 @@ def index(request: Request) -> dict[str, Any]:
     if asked:
         named = request.store.read(lambda: login.domain_named(asked))
         request.query.values["name"] = [named.name if named else asked]
-    rows = request.store.read(lambda: list(DomainRow.select().order_by(DomainRow.name)))
+    rows = narrowed(request, DomainRow)
     return collection(request, "domains", matching(request, [view(request, row) for row in rows]))
 
 

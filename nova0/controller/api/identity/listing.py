@@ -7,6 +7,7 @@ from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
+from nova0.controller.db.sql.pages import all_of
 
 TEXT = v.LONG_TEXT
 DESCRIPTION = {**v.LONG_TEXT, "type": ["string", "null"]}
@@ -26,6 +27,15 @@ def filters(*names: str) -> dict[str, Any]:
     """A route's `query`: these names, and `name__contains` and the like."""
     ops = {f"name__{op}": TEXT for op in _COMPARE if op} if "name" in names else {}
     return {name: TEXT for name in names} | ops
+
+
+def narrowed(request: Request, table: Any, *conditions: Any) -> list[Any]:
+    """The table's rows by name, as far as SQL can filter them; `matching` does the rest. Keystone has no pages."""
+    exact = [
+        key for key in ("name", "domain_id", "default_project_id") if request.query.get(key) and hasattr(table, key)
+    ]
+    wanted = all_of([*conditions, *(getattr(table, key) == request.query.get(key) for key in exact)])
+    return request.store.read(lambda: list(table.select().where(wanted).order_by(table.name, table.id)))
 
 
 def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, Any]]:

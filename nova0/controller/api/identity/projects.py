@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
 
@@ -12,12 +11,13 @@ import peewee
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.identity import attributes, domains
-from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, TEXT, collection, filters, matching
+from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, TEXT, collection, filters, matching, narrowed
 from nova0.controller.api.identity.rows import found
 from nova0.controller.api.network import resources
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import ProjectRow
+from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.identity import removal
 
 _FIELDS = {
@@ -55,26 +55,17 @@ def get(project_id: str) -> ProjectRow:
     return found(ProjectRow, project_id, "project")
 
 
-_BY_TAGS: dict[str, Callable[[set[str], set[str]], bool]] = {  # what a project has, what is asked
-    "tags": lambda has, asked: asked <= has,
-    "tags-any": lambda has, asked: bool(asked & has),
-    "not-tags": lambda has, asked: not asked <= has,
-    "not-tags-any": lambda has, asked: not asked & has,
-}
-
-
 @route(
     "GET",
     "/projects",
     needs="admin",
-    query=filters("name", "domain_id", "enabled", "parent_id", "is_domain") | {name: TEXT for name in _BY_TAGS},
+    query=filters("name", "domain_id", "enabled", "parent_id", "is_domain") | {name: TEXT for name in TAG_FILTERS},
 )
 def index(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: list(ProjectRow.select().order_by(ProjectRow.name)))
-    for name, fits in _BY_TAGS.items():
-        asked = set(filter(None, (request.query.values.pop(name, [""])[-1]).split(",")))
-        if asked:
-            rows = [row for row in rows if fits(set(row.tags), asked)]
+    asked = {name: set(request.query.values.pop(name, [""])[-1].split(",")) - {""} for name in TAG_FILTERS}
+    rows = narrowed(
+        request, ProjectRow, *(ProjectRow.tags.tag_filter(name, tags) for name, tags in asked.items() if tags)
+    )
     return collection(request, "projects", matching(request, [view(request, row) for row in rows]))
 
 

@@ -10,7 +10,7 @@ import peewee
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.identity import attributes
-from nova0.controller.api.identity.listing import DESCRIPTION, TEXT, collection, filters, matching
+from nova0.controller.api.identity.listing import DESCRIPTION, TEXT, collection, filters, matching, narrowed
 from nova0.controller.api.identity.rows import found
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -47,7 +47,7 @@ def get(role_id: str) -> RoleRow:
 
 @route("GET", "/roles", needs="admin", query=filters("name") | {"domain_id": TEXT})
 def index(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: list(RoleRow.select().order_by(RoleRow.name)))
+    rows = narrowed(request, RoleRow)
     return collection(request, "roles", matching(request, [view(request, row) for row in rows]))
 
 

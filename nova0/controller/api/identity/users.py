@@ -11,7 +11,7 @@ from nova0.controller import errors
 from nova0.controller.api import authentication
 from nova0.controller.api import validation as v
 from nova0.controller.api.identity import attributes, domains, projects
-from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching
+from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching, narrowed
 from nova0.controller.api.identity.rows import found
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -93,7 +93,7 @@ def only_self(request: Request, user_id: str, action: str) -> None:
 
 @route("GET", "/users", needs="admin", query=filters("name", "domain_id", "enabled", "default_project_id"))
 def index(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: list(UserRow.select().order_by(UserRow.name)))
+    rows = narrowed(request, UserRow)
     return collection(request, "users", matching(request, [view(request, row) for row in rows]))
 
 

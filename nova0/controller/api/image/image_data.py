@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from nova0.controller import errors
@@ -13,12 +13,12 @@ from nova0.controller.api.image import views
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.image import catalogue, storage
 from nova0.controller.quota import images
 from nova0.disk_image.layout import BadFormat
 
-_UPLOADS = images.Uploads()
 _RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
 
 
@@ -44,11 +44,12 @@ def _receive(request: Request, image_id: str, length: int | None) -> None:
             raise storage.ImageGone
 
     owner = request.store.read(lambda: _awaiting(request, image_id)).owner or ""
+    uploads: images.Uploads = request.services.extras["uploads"]
     try:
         storage.receive(
             request.services.state_dir,
             image_id,
-            _UPLOADS.watched(owner, request.stream(), lambda: request.store.read(lambda: images.room(owner)), length),
+            uploads.watched(owner, request.stream(), lambda: request.store.read(lambda: images.room(owner)), length),
             length,
             saving=_saving(request, image_id),
             done=done,
@@ -89,7 +90,8 @@ def _saving(request: Request, image_id: str) -> Iterator[str]:
     try:
         yield declared
     except BaseException:
-        request.store.write(lambda: catalogue.turn(image_id, "saving", "queued"))
+        with suppress(StoreUnavailable):  # then `catalogue.sweep` does
+            request.store.write(lambda: catalogue.turn(image_id, "saving", "queued"))
         raise
 
 

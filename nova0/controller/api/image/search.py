@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import operator
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 from urllib.parse import urlencode
@@ -16,9 +16,9 @@ from nova0.controller.api.image.views import length, view
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import seconds_of
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.db.sql.pages import FALSE, TRUE, Order, Position, all_of
 from nova0.controller.numbers import whole
 
-Test = Callable[[ImageRow], bool]
 _FILTERS_MOST = 32
 PAGE = 100  # images a page where no limit is asked for
 PIECE = 100  # images read in one transaction: each may have many properties
@@ -28,29 +28,20 @@ _LISTED = ("id", "name", "status", "disk_format", "container_format")  # those t
 _SORTED = ("id", "name", "status", "disk_format", "container_format", "size", "created_at", "updated_at",
            "min_disk", "min_ram", "owner", "visibility", "protected", "virtual_size")  # fmt: skip
 _VISIBILITIES = ("public", "private", "shared", "community", "all")
-_COMPARE: dict[str, Callable[[float, float], bool]] = {
-    "gt": operator.gt,
-    "gte": operator.ge,
-    "eq": operator.eq,
-    "neq": operator.ne,
-    "lt": operator.lt,
-    "lte": operator.le,
+_COMPARE: dict[str, Callable[[Any, int], Any]] = {  # times are shown, and so compared, in whole seconds
+    "gt": lambda column, second: column >= second + 1,
+    "gte": lambda column, second: column >= second,
+    "eq": lambda column, second: (column >= second) & (column < second + 1),
+    "neq": lambda column, second: (column < second) | (column >= second + 1),
+    "lt": lambda column, second: column < second,
+    "lte": lambda column, second: column < second + 1,
 }
 
 
 def page(request: Request) -> dict[str, Any]:
     """The answer to GET /images."""
     limit = paging.limit_of(request.query) if "limit" in request.query else PAGE
-    keys, tests = _order(request), _tests(request)
-    rows: list[ImageRow] = []
-    after: str | None = ""
-    while after is not None:
-        piece = request.store.read(partial(_visible, request, after))
-        after = str(piece[-1].id) if len(piece) == PIECE else None
-        rows += turns.those(lambda row: all(test(row) for test in tests), piece)
-    rows = paging.ordered(rows, keys, getattr)
-    rows = list(paging.after_marker(rows, request.query.get("marker"), lambda row: str(row.id)))
-    shown, more = paging.cut_by_bytes(*paging.cut(rows, limit), length)
+    shown, more = rows(request, _visible(request), _conditions(request), _order(request), limit)
     pairs = [(key, value) for key in request.query if key != "marker" for value in request.query.all(key)]
     answer: dict[str, Any] = {
         "images": turns.each(view, shown),
@@ -62,9 +53,28 @@ def page(request: Request) -> dict[str, Any]:
     return answer
 
 
-def _visible(request: Request, after: str) -> list[ImageRow]:
-    """Inside a store closure: what the caller sees when nothing but visibility is asked about, the first PIECE with
-    ids after `after`."""
+def rows(
+    request: Request, visible: Any, conditions: list[Any], keys: list[tuple[str, str]], limit: int
+) -> tuple[Sequence[ImageRow], bool]:
+    """The page after the request's marker, and whether more remain. ApiError 400."""
+    order = Order([(getattr(ImageRow, key), way) for key, way in keys], ImageRow.id)
+
+    def read(after: Position | None, most: int) -> tuple[list[ImageRow], Position | None]:
+        after = after or order.position(visible, request.query.get("marker"))
+        return order.piece(visible.where(all_of(conditions)), after, most)
+
+    found: list[ImageRow] = []
+    position, size = None, 0
+    while True:
+        piece, position = request.store.read(partial(read, position, min(PIECE, limit - len(found))))
+        found += piece
+        size += sum(map(length, piece))
+        if position is None or len(found) >= limit or size > paging.PAGE_BYTES:
+            return paging.cut_by_bytes(found, position is not None, length)
+
+
+def _visible(request: Request) -> Any:
+    """A select of what the caller sees when nothing but visibility is asked about."""
     query, context = request.query, request.context
     asked = query.get("visibility")
     if asked is not None and asked not in _VISIBILITIES:
@@ -74,12 +84,11 @@ def _visible(request: Request, after: str) -> list[ImageRow]:
         raise errors.BadRequest(f"member_status: {status} is none of accepted, pending, rejected, all.")
     table = ImageRow
     hidden = v.truth(query.get("os_hidden") or "false")
-    selected = table.select().where(table.deleted_at.is_null(), table.hidden == hidden, table.id > after)
-    selected = selected.order_by(table.id).limit(PIECE)
+    selected = table.select().where(table.deleted_at.is_null(), table.hidden == hidden)
     if asked not in (None, "all"):
         selected = selected.where(table.visibility == asked)
     if context.is_admin:
-        return list(selected)
+        return selected
     member = ImageMemberRow.select(ImageMemberRow.image_id).where(ImageMemberRow.member_id == context.project_id)
     if status != "all":
         member = member.where(ImageMemberRow.status == status)
@@ -87,19 +96,22 @@ def _visible(request: Request, after: str) -> list[ImageRow]:
     seen = seen | ((table.visibility == "shared") & table.id.in_(member))
     if asked in ("community", "all"):
         seen = seen | (table.visibility == "community")
-    return list(selected.where(seen))
+    return selected.where(seen)
 
 
-def _tests(request: Request) -> list[Test]:
-    """One for each filter, read once. ApiError 400 naming the filter that can't be read."""
+def _conditions(request: Request) -> list[Any]:
+    """One for each filter. ApiError 400 naming the filter that can't be read."""
     query = request.query
     names = [name for name in query if name not in _CONTROLS]
     if len(names) > _FILTERS_MOST:
         raise errors.BadRequest(f"{len(names)} filters; at most {_FILTERS_MOST} are taken.")
-    found = [_one(name, query.get(name) or "") for name in names]
+    each = {name: _one(name, query.get(name) or "") for name in names}
+    found = [condition for condition in each.values() if condition is not None]
+    if properties := {name: query.get(name) or "" for name in names if each[name] is None}:
+        found.append(ImageRow.properties.has_items(properties))
     tags = set(query.all("tag"))
     if tags:
-        found.append(lambda row: tags <= set(row.tags))
+        found.append(ImageRow.tags.has_all(tags))
     for name, compare in (("size_min", operator.ge), ("size_max", operator.le)):
         text = query.get(name)
         if text is not None:
@@ -107,31 +119,31 @@ def _tests(request: Request) -> list[Test]:
     return found
 
 
-def _size(name: str, text: str, compare: Callable[[float, float], bool]) -> Test:
+def _size(name: str, text: str, compare: Callable[[Any, int], Any]) -> Any:
     size = whole(text)
     if size is None:
         raise errors.BadRequest(f"{name}: {text} is not a number of bytes.")
-    return lambda row: row.size is not None and compare(row.size, size)
+    return compare(ImageRow.size, size)
 
 
-def _one(name: str, wanted: str) -> Test:
+def _one(name: str, wanted: str) -> Any:
     if name in ("created_at", "updated_at"):
         return _time(name, wanted)
     if name == "protected":
         if wanted.lower() not in ("true", "false"):
             raise errors.BadRequest(f"protected: {wanted} is neither true nor false.")
-        return lambda row: row.protected is v.truth(wanted)
+        return ImageRow.protected == v.truth(wanted)
     if name in ("min_disk", "min_ram", "size"):
-        return lambda row: str(getattr(row, name)) == wanted
+        return FALSE if whole(wanted) is None else getattr(ImageRow, name) == whole(wanted)
     if name == "os_hash_algo":
-        return lambda row: wanted == "sha512"
+        return TRUE if wanted == "sha512" else FALSE
     if name in _LISTED and wanted.startswith("in:"):
         several = _listed(name, wanted[3:])
-        return lambda row: getattr(row, name) in several
+        return getattr(ImageRow, name).in_(several)
     if name in ("owner", "checksum", "os_hash_value", *_LISTED):
         column = {"os_hash_value": "sha512"}.get(name, name)
-        return lambda row: getattr(row, column) == wanted
-    return lambda row: row.properties.get(name) == wanted
+        return getattr(ImageRow, column) == wanted
+    return None  # a property
 
 
 def _listed(name: str, text: str) -> set[str]:
@@ -141,7 +153,7 @@ def _listed(name: str, text: str) -> set[str]:
         raise errors.BadRequest(f"{name}: in:{text} is no list of values ({error}).") from None
 
 
-def _time(name: str, wanted: str) -> Test:
+def _time(name: str, wanted: str) -> Any:
     word, _, text = wanted.partition(":")
     if word not in _COMPARE:
         word, text = "eq", wanted
@@ -149,7 +161,7 @@ def _time(name: str, wanted: str) -> Test:
         moment = int(seconds_of(text.replace(" ", "+")))
     except ValueError:
         raise errors.BadRequest(f"{name}: {wanted} is not [operator:]time, such as gt:2026-01-01T00:00:00Z.") from None
-    return lambda row: _COMPARE[word](int(getattr(row, name)), moment)
+    return _COMPARE[word](getattr(ImageRow, name), moment)
 
 
 def _order(request: Request) -> list[tuple[str, str]]:

@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
 import msgspec
 import peewee
 
-from nova0.controller import errors, turns
+from nova0.controller import errors
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.network import values
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import iso_z
+from nova0.controller.api.times import iso_z, seconds_of
+from nova0.controller.db.sql.joined import TAG_FILTERS
+from nova0.controller.db.sql.pages import FALSE, TRUE, Order, Position, all_of, any_of
+from nova0.controller.db.store import commits_first
+from nova0.controller.numbers import signed
 
 TEXT = v.LONG_TEXT
 BULK_MOST = 100  # made by one request, in one transaction
-PIECE = 500  # rows read in one transaction
-_CONTROLS = ("fields", "sort_key", "sort_dir", "limit", "marker", "page_reverse")
-_TAGS = ("tags", "tags-any", "not-tags", "not-tags-any")
+PIECE = 250  # rows read in one transaction
+CONTROLS = ("fields", "sort_key", "sort_dir", "limit", "marker", "page_reverse")
 View = dict[str, Any]
 DESCRIBED = {"name": {"type": "string", "maxLength": 255, "pattern": v.PRINTABLE}, "description": v.TEXT}
 OWNED = {"project_id": TEXT, "tenant_id": TEXT}
@@ -29,7 +32,7 @@ TIMED = ("id", "name", "description", "project_id", "tenant_id", "created_at", "
 
 def query(*filters: str) -> dict[str, Any]:
     """A route's `query`: filters by attribute and the controls every list has."""
-    return {name: TEXT for name in (*filters, *TIMED, *_CONTROLS, *_TAGS)}
+    return {name: TEXT for name in (*filters, *TIMED, *CONTROLS, *TAG_FILTERS)}
 
 
 FIELDS = {"fields": TEXT}  # the query of a route that shows one
@@ -110,25 +113,6 @@ def visible(request: Request, table: Any, *more: Any) -> Any:
     return selected.where(condition)
 
 
-def equal(request: Request, selected: Any, columns: dict[str, Any]) -> Any:
-    """A select narrowed to the values that the query asks of these columns. `page` looks at them again."""
-    for key, column in columns.items():
-        values = request.query.all(key)
-        if values:
-            selected = selected.where(column.in_(values))
-    return selected
-
-
-def in_pieces(request: Request, read: Callable[[str], list[View]]) -> Iterator[list[View]]:
-    """`read(after)` gives in one transaction the next PIECE of views in order of their ids."""
-    after = ""
-    while piece := request.store.read(partial(read, after)):
-        after = str(piece[-1]["id"])
-        yield piece
-        if len(piece) < PIECE:
-            return
-
-
 def get(request: Request, table: type[peewee.Model], id: str, what: str, *more: Any) -> Any:
     """Inside a store closure: the row, where the caller may see it. ApiError 404."""
     row = visible(request, table, *more).where(table.id == id).first()  # type: ignore[attr-defined]
@@ -144,77 +128,101 @@ def own(request: Request, row: Any, what: str) -> Any:
     return row
 
 
-def page(request: Request, name: str, views: list[View]) -> View:
-    """The answer to a list: filtered, sorted, cut, and with the fields asked for."""
-    return page_of(request, name, [views])
+def columns(table: Any, *names: str) -> dict[str, Any]:
+    """Attributes for `page` that are columns of the same name."""
+    return {name: getattr(table, name) for name in names}
 
 
-def page_of(request: Request, name: str, pieces: Iterable[list[View]]) -> View:
-    """As `page`, of views that come piece by piece. Of each only its sort keys and its text are kept: ten thousand
-    views would be work for the garbage collector, and the loop would wait for it."""
-    keys: list[tuple[str, str]] | None = None
-    kept: list[tuple[str, tuple[Any, ...], msgspec.Raw]] = []  # id, values to sort by, what is shown
-    for views in pieces:
-        if keys is None and views:
-            keys = _sorted_by(request, name, views[0])
-        kept += turns.each(partial(_kept, request, keys or []), _matching(request, views))
-    if keys is None:
-        paging.sort_keys(request.query, [])  # refused, if it is to be, for an empty list too
-    order = [(str(number), way) for number, (_, way) in enumerate(keys or [])]
-    values = lambda one, number: one[1][int(number)]  # noqa: E731
-    kept = paging.ordered(kept, order, values)
-    return paging.network_page(request, name, kept, lambda one: one[0], lambda one: one[2])
+def page(
+    request: Request, name: str, selected: Any, attributes: dict[str, Any], views: Callable[[list[Any]], Iterable[View]]
+) -> View:
+    """The answer to a list of the select's rows, filtered, sorted and cut in SQL. `views` runs in the transaction.
+
+    `attributes` are what may be filtered and sorted by beside those of `common`. Each is a column, an expression that
+    gives text, a value that all rows show, or a function from the values asked for to a condition."""
+    table, query = selected.model, request.query
+    attributes = {
+        **{key: getattr(table, key, None) for key in TIMED},
+        **{"tenant_id": table.project_id, "revision_number": table.revision},
+        **{key: partial(_tagged, table, key) for key in TAG_FILTERS},
+        **attributes,
+    }
+    limit, reverse = paging.network_window(query)
+    order = _order(request, name, attributes)
+    order = order.reversed() if reverse else order
+
+    def read(after: Position | None, most: int) -> tuple[dict[str, msgspec.Raw], Position | None]:
+        """As text: ten thousand views would be work for the garbage collector, and the loop would wait for it."""
+        after = after or order.position(selected, query.get("marker"), missing=404)
+        conditions = all_of(_condition(attributes[key], query.all(key)) for key in query if key not in CONTROLS)
+        rows, position = order.piece(selected.where(conditions), after, most)
+        texts = {}
+        for view in views(rows):
+            commits_first()
+            texts[view["id"]] = msgspec.Raw(msgspec.json.encode(only_fields(request, view)))
+        return texts, position
+
+    shown: dict[str, msgspec.Raw] = {}
+    position = None
+    while True:
+        piece, position = request.store.read(partial(read, position, min(PIECE, limit - len(shown))))
+        shown |= piece
+        if position is None or len(shown) >= limit:
+            return paging.network_page(request, name, shown, position is not None)
 
 
-def _sorted_by(request: Request, name: str, view: View) -> list[tuple[str, str]]:
-    keys = paging.sort_keys(request.query, [("id", "asc")])
-    for key, _ in keys:
-        if key not in view:
-            raise errors.BadRequest(f"sort_key: {key} is not an attribute of {name}.", "HTTPBadRequest")
-    return keys
+def _order(request: Request, name: str, attributes: dict[str, Any]) -> Order:
+    keys = []
+    for key, way in paging.sort_keys(request.query, [("id", "asc")]):
+        if isinstance(attributes.get(key), peewee.Node):
+            keys.append((attributes[key], way))
+        elif key not in attributes or callable(attributes[key]):
+            raise errors.BadRequest(f"sort_key: {key} is not an attribute that {name} are sorted by.", "HTTPBadRequest")
+    return Order(keys, attributes["id"])
 
 
-def _matching(request: Request, views: list[View]) -> list[View]:
-    for key in request.query:
-        if key in _CONTROLS:
-            continue
-        asked = {
-            part for value in request.query.all(key) for part in ([value] if key not in _TAGS else value.split(","))
-        }
-        views = turns.those(lambda view, key=key, asked=asked: _matches(view, key, asked), views)  # type: ignore[misc]
-    return views
+def _condition(attribute: Any, asked: list[str]) -> Any:
+    """SQL: it is shown as one of these; as "" where it is null."""
+    if not isinstance(attribute, peewee.ColumnBase):
+        return attribute(asked) if callable(attribute) else TRUE if matches(attribute, asked) else FALSE
+    if isinstance(attribute, peewee.BooleanField):
+        return attribute.in_([v.truth(one) for one in asked])
+    if isinstance(attribute, peewee.FloatField):
+        return any_of(_in_second(attribute, one) for one in asked)
+    is_number = isinstance(attribute, peewee.IntegerField)
+    found = attribute.in_([number for number in map(signed, asked) if number is not None] if is_number else asked)
+    return found | attribute.is_null() if "" in asked else found
 
 
-def _kept(request: Request, keys: list[tuple[str, str]], view: View) -> tuple[str, tuple[Any, ...], msgspec.Raw]:
-    shown = msgspec.Raw(msgspec.json.encode(only_fields(request, view)))
-    return str(view["id"]), tuple(view.get(key) for key, _ in keys), shown
+def matches(value: Any, asked: list[str]) -> bool:
+    """Whether a plain value is shown as one of these."""
+    if isinstance(value, bool):
+        return any(v.truth(one) is value for one in asked)
+    return ("" if value is None else str(value)) in asked
+
+
+def whether(condition: Any) -> Callable[[list[str]], Any]:
+    """An attribute for `page` that is true where the condition holds."""
+    return lambda asked: any_of(condition if truth else ~condition for truth in set(map(v.truth, asked)))
+
+
+def _in_second(column: Any, text: str) -> Any:
+    try:
+        second = seconds_of(text)
+    except ValueError:
+        return FALSE
+    return (column >= second) & (column < second + 1)
+
+
+def _tagged(table: Any, name: str, asked: list[str]) -> Any:
+    if not hasattr(table, "tags"):
+        return TRUE if name.startswith("not-") else FALSE
+    return table.tags.tag_filter(name, {tag for value in asked for tag in value.split(",")})
 
 
 def only_fields(request: Request, view: View) -> View:
     fields = {name for name in request.query.all("fields") if name}
     return {key: value for key, value in view.items() if key in fields} if fields else view
-
-
-def _matches(view: View, key: str, asked: set[str]) -> bool:
-    if key in _TAGS:
-        have = set(view.get("tags", ()))
-        found = asked <= have if key in ("tags", "not-tags") else bool(asked & have)
-        return found is not key.startswith("not-")
-    value = view.get(key)
-    if isinstance(value, bool):
-        return any(v.truth(one) is value for one in asked)
-    if key == "fixed_ips":
-        return all(_address_matches(value or [], one) for one in asked)
-    if isinstance(value, list):
-        return any(one in asked for one in value if isinstance(one, str))
-    return ("" if value is None else str(value)) in asked
-
-
-def _address_matches(fixed_ips: list[dict[str, str]], asked: str) -> bool:
-    name, _, value = asked.partition("=")
-    if name == "ip_address_substr":
-        return any(value in fixed["ip_address"] for fixed in fixed_ips)
-    return any(fixed.get(name) == value for fixed in fixed_ips)
 
 
 def answer_created(name: str, plural: str, views: list[View], many: bool) -> View:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import peewee
+
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, limits, listing
@@ -53,9 +55,14 @@ _CREATE = v.obj(
     }
 )
 _UPDATE = v.obj(_CHANGEABLE)
-_FILTERS = ("status", "shared", "admin_state_up", "router:external", "mtu", "provider:network_type",
-            "provider:physical_network", "provider:segmentation_id", "port_security_enabled",
-            "ipv4_address_scope", "ipv6_address_scope")  # fmt: skip
+_FILTERS = {
+    **listing.columns(NetworkRow, "shared", "admin_state_up", "mtu", "port_security_enabled"),
+    **dict.fromkeys(("provider:network_type", "provider:physical_network", "provider:segmentation_id")),
+    **dict.fromkeys(("ipv4_address_scope", "ipv6_address_scope")),
+    "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
+    "router:external": NetworkRow.external,
+}
+_OF_ADMINS = {"provider:network_type": "vxlan", "provider:segmentation_id": NetworkRow.vni}
 
 
 def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any]:
@@ -92,14 +99,14 @@ def _subnets(network_id: str) -> list[str]:
 
 @route("GET", "/networks", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    def closure() -> list[dict[str, Any]]:
+    def views(rows: list[NetworkRow]) -> list[dict[str, Any]]:
         subnets: dict[str, list[str]] = {}
-        for row in SubnetRow.select():
-            subnets.setdefault(row.network_id, []).append(row.id)
-        rows = listing.visible(request, NetworkRow, NetworkRow.shared)
+        for subnet in SubnetRow.select().where(SubnetRow.network_id.in_([row.id for row in rows])):
+            subnets.setdefault(subnet.network_id, []).append(subnet.id)
         return [view(request, row, subnets.get(row.id, [])) for row in rows]
 
-    return listing.page(request, "networks", request.store.read(closure))
+    attributes = _FILTERS | (_OF_ADMINS if request.context.is_admin else {})
+    return listing.page(request, "networks", listing.visible(request, NetworkRow, NetworkRow.shared), attributes, views)
 
 
 @route("GET", "/networks/<id>", needs="reader", query=listing.FIELDS)

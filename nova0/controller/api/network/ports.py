@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import peewee
+
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, limits, listing, networks, port_checks
@@ -12,7 +14,9 @@ from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
-from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow
+from nova0.controller.db.sql.pages import FALSE, all_of, any_of
+from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision
 
 RESOURCE = Resource(
@@ -65,15 +69,38 @@ _CREATE = v.obj(
     ["network_id"],
 )
 _UPDATE = v.obj(_CHANGEABLE)
-_FILTERS = ("network_id", "mac_address", "device_id", "device_owner", "status", "admin_state_up", "fixed_ips",
-            "security_groups", "binding:host_id", "port_security_enabled",
-            "binding:vnic_type", "binding:vif_type")  # fmt: skip
+_ADDRESS_FILTERS_MOST = 16
 
-_COLUMNS = {
-    "id": PortRow.id, "name": PortRow.name, "network_id": PortRow.network_id, "mac_address": PortRow.mac_address,
-    "device_id": PortRow.device_id, "device_owner": PortRow.device_owner, "status": PortRow.status,
-    "project_id": PortRow.project_id, "tenant_id": PortRow.project_id,
-}  # fmt: skip
+
+def _addressed(asked: list[str]) -> Any:
+    """SQL: a port has all of ip_address=..., ip_address_substr=..., subnet_id=..."""
+    if len(asked) > _ADDRESS_FILTERS_MOST:
+        raise errors.BadRequest(f"fixed_ips: at most {_ADDRESS_FILTERS_MOST} filters are taken.", "HTTPBadRequest")
+    table, conditions = FixedAddressRow, []
+    for name, _, value in (one.partition("=") for one in asked):
+        known = {
+            "ip_address": table.ip_address == value,
+            "ip_address_substr": table.ip_address.contains(value),
+            "subnet_id": table.subnet_id == value,
+        }
+        conditions.append(known.get(name, FALSE))
+    each = all_of(peewee.fn.COUNT(table.id).filter(one) > 0 for one in conditions)
+    return PortRow.id.in_(table.select(table.port_id).where(any_of(conditions)).group_by(table.port_id).having(each))
+
+
+_FILTERS = {
+    **listing.columns(PortRow, "network_id", "mac_address", "device_id", "device_owner", "status"),
+    **listing.columns(PortRow, "admin_state_up", "port_security_enabled"),
+    **dict.fromkeys(("binding:host_id", "binding:vif_type")),
+    "binding:vnic_type": PortRow.vnic_type,
+    "security_groups": PortRow.security_groups.has_any,
+    "fixed_ips": _addressed,
+}
+_HOST = PortBindingRow.select(PortBindingRow.host).where(PortBindingRow.port_id == PortRow.id, PortBindingRow.active)
+_OF_ADMINS = {
+    "binding:host_id": peewee.fn.COALESCE(_HOST, ""),
+    "binding:vif_type": peewee.Case(None, [(peewee.fn.EXISTS(_HOST), "tap")], "unbound"),
+}
 
 
 def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str = "") -> dict[str, Any]:
@@ -105,14 +132,19 @@ def _views(request: Request, rows: list[PortRow]) -> list[dict[str, Any]]:
     """What is shown of each, their addresses and hosts read together."""
     ids = [row.id for row in rows]
     fixed: dict[str, list[FixedAddressRow]] = {}
-    for one in FixedAddressRow.select().where(FixedAddressRow.port_id.in_(ids)):
+    for one in FixedAddressRow.select().where(FixedAddressRow.port_id.in_(ids)).order_by(FixedAddressRow.id):
+        commits_first()
         fixed.setdefault(one.port_id, []).append(one)
     hosts = bindings.hosts_of(ids) if request.context.is_admin else {}
-    return [view(request, row, fixed.get(row.id, []), hosts.get(row.id, "")) for row in rows]
+    shown = []
+    for row in rows:
+        commits_first()
+        shown.append(view(request, row, fixed.get(row.id, []), hosts.get(row.id, "")))
+    return shown
 
 
 def _fixed(port_id: str) -> list[FixedAddressRow]:
-    return list(FixedAddressRow.select().where(FixedAddressRow.port_id == port_id))
+    return list(FixedAddressRow.select().where(FixedAddressRow.port_id == port_id).order_by(FixedAddressRow.id))
 
 
 def _get(request: Request, id: str) -> PortRow:
@@ -124,12 +156,9 @@ def index(request: Request) -> dict[str, Any]:
     macs = request.query.all("mac_address")
     if macs:
         request.query.values["mac_address"] = [v.plain_mac(one) or one for one in macs]
-
-    def read(after: str) -> list[dict[str, Any]]:
-        selected = listing.equal(request, listing.visible(request, PortRow), _COLUMNS)
-        return _views(request, list(selected.where(PortRow.id > after).order_by(PortRow.id).limit(listing.PIECE)))
-
-    return listing.page_of(request, "ports", listing.in_pieces(request, read))
+    attributes = _FILTERS | (_OF_ADMINS if request.context.is_admin else {})
+    selected = listing.visible(request, PortRow)
+    return listing.page(request, "ports", selected, attributes, lambda rows: _views(request, rows))
 
 
 @route("GET", "/ports/<id>", needs="reader", query=listing.FIELDS)
@@ -141,15 +170,13 @@ def show(request: Request, id: str) -> dict[str, Any]:
 @route("POST", "/ports", needs="member", success=201)
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "port", _CREATE, "ports")
-    affected: list[str] = []
 
-    def closure() -> list[dict[str, Any]]:
+    def closure() -> tuple[list[str], list[dict[str, Any]]]:
         known: addresses.Used = {}
         rows = [_create(request, item, known) for item in items]
-        affected.extend(revision.ports_changed(rows))
-        return _views(request, rows)
+        return revision.ports_changed(rows), _views(request, rows)
 
-    made = request.store.write(closure)
+    affected, made = request.store.write(closure)
     listing.tell(request, affected)
     return listing.answer_created("port", "ports", made, many)
 
@@ -184,9 +211,8 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
 @route("PUT", "/ports/<id>", needs="member")
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "port", _UPDATE, fixed=_CREATE)
-    affected: list[str] = []
 
-    def closure() -> list[dict[str, Any]]:
+    def closure() -> tuple[list[str], list[dict[str, Any]]]:
         row = _get(request, id)
         if_match.check(request, row)
         before = list(row.security_groups)
@@ -196,10 +222,9 @@ def update(request: Request, id: str) -> dict[str, Any]:
         _update(request, row, item)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
-        affected.extend(revision.ports_changed([row], before))
-        return _views(request, [row])
+        return revision.ports_changed([row], before), _views(request, [row])
 
-    [changed] = request.store.write(closure)
+    affected, [changed] = request.store.write(closure)
     listing.tell(request, affected)
     if {"security_groups", "port_security_enabled"} & item.keys() and changed["device_owner"].startswith("compute:"):
         request.services.guests.update_metadata(changed["device_id"])  # its metadata names its groups

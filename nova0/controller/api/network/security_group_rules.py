@@ -40,9 +40,13 @@ _CREATE = v.obj(
     },
     ["security_group_id", "direction"],
 )
-_FILTERS = ("security_group_id", "direction", "ethertype", "protocol", "port_range_min", "port_range_max",
-            "remote_ip_prefix", "remote_group_id", "remote_address_group_id", "normalized_cidr",
-            "belongs_to_default_sg")  # fmt: skip
+_DEFAULTS = SecurityGroupRow.select(SecurityGroupRow.id).where(SecurityGroupRow.name == "default")
+_FILTERS = {
+    **listing.columns(SecurityGroupRuleRow, "security_group_id", "direction", "ethertype", "protocol"),
+    **listing.columns(SecurityGroupRuleRow, "port_range_min", "port_range_max", "remote_ip_prefix", "remote_group_id"),
+    "remote_address_group_id": None,
+    "belongs_to_default_sg": listing.whether(SecurityGroupRuleRow.security_group_id.in_(_DEFAULTS)),
+}
 _NUMBERS = {
     "ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": 1, "icmpv6": 58, "igmp": 2, "ipip": 4,
     "ipv6-encap": 41, "ipv6-frag": 44, "ipv6-icmp": 58, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43,
@@ -72,14 +76,26 @@ def view(row: SecurityGroupRuleRow) -> dict[str, Any]:
     }
 
 
-@route("GET", "/security-group-rules", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
+@route(
+    "GET",
+    "/security-group-rules",
+    needs="reader",
+    query=listing.query(*_FILTERS, "normalized_cidr"),
+    query_strict="2.1",
+)
 def index(request: Request) -> dict[str, Any]:
-    def closure() -> list[dict[str, Any]]:
-        defaults = {row.id for row in SecurityGroupRow.select().where(SecurityGroupRow.name == "default")}
-        rows = listing.visible(request, SecurityGroupRuleRow)
+    selected, prefix = listing.visible(request, SecurityGroupRuleRow), SecurityGroupRuleRow.remote_ip_prefix
+
+    def normalized(asked: list[str]) -> Any:
+        written = selected.select(prefix).distinct().tuples()
+        found = prefix.in_([one for (one,) in written if one and network_of(one) in asked])
+        return found | prefix.is_null() if "" in asked else found
+
+    def views(rows: list[SecurityGroupRuleRow]) -> list[dict[str, Any]]:
+        defaults = {one.id for one in _DEFAULTS.where(SecurityGroupRow.id.in_({row.security_group_id for row in rows}))}
         return [view(row) | {"belongs_to_default_sg": row.security_group_id in defaults} for row in rows]
 
-    return listing.page(request, "security_group_rules", request.store.read(closure))
+    return listing.page(request, "security_group_rules", selected, _FILTERS | {"normalized_cidr": normalized}, views)
 
 
 @route("GET", "/security-group-rules/<id>", needs="reader", query=listing.FIELDS)
@@ -91,17 +107,15 @@ def show(request: Request, id: str) -> dict[str, Any]:
 @route("POST", "/security-group-rules", needs="member", success=201)
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "security_group_rule", _CREATE, "security_group_rules")
-    affected: list[str] = []
 
-    def closure() -> list[dict[str, Any]]:
+    def closure() -> tuple[list[str], list[dict[str, Any]]]:
         known: dict[str, Known] = {}
         rows = [_create(request, item, known) for item in items]
         for group_id in known:
             revision.group_changed(group_id)
-        affected.extend(revision.touch(revision.networks_using(known)))
-        return [view(row) for row in rows]
+        return revision.touch(revision.networks_using(known)), [view(row) for row in rows]
 
-    made = request.store.write(closure)
+    affected, made = request.store.write(closure)
     listing.tell(request, affected)
     return listing.answer_created("security_group_rule", "security_group_rules", made, many)
 

@@ -54,13 +54,15 @@ def _rules(group_id: str) -> list[SecurityGroupRuleRow]:
 def index(request: Request) -> dict[str, Any]:
     _make_defaults(request)
 
-    def closure() -> list[dict[str, Any]]:
+    def views(rows: list[SecurityGroupRow]) -> list[dict[str, Any]]:
+        theirs = SecurityGroupRuleRow.security_group_id.in_([row.id for row in rows])
         rules: dict[str, list[SecurityGroupRuleRow]] = {}
-        for rule in SecurityGroupRuleRow.select().order_by(SecurityGroupRuleRow.created_at):
+        for rule in SecurityGroupRuleRow.select().where(theirs).order_by(SecurityGroupRuleRow.created_at):
             rules.setdefault(rule.security_group_id, []).append(rule)
-        return [view(row, rules.get(row.id, [])) for row in listing.visible(request, SecurityGroupRow)]
+        return [view(row, rules.get(row.id, [])) for row in rows]
 
-    return listing.page(request, "security_groups", request.store.read(closure))
+    attributes = {"stateful": SecurityGroupRow.stateful, "shared": False}
+    return listing.page(request, "security_groups", listing.visible(request, SecurityGroupRow), attributes, views)
 
 
 def _make_defaults(request: Request) -> None:

@@ -48,8 +48,14 @@ _CREATE = v.obj(
 )
 _UPDATE = v.obj(_CHANGEABLE)
 _OF_NETWORK = {"shared": NetworkRow.shared, "router:external": NetworkRow.external}  # filters that no subnet shows
-_FILTERS = ("network_id", "cidr", "ip_version", "gateway_ip", "enable_dhcp", "subnetpool_id", "segment_id",
-            "ipv6_ra_mode", "ipv6_address_mode", "service_types", *_OF_NETWORK)  # fmt: skip
+_FILTERS = {
+    **listing.columns(SubnetRow, "network_id", "cidr", "ip_version", "gateway_ip", "enable_dhcp"),
+    **dict.fromkeys(("subnetpool_id", "segment_id", "ipv6_ra_mode", "ipv6_address_mode", "service_types")),
+    **{
+        name: listing.whether(SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(column)))
+        for name, column in _OF_NETWORK.items()
+    },
+}
 
 _NOT_FOR_GUESTS = {  # what a guest could not use; any other range may be in use elsewhere, also on its host
     IPv4Network("0.0.0.0/8"): "this network",
@@ -87,12 +93,8 @@ def get(request: Request, subnet_id: str) -> SubnetRow:
 
 @route("GET", "/subnets", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    rows = listing.visible(request, SubnetRow, _shared())
-    for name, column in _OF_NETWORK.items():
-        if asked := [v.truth(one) for one in request.query.values.pop(name, ())]:
-            rows = rows.where(SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(column.in_(asked))))
-    views = request.store.read(lambda: [view(row) for row in rows])
-    return listing.page(request, "subnets", views)
+    selected = listing.visible(request, SubnetRow, _shared())
+    return listing.page(request, "subnets", selected, _FILTERS, lambda rows: map(view, rows))
 
 
 @route("GET", "/subnets/<id>", needs="reader", query=listing.FIELDS)

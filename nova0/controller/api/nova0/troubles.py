@@ -8,8 +8,8 @@ import msgspec
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.base_table import part
-from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.hosts import host_records
 from nova0.objects.host import Trouble
 
 
@@ -18,11 +18,10 @@ def index(request: Request) -> dict[str, Any]:
     """Of the caller's servers; an administrator sees those of all, and of hosts themselves."""
 
     def closure() -> list[dict[str, Any]]:
-        reported: Any = HostRow.select(HostRow.host, part(HostRow.state, "$.troubles")).order_by(HostRow.host)
         found = [
             {"host": host} | msgspec.to_builtins(trouble)
-            for host, text in reported.tuples()
-            for trouble in _troubles(text)
+            for host, reported in host_records.reported("troubles").items()
+            for trouble in _troubles(reported)
         ]
         projects: Any = InstanceRow.select(InstanceRow.uuid, InstanceRow.host, InstanceRow.project_id).where(
             InstanceRow.uuid.in_([one["server"] for one in found if one["server"]]), InstanceRow.deleted_at.is_null()
@@ -33,9 +32,9 @@ def index(request: Request) -> dict[str, Any]:
     return {"troubles": request.store.read(closure)}
 
 
-def _troubles(text: str | None) -> list[Trouble]:
+def _troubles(reported: Any) -> list[Trouble]:
     try:
-        return msgspec.json.decode(text or "[]", type=list[Trouble])
+        return msgspec.convert(reported, list[Trouble])
     except msgspec.MsgspecError:  # of another version: `nova0 doctor` names that host
         return []
 

@@ -1,4 +1,5 @@
 CREATE TABLE "instance_new" ("id" INTEGER NOT NULL PRIMARY KEY, "uuid" VARCHAR(255) NOT NULL, "generation" INTEGER NOT NULL, "name" VARCHAR(255) NOT NULL, "hostname" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "vm_state" VARCHAR(255) NOT NULL, "task_state" VARCHAR(255), "power_state" INTEGER NOT NULL, "host" VARCHAR(255), "node" VARCHAR(255), "availability_zone" VARCHAR(255), "admin_password" VARCHAR(255), "locked_by" VARCHAR(255), "reservation_id" VARCHAR(255) NOT NULL, "flavor_id" VARCHAR(255) NOT NULL, "image_id" VARCHAR(255), "vcpus" INTEGER NOT NULL, "memory_mb" INTEGER NOT NULL, "progress" INTEGER NOT NULL, "host_leased_until" REAL, "created_at" REAL NOT NULL, "updated_at" REAL, "launched_at" REAL, "terminated_at" REAL, "deleted_at" REAL, "locked_reason" TEXT, "metadata" TEXT NOT NULL, "tags" TEXT NOT NULL, "spec" TEXT NOT NULL, "user_data" TEXT);
+-- only on sqlite
 INSERT INTO "instance_new" SELECT "id", "uuid", "generation", "name", "hostname", "project_id", "user_id", "vm_state", "task_state", "power_state", "host", "node", "availability_zone", "admin_password", "locked_by", "reservation_id",
     coalesce(CASE WHEN json_valid("flavor") THEN json_extract("flavor", '$.flavor_id') END, ''),
     CASE WHEN json_valid("image") THEN json_extract("image", '$.id') END,
@@ -33,6 +34,7 @@ CREATE INDEX "instance_host" ON "instance" ("host");
 CREATE INDEX "instance_reservation_id" ON "instance" ("reservation_id");
 CREATE INDEX "instance_created_at" ON "instance" ("created_at");
 CREATE INDEX "instance_deleted_at" ON "instance" ("deleted_at");
+-- only on sqlite
 -- Names once took a newline at their end, and properties of images any control character: hosts take neither. JSON
 -- escapes all but DEL; char(1) stands for an escaped backslash meanwhile.
 UPDATE "instance" SET "spec" = replace(replace(replace(replace(replace(replace(replace(replace("spec", '\\', char(1)), '\n"', '"'), '\b', ''), '\f', ''), '\u000', ''), '\u001', ''), char(127), ''), char(1), '\\') WHERE instr("spec", '\') OR instr("spec", char(127));

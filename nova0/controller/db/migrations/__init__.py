@@ -1,6 +1,9 @@
-"""Numbered steps of the schema, run forward on start; each is one SQL file, additive, never edited once released.
+"""Numbered steps of the schema, run forward on start; each is one SQL file for both databases, never edited once
+released. Statements end with `;` and a new line.
 
-The number reached is kept in the database's user_version.
+They are written with SQLite's types, which `dialects` translates. A statement that begins with the line
+`-- only on sqlite` (or `postgresql`) is for that one alone: SQLite changes a column by rebuilding its table, and no
+PostgreSQL ever held rows of a schema before 16.
 """
 
 from __future__ import annotations
@@ -8,7 +11,8 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
-import peewee
+from nova0.controller.db.migrations import dialects
+from nova0.controller.db.sql.connection import Connection
 
 log = logging.getLogger(__name__)
 
@@ -22,23 +26,28 @@ def numbered() -> list[tuple[int, Path]]:
     return sorted((int(path.name[:4]), path) for path in Path(__file__).parent.glob("[0-9]*.sql"))
 
 
-def run(database: peewee.SqliteDatabase) -> int:
-    """Bring the schema forward; returns the number reached."""
-    reached = database.execute_sql("PRAGMA user_version").fetchone()[0]
-    steps = numbered()
-    last = steps[-1][0]
-    if reached > last:
+def pending(connection: Connection) -> list[tuple[int, Path]]:
+    """The steps that this store still lacks. Raises StoreTooNew."""
+    reached, steps = connection.schema_version(), numbered()
+    if reached > steps[-1][0]:
         raise StoreTooNew(
-            f"the store {database.database} has schema {reached}, this nova0 knows up to {last}: "
+            f"the store {connection.shown} has schema {reached}, this nova0 knows up to {steps[-1][0]}: "
             "install the newer nova0 again, or restore the backup made before the upgrade"
+            + (" into an empty database" if connection.dialect == "postgresql" else "")
         )
-    for number, path in steps:
-        if number > reached:
-            with database.atomic("IMMEDIATE"):
-                for statement in path.read_text().split(";\n"):
-                    if statement.strip():
-                        database.execute_sql(statement)
-                database.execute_sql(f"PRAGMA user_version = {number}")
-            if reached:  # the steps of a new store are no news
-                log.info("the store's schema was brought forward: %s", path.stem)
-    return last
+    return [(number, path) for number, path in steps if number > reached]
+
+
+def run(connection: Connection) -> None:
+    """Bring the schema forward, all steps or none. Of processes that start together one does it."""
+    with connection.snapshot():
+        if not pending(connection):
+            return
+    with connection.alone():
+        is_new, steps = not connection.schema_version(), pending(connection)
+        for number, path in steps:
+            for statement in dialects.statements(path.read_text(), connection.dialect):
+                connection.execute_sql(statement)
+            connection.set_schema_version(number)
+    for _, path in () if is_new else steps:
+        log.info("the store's schema was brought forward: %s", path.stem)

@@ -8,8 +8,8 @@ from typing import Any
 
 from peewee import JOIN, fn
 
-from nova0.controller.db.base_table import DATABASE
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
 from nova0.controller.scheduler.hosts.host_view import Taken
 from nova0.controller.scheduler.request import Request
@@ -54,7 +54,7 @@ def claim(uuid: str, host: str, taken: Taken, limits: dict[str, float], purpose:
 
 def _with_resources(host: str, wanted: dict[str, int]) -> dict[str, int]:
     """The host's used custom resources with these added. Raises ClaimLost. Read and written in the same
-    transaction, of which there is one at a time."""
+    transaction, which is serializable."""
     row = HostRow.one("host", host)
     if row is None:
         raise ClaimLost(host)

@@ -10,11 +10,12 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Protocol
 
+from gevent.lock import RLock
 from oslo_config import cfg
 
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.store import Store
-from nova0.controller.hosts import host_changes, host_records
+from nova0.controller.hosts import host_records
 from nova0.controller.scheduler.hosts.aggregate_values import smallest
 from nova0.controller.scheduler.hosts.host_view import HostView, Taken
 from nova0.objects.host import HostState
@@ -55,7 +56,7 @@ class HostStateCache:
         self._period_s, self._read_at, self.reads = period_s, -1e9, 0
         self._reading = 0
         self._numpy = True
-        host_changes.subscribe(self)
+        self._refreshing = RLock()  # reads may overtake each other: one at a time
         self._views: dict[str, HostView] = {}
         self._place: dict[str, str] = {}  # server -> host
         self._placed: dict[str, tuple[str, Taken]] = {}  # chosen here, not yet seen in the store
@@ -83,6 +84,11 @@ class HostStateCache:
         """The store refused what was consumed here: the host is not as it was believed. From any thread."""
         self._placed.pop(uuid, None)
         self._lost.append(host)
+
+    def start_over(self) -> None:
+        """Another scheduler has placed servers: every host is read again, and what was chosen here is void."""
+        self._placed.clear()
+        self.stale()
 
     def consume(self, host: str, uuid: str, taken: Taken) -> None:
         """A server was placed on `host`: the next choice sees it."""
@@ -156,11 +162,13 @@ class HostStateCache:
         if self._reports and (len(self._views) < FEW or time.monotonic() - self._reports_at >= REPORTS_S):
             self._reports_at = time.monotonic()
             self._noted.extend({self._reports.popleft() for _ in range(len(self._reports))})
-        if self._noted and time.monotonic() - self._read_at >= self._period_s:
-            self._read_at = time.monotonic()
-            self._refresh(self._noted)
-        if self._lost:
-            self._refresh(self._lost)
+        if self._noted or self._lost or self._reading:
+            with self._refreshing:
+                if self._noted and time.monotonic() - self._read_at >= self._period_s:
+                    self._read_at = time.monotonic()
+                    self._refresh(self._noted)
+                if self._lost:
+                    self._refresh(self._lost)
         self._look_alive()
 
     def _refresh(self, noted: deque[str | None]) -> None:

@@ -1,0 +1,68 @@
+"""A command's way into a store, in whichever database, and its refusals as lines for people."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import peewee
+
+from nova0.cli.failure import Failure
+from nova0.controller.db import backends, witness
+from nova0.controller.db.migrations import StoreTooNew
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.db.witness import StoreRefused
+
+
+@contextmanager
+def refusals() -> Iterator[None]:
+    """Raises Failure for whatever a store or its database refuses."""
+    try:
+        yield
+    except (StoreUnavailable, StoreRefused, StoreTooNew) as error:
+        raise Failure(str(error)) from error
+    except peewee.PeeweeException as error:
+        raise Failure(f"the database refuses: {' '.join(str(error).split())[:300]}") from error
+
+
+def own(state_path: Path) -> backends.Location:
+    """Where the store of this machine's controller is. Raises Failure where there is none, or it is another user's."""
+    with refusals():
+        location = backends.configured(state_path)
+    if state_path.exists() and os.geteuid() not in (0, state_path.stat().st_uid):
+        raise Failure(f"{state_path} is for root, or the user nova0 runs as: use sudo")
+    if isinstance(location, Path) and not (witness.read(state_path) or witness.Witness()).in_file:
+        raise Failure("this cloud's store is in PostgreSQL, but the option store is not set here: set it in nova0.conf")
+    if isinstance(location, Path) and not location.exists():
+        raise Failure(f"no store in {state_path}: run this on a controller (see `nova0 agents`)")
+    if isinstance(location, Path) and not location.stat().st_size:
+        raise Failure(f"{location} is empty: `nova0 doctor` says what that means")
+    return location
+
+
+def refuse_foreign_file(location: backends.Location) -> None:
+    """Before it is opened for writing, which changes a file. Raises Failure."""
+    if isinstance(location, Path):
+        try:
+            witness.look(location, write=False)
+        except StoreRefused:
+            raise Failure(f"{location} is there and is no store: nothing was changed; name a new file") from None
+
+
+@contextmanager
+def connected(location: backends.Location, *, write: bool = False) -> Iterator[Connection]:
+    """Raises Failure."""
+    if isinstance(location, Path) and not write and not location.is_file():
+        raise Failure(f"there is no file {location}: name a store's file, or a postgresql:// URL")
+    with refusals(), closing(backends.connect(location, write=write)) as connection:
+        yield connection
+
+
+@contextmanager
+def snapshot(state_path: Path) -> Iterator[Connection]:
+    """Of this machine's store, whether or not its controller runs. Raises Failure."""
+    with connected(own(state_path)) as connection, connection.snapshot():
+        yield connection

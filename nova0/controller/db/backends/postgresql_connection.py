@@ -1,0 +1,247 @@
+"""A connection to PostgreSQL that takes the statements SQLite takes, and never waits longer than its time-out."""
+
+from __future__ import annotations
+
+import math
+import select
+from functools import lru_cache
+from typing import Any
+
+import gevent
+import peewee
+import psycopg
+from gevent import monkey
+from psycopg.conninfo import conninfo_to_dict
+from psycopg.pq import ExecStatus, TransactionStatus
+from psycopg.types.numeric import IntLoader
+from psycopg.waiting import Ready, Wait
+
+from nova0.controller.db.sql.connection import Connection, Result
+from nova0.controller.db.store import StoreUnavailable
+
+_poll = monkey.get_original("select", "poll")
+
+OLDEST = 15
+# Every transaction that writes holds this table's lock: shared with the others, or alone. LOCK takes no snapshot, so
+# who had to wait sees what those before did.
+BEGIN_ALONE = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN SHARE ROW EXCLUSIVE MODE"
+BEGIN_SHARED = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN ROW EXCLUSIVE MODE"
+_FIRST_TABLES = """
+    SELECT pg_advisory_xact_lock(hashtext('nova0'));
+    CREATE TABLE IF NOT EXISTS schema_version (number INTEGER NOT NULL);
+    CREATE TABLE IF NOT EXISTS store_writer (id TEXT PRIMARY KEY, commits BIGINT NOT NULL, mark BIGINT NOT NULL);
+    CREATE SEQUENCE IF NOT EXISTS commit_mark MINVALUE 0;
+    SELECT nextval('commit_mark')
+"""
+_SETTINGS = """
+    SET jit = off; SET standard_conforming_strings = on; SET extra_float_digits = 3; SET lock_timeout = 0;
+    SET plan_cache_mode = force_custom_plan; SET default_transaction_isolation = 'read committed';
+    SET random_page_cost = 1.1;  -- a store fits in memory: else a page's addresses are found by reading them all
+    SET client_connection_check_interval = 500;  -- ms: what we have given up on shall not go on there
+    SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
+"""
+_NUMBERED = (
+    "SELECT table_name, column_name FROM information_schema.columns "
+    "WHERE table_schema = current_schema() AND is_identity = 'YES'"
+)
+_AWAY = ("its database does not answer", "start PostgreSQL, or mend the option store")
+_RIGHTS = ("it lacks a right in its database", "ALTER DATABASE ... OWNER TO nova0's role")
+_REFUSED = {  # SQLSTATE, or its class -> (what it is, the operator's remedy)
+    "08": _AWAY,
+    "57": _AWAY,
+    "25P03": _AWAY,  # this process stood still in a transaction, which the server ended
+    "53100": ("the disk of its database is full", "free space on PostgreSQL's server"),
+    "53": ("its database is out of memory or connections", "see PostgreSQL's log; lower store_connections"),
+    "58": ("the disk of its database fails", "see PostgreSQL's log"),
+    "42501": _RIGHTS,
+    "3F000": _RIGHTS,
+}
+_NOT_LET_IN = {  # a failed connection has no SQLSTATE: words of its message -> as above
+    "password": ("its database does not let it in", "mend the password, in the URL's passfile (0600)"),
+    "pg_hba.conf": ("its database does not let it in", "add this machine to pg_hba.conf"),
+    "does not exist": ("its database or role does not exist", "createuser ROLE; createdb --owner ROLE DATABASE"),
+    "permission denied for": _RIGHTS,
+    "read-only": ("its database is read-only", "promote the standby, or name the primary in the option store"),
+    "too many": _REFUSED["53"],
+}
+
+
+class _Blocking(psycopg.Connection[Any]):
+    """Waits by the kernel's own poll: gevent's, which psycopg would take, costs more than a statement."""
+
+    timeout_s: float
+
+    def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
+        poller = _poll()
+        try:
+            wanted = next(gen)
+            while True:
+                events = (select.POLLIN if wanted & Wait.R else 0) | (select.POLLOUT if wanted & Wait.W else 0)
+                poller.register(self.pgconn.socket, events)
+                ready = poller.poll(self.timeout_s * 1000)
+                if not ready:
+                    self.close()
+                    raise psycopg.OperationalError(f"no answer for {self.timeout_s:.1f} s")
+                came = ready[0][1]
+                wanted = gen.send(
+                    (Ready.R if came & ~select.POLLOUT else 0) | (Ready.W if came & select.POLLOUT else 0)
+                )
+        except StopIteration as end:
+            return end.value
+
+
+class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
+    """`timeout_s`: for the answer to one statement. `failure` is the last error of a statement, also where a closure
+    has caught it. Raises StoreUnavailable for a URL that cannot be read."""
+
+    dialect = "postgresql"
+    string_agg = "string_agg"
+    param = "?"
+
+    def __init__(self, url: str, timeout_s: float) -> None:
+        try:
+            given: dict[str, Any] = conninfo_to_dict(url)
+            place = ":".join(str(given[name]) for name in ("host", "port") if name in given)
+            if "@" in place + given.get("dbname", ""):  # the rest of a password with @ or / in it
+                raise ValueError
+        except (psycopg.ProgrammingError, ValueError):  # libpq's own words would repeat the password
+            remedy = "write postgresql://USER@HOST:PORT/DATABASE, with @, / and % in a password as %40, %2F and %25"
+            raise StoreUnavailable("the store's URL cannot be read", remedy, full=False) from None
+        self.shown = f"postgresql://{place}/{given.get('dbname', '')}"
+        self.timeout_s = timeout_s
+        self.failure: Exception | None = None
+        self._options = {
+            "target_session_attrs": "read-write",  # of several hosts, the primary
+            "connect_timeout": max(2, math.ceil(timeout_s / 3)),
+            **given,
+            "application_name": "nova0",
+            "client_encoding": "UTF8",
+        }
+        super().__init__(self.shown, thread_safe=False, prefer_psycopg3=True)
+
+    def _connect(self) -> _Blocking:
+        try:
+            made = _Blocking.connect(autocommit=True, cursor_factory=psycopg.RawCursor, **self._options)
+        finally:
+            if not (hub := gevent.get_hub()).main_hub:  # made for this thread while it waited; it holds descriptors
+                hub.destroy(destroy_loop=True)
+        made.timeout_s, made.prepared_max = self.timeout_s, 400
+        made.adapters.register_loader("numeric", IntLoader)  # sums of integers
+        try:
+            self._check_server(made.info)
+            made.execute(_SETTINGS)
+        except BaseException:
+            made.close()
+            raise
+        self._cursor = made.cursor()
+        return made
+
+    def _check_server(self, server: psycopg.ConnectionInfo) -> None:
+        version, encoding = server.server_version // 10_000, server.parameter_status("server_encoding")
+        if version < OLDEST:
+            raise self._unavailable(f"its database is PostgreSQL {version}", f"upgrade it to {OLDEST} or later")
+        if encoding != "UTF8":
+            raise self._unavailable(f"its database is in {encoding}", "createdb --encoding UTF8 --template template0")
+
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
+        self.statements += 1
+        try:
+            self.connection().timeout_s = self.timeout_s
+            with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+                cursor = self._cursor
+                if params:
+                    cursor.execute(_numbered(sql), [_plain(value) for value in params])
+                else:
+                    cursor.execute(sql, prepare=False)
+                answer: Any = cursor.pgresult
+                if answer.status != ExecStatus.TUPLES_OK:
+                    return Result([], None, cursor.rowcount)
+                names = [(answer.fname(number).decode(),) for number in range(answer.nfields)]
+                return Result(cursor.fetchall(), names, cursor.rowcount)
+        except peewee.PeeweeException as error:
+            self.failure = self.failure or error
+            raise
+
+    def begin_reading(self) -> None:
+        self.execute_sql("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+
+    def begin_alone(self) -> None:
+        if not self._has("schema_version"):
+            self.execute_sql(_FIRST_TABLES)
+        self.execute_sql(BEGIN_ALONE)
+
+    def abandon(self) -> None:
+        if not self.is_closed() and self.connection().pgconn.transaction_status != TransactionStatus.IDLE:
+            try:
+                self.execute_sql("ROLLBACK")
+            except peewee.PeeweeException:
+                self.close()
+        self.failure = None
+
+    def table_names(self) -> set[str]:
+        found = {name for (name,) in self.rows("SELECT tablename FROM pg_tables WHERE schemaname = current_schema()")}
+        return found - {"schema_version", "store_writer"} if "store_writer" in found else found
+
+    def schema_version(self) -> int:
+        if not self._has("store_writer"):
+            return 0
+        return int(self.rows("SELECT coalesce(max(number), 0) FROM schema_version")[0][0])
+
+    def set_schema_version(self, number: int) -> None:
+        self.execute_sql("DELETE FROM schema_version")
+        self.execute_sql("INSERT INTO schema_version VALUES (?)", (number,))
+
+    def commit_mark(self) -> int:
+        """Of the commits that this transaction sees: the sequence itself is ahead of them."""
+        return int(self.rows("SELECT coalesce(max(mark), 0) FROM store_writer")[0][0])
+
+    def set_commit_mark(self, mark: int) -> None:
+        self.execute_sql("DELETE FROM store_writer")
+        self.execute_sql("INSERT INTO store_writer VALUES ('', 0, ?)", (mark,))
+        self.execute_sql(f"ALTER SEQUENCE commit_mark RESTART {mark + 1:d}")
+        for table, column in self.rows(_NUMBERED):
+            [(last,)] = self.rows(f'SELECT coalesce(max("{column}"), 0) FROM "{table}"')  # noqa: S608 - our own names
+            self.execute_sql(f'ALTER TABLE "{table}" ALTER "{column}" RESTART {last + 1:d}')
+        self.execute_sql("ANALYZE " + ", ".join(f'"{name}"' for name in self.table_names()))
+
+    def store_error(self, error: Any) -> Any:
+        cause = _cause(error)
+        if cause is None:
+            return error
+        state, words = cause.sqlstate or "", " ".join(str(cause).split())[:300]
+        known = _REFUSED.get(state) or _REFUSED.get(state[:2])
+        if not state and isinstance(cause, psycopg.OperationalError):
+            known = next((found for part, found in _NOT_LET_IN.items() if part in words), _AWAY)
+        return self._unavailable(*known, f" ({words})") if known else error
+
+    def _unavailable(self, what: str, remedy: str, detail: str = "") -> StoreUnavailable:
+        made = StoreUnavailable(what, remedy, full=False)
+        made.args = (f"{self.shown}: {what}{detail}: {remedy}",)
+        return made
+
+    def _has(self, table: str) -> bool:
+        return bool(self.rows("SELECT to_regclass(?) IS NOT NULL", (table,))[0][0])
+
+
+def sqlstate(error: BaseException) -> str:
+    """PostgreSQL's code of an error (its manual, appendix A); "" where it is not the server's."""
+    return getattr(_cause(error), "sqlstate", None) or ""
+
+
+def _cause(error: Any) -> psycopg.Error | None:
+    cause = getattr(error, "orig", None)
+    return cause if isinstance(cause, psycopg.Error) else None
+
+
+@lru_cache(512)
+def _numbered(sql: str) -> str:
+    """$1, $2, ... for each ?: no statement has one inside a text."""
+    first, *others = sql.split("?")
+    return first + "".join(f"${number}{part}" for number, part in enumerate(others, 1))
+
+
+def _plain(value: Any) -> Any:
+    """Members of enums as their values. No text of PostgreSQL's holds NUL, which a host's message or a filter may."""
+    if isinstance(value, str):
+        return str.replace(value, "\0", "\ufffd")
+    return int(value) if isinstance(value, int) and not isinstance(value, bool) else value

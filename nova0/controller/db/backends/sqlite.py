@@ -1,0 +1,247 @@
+"""The store in one SQLite file, in WAL mode: a connection that writes, and one that can only read."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import shutil
+import sqlite3
+import time
+from pathlib import Path
+from typing import Any
+
+import gevent
+import peewee
+
+from nova0.clock import until_next
+from nova0.controller.db.sql.connection import DATABASE, Connection, Result
+from nova0.controller.db.store import Store, StoreDamaged, StoreUnavailable
+from nova0.native import Job
+
+log = logging.getLogger(__name__)
+
+BUSY_MS = 5000
+INCREMENTAL = 2  # of auto_vacuum
+QUIET_S = 1.0  # without a commit, until the journal is emptied
+LOOKS_MOST = 10  # and after so many in any case
+PAGES = 256  # given back to the file system in one transaction
+
+# SQLite has no sequences, and one writer at a time: nobody waits for this row. `witness` finds it in a journal.
+_NEXT_MARK = "UPDATE fact SET value = CAST(value AS INTEGER) + 1 WHERE name = 'commit_mark' RETURNING value"
+_PRIMARY = 0xFF  # SQLite's extended codes say more in their upper bits
+_DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+_REFUSED = {  # what SQLite says of a file that takes nothing now -> (what it is, the operator's remedy)
+    sqlite3.SQLITE_FULL: ("its disk is full", "free space there, or give state_path a larger disk"),
+    sqlite3.SQLITE_IOERR: ("its disk fails or is full", "free space there; look at quotas and at the kernel's log"),
+    sqlite3.SQLITE_READONLY: ("its disk is read-only", "mount it for writing, or give the file its rights back"),
+    sqlite3.SQLITE_CANTOPEN: ("its journal can't be made", "free space and inodes there, mend the folder's rights"),
+    sqlite3.SQLITE_BUSY: ("another program holds its store locked", "end that program: sqlite3?"),
+}
+_WRITING = {
+    "auto_vacuum": INCREMENTAL,  # before all else: it is decided when a file gets its first page
+    "secure_delete": 1,  # what is deleted is overwritten
+    "journal_mode": "wal",
+    "synchronous": "full",
+    "foreign_keys": 1,
+}
+
+
+class SqliteConnection(Connection, peewee.SqliteDatabase):
+    """With `write` the file is made, of mode 0600, where it is absent."""
+
+    dialect = "sqlite"
+    string_agg = "group_concat"
+
+    def __init__(self, path: Path, *, write: bool) -> None:
+        self.path, self.shown, self._write = path, str(path), write
+        if write and not path.exists():
+            path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
+        pragmas = {**(_WRITING if write else {"query_only": 1}), "busy_timeout": BUSY_MS, "cache_size": -16000}  # KiB
+        address = f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}"
+        super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False)
+
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
+        self.statements += 1
+        connection = self.connection()
+        with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+            cursor = connection.execute(sql, params or ())
+            return Result(cursor.fetchall(), cursor.description, cursor.rowcount, cursor.lastrowid)
+
+    def begin_reading(self) -> None:
+        self.execute_sql("BEGIN")
+
+    def begin_alone(self) -> None:
+        deadline = time.monotonic() + BUSY_MS / 1000
+        while True:
+            try:
+                self.execute_sql("BEGIN IMMEDIATE")
+                return
+            except peewee.OperationalError as error:
+                if _code(error) & _PRIMARY != sqlite3.SQLITE_BUSY or time.monotonic() > deadline:
+                    raise
+
+    def abandon(self) -> None:
+        with contextlib.suppress(peewee.DatabaseError):
+            if not self.is_closed() and self.connection().in_transaction:
+                self.execute_sql("ROLLBACK")
+
+    def table_names(self) -> set[str]:
+        return {name for (name,) in self.rows("SELECT name FROM sqlite_master WHERE type = 'table'")}
+
+    def schema_version(self) -> int:
+        return int(self.rows("PRAGMA user_version")[0][0])
+
+    def set_schema_version(self, number: int) -> None:
+        self.execute_sql(f"PRAGMA user_version = {number:d}")
+
+    def commit_mark(self) -> int:
+        found = self.rows("SELECT CAST(value AS INTEGER) FROM fact WHERE name = 'commit_mark'")
+        return int(found[0][0]) if found else 0
+
+    def set_commit_mark(self, mark: int) -> None:
+        self.execute_sql("INSERT OR REPLACE INTO fact (name, value) VALUES ('commit_mark', ?)", (str(mark),))
+
+    def store_error(self, error: Any) -> Any:
+        if not isinstance(error, peewee.DatabaseError):
+            return error
+        code = _code(error)
+        if code == sqlite3.SQLITE_READONLY and not self._write:
+            return error  # a read that writes is our fault, not the disk's
+        code &= _PRIMARY
+        if code in _DAMAGED:
+            return _damaged(self.path, str(error))
+        if code in _REFUSED:
+            what, remedy = _REFUSED[code]
+            error = StoreUnavailable(what, remedy, full=code != sqlite3.SQLITE_BUSY)
+            error.args = (f"{self.path}: {what}{_room(self.path)}: {remedy}",)
+        return error
+
+
+class SqliteStore(Store):
+    writes_together = 256
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        writing = SqliteConnection(path, write=True)
+        self._file = os.stat(path)
+        self._emptying: gevent.Greenlet | None = None
+        super().__init__(writing, [SqliteConnection(path, write=False)])
+        self.read(lambda: DATABASE.schema_version())  # later the process may have no descriptor left
+        self._emptying = gevent.spawn(self._empty_journal)
+
+    def size(self) -> int:
+        return self.read(lambda: _pragma("page_count") * _pragma("page_size"))
+
+    def shrink(self) -> bool:
+        def give_back() -> bool:
+            with DATABASE.alone():
+                free = _pragma("freelist_count")
+                for _ in range(min(free, PAGES)):  # Python's sqlite3 steps a statement without rows once: one page
+                    DATABASE.execute_sql("PRAGMA incremental_vacuum(1)")
+                return _pragma("freelist_count") < free
+
+        return self.maintain(give_back)
+
+    def close(self) -> None:
+        if self._emptying is not None:
+            self._emptying.kill()
+        super().close()
+
+    def _open(self, connection: Connection) -> None:
+        super()._open(connection)
+        connection.execute_sql("INSERT OR IGNORE INTO fact (name, value) VALUES ('commit_mark', '0')")
+        self._make_shrinkable()
+        # `begin_alone` asks again each millisecond. SQLite's own pauses grow to 100, and it would miss the short gaps
+        # between another process's commits.
+        connection.execute_sql("PRAGMA busy_timeout = 1")
+
+    def _end(self) -> None:
+        self._is_still_there()
+        with DATABASE.alone():
+            super()._end()
+
+    def _look(self, connection: Connection, jobs: list[Job]) -> None:
+        connection.begin_reading()
+        for job in jobs:
+            self._run(job)
+
+    def _commit(self, connection: Connection, jobs: list[Job]) -> None:
+        self._is_still_there()
+        connection.begin_alone()
+        native, mark = connection.connection(), None
+        before = native.total_changes
+        for job in jobs:
+            if len(jobs) > 1:
+                connection.execute_sql("SAVEPOINT job")
+            self._run(job)
+            if job.error is not None:
+                if len(jobs) == 1 or not native.in_transaction:  # on a full disk SQLite may have undone all by itself
+                    raise job.error
+                connection.execute_sql("ROLLBACK TO job")
+            if len(jobs) > 1:
+                connection.execute_sql("RELEASE job")
+        if native.total_changes != before:
+            mark = int(connection.rows(_NEXT_MARK)[0][0])
+        connection.execute_sql("ROLLBACK" if mark is None else "COMMIT")
+        self._committed(jobs, mark)
+
+    def _make_shrinkable(self) -> None:
+        """A file of an earlier version is written again once: only then can it shrink, and what was deleted from it
+        is gone. Where that can't be (no room, somebody else reads it) it is tried at the next start."""
+        if _pragma("auto_vacuum") == INCREMENTAL:
+            return
+        try:
+            DATABASE.execute_sql("VACUUM")
+            DATABASE.execute_sql("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+        except peewee.DatabaseError as error:
+            log.warning("%s was not written again, and cannot shrink: %s: tried at the next start", self.path, error)
+
+    def _overwritten(self) -> bool:
+        """On the writing thread: what was written lies in the file itself and its journal is emptied, for that
+        holds pages as they were. False while somebody else reads the store."""
+        return not _pragma("wal_checkpoint(TRUNCATE)")
+
+    def _empty_journal(self) -> None:
+        """Whenever the store has been quiet, or busy for long."""
+        emptied, last, looks = -1, self._mark, 0  # an earlier run may have left a journal
+        while True:
+            gevent.sleep(until_next(QUIET_S))
+            looks += 1
+            quiet, last = self._mark == last, self._mark
+            if last == emptied or not (quiet or looks >= LOOKS_MOST):
+                continue
+            with contextlib.suppress(peewee.DatabaseError, StoreUnavailable):
+                if self.maintain(self._overwritten):
+                    emptied, looks = last, 0
+
+    def _is_still_there(self) -> None:
+        """SQLite would go on writing into a file that was removed, and all of it would be lost at the next start."""
+        try:
+            there = os.stat(self.path)
+        except OSError as error:
+            raise _damaged(self.path, f"its file was taken away while nova0 runs ({error.strerror})") from None
+        if not os.path.samestat(there, self._file):
+            raise _damaged(self.path, "another file was put in its place while nova0 runs")
+        if not there.st_size:
+            raise _damaged(self.path, "it was emptied while nova0 runs")
+
+
+def _code(error: Exception) -> int:
+    return int(getattr(error.__context__, "sqlite_errorcode", 0))
+
+
+def _pragma(name: str) -> int:
+    return int(DATABASE.rows(f"PRAGMA {name}")[0][0])
+
+
+def _damaged(path: Path, what: str) -> StoreDamaged:
+    saving = f"sqlite3 {path} .recover | sqlite3 NEW.sqlite"
+    return StoreDamaged(path, what, f"put a backup back (docs/backup.md), or save what can be read: {saving}")
+
+
+def _room(path: Path) -> str:
+    with contextlib.suppress(OSError):
+        return f" ({shutil.disk_usage(path.parent).free >> 20} MB are free)"
+    return ""

@@ -1,0 +1,81 @@
+"""A page costs what it shows, however many rows there are: counted, not timed."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from urllib.parse import urlencode
+
+import msgspec
+import pytest
+from served import login
+from test_budget import Crowd, crowd_of
+
+from nova0.controller.db.compute_tables import ActionRow
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.sql.connection import DATABASE
+from tests import stores
+
+PAGES = {  # what -> (its path, what marks one)
+    "servers": ("/v2.1/servers/detail", "id"),
+    "ports": ("/network/v2.0/ports", "id"),
+    "images": ("/image/v2/images", "id"),
+    "instanceActions": ("/v2.1/servers/{}/os-instance-actions", "request_id"),
+}
+_ROWS_READ = (  # by this connection, since it last reported
+    "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relnamespace = 'public'::regnamespace"
+)
+
+
+def crowd_with(place, count) -> Crowd:
+    """So many of each of PAGES, all of them demo's."""
+    crowd = crowd_of(place, count, 1, 1, images=count)
+    crowd.store.write(ActionRow.update(instance_uuid=crowd.servers[0]).execute)
+    if stores.kind() == "postgresql":
+        crowd.store.maintain(lambda: DATABASE.execute_sql("ANALYZE instance_action"))  # as autovacuum will
+    crowd.ask("POST", "/identity/v3/auth/tokens", login("demo", "demo"))
+    return crowd
+
+
+def count_work(store, work):
+    """Each read adds to `work`: hundreds of SQLite's instructions, or rows that PostgreSQL looked at."""
+    read = store.read
+
+    def counted(closure):
+        if DATABASE.dialect == "sqlite":
+            DATABASE.connection().set_progress_handler(lambda: work.append(1), 100)
+            return closure()
+        before, found = DATABASE.rows(_ROWS_READ)[0][0], closure()
+        work.append(DATABASE.rows(_ROWS_READ)[0][0] - before)
+        return found
+
+    store.read = lambda closure: read(lambda: counted(closure))
+
+
+@pytest.mark.slow
+def test_many_filters_by_property_cost_as_many_rows_as_match(tmp_path):
+    crowd, work, properties = crowd_with(tmp_path, 100), [], {f"k{number}": "v" for number in range(32)}
+    with closing(crowd.store):
+        crowd.store.write(ImageRow.update(properties=properties).execute)
+        crowd.store.maintain(lambda: DATABASE.execute_sql("ANALYZE image_properties"))
+        count_work(crowd.store, work)
+        status, answer = crowd.ask("GET", f"/image/v2/images?{urlencode(properties)}")
+    assert (status, len(msgspec.json.decode(answer)["images"])) == (200, 100) and sum(work) < 30_000
+
+
+@pytest.mark.slow
+def test_a_page_of_many_rows_reads_no_more_than_one_of_few(tmp_path):
+    costs = {}
+    for count in (300, 3000):
+        crowd, work = crowd_with(tmp_path / str(count), count), []
+        with closing(crowd.store):
+            count_work(crowd.store, work)
+            for name, (path, key) in PAGES.items():
+                path = path.format(crowd.servers[0])
+                listed = msgspec.json.decode(crowd.ask("GET", f"{path}?limit={count // 3}")[1])[name]
+                work.clear()
+                for start, query in ((0, ""), (len(listed) - 20, f"&marker={listed[-21][key]}")):
+                    page = msgspec.json.decode(crowd.ask("GET", f"{path}?limit=20{query}")[1])[name]
+                    assert page == listed[start : start + 20]
+                costs.setdefault(name, []).append(sum(work))
+    slack = 20 if stores.kind() == "sqlite" else 500  # its planner looks at rows, too
+    assert all(0 < many <= 1.3 * few + slack for few, many in costs.values()), costs

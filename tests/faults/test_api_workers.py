@@ -1,0 +1,187 @@
+"""API processes of their own: any answers anything, a change holds at once in all, and one that dies is replaced."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import time
+from pathlib import Path
+
+import gevent
+import pytest
+import requests
+
+from nova0.controller.db import witness
+from tests.faults.processes import Cloud, until
+from tests.postgresql import children
+from tests.slowness import slowness
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def cloud(tmp_path_factory):
+    made = Cloud(tmp_path_factory.mktemp("cloud"), hosts=2)
+    made.controller.options["NOVA0_API__API_WORKERS"] = "2"
+    try:
+        yield made.start()
+    finally:
+        made.stop()
+
+
+def workers(cloud):
+    """The pids of the last that began to serve under each number."""
+    log = (cloud.controller.state / "controller.log").read_text()
+    return [int(pid) for pid in dict(re.findall(r"API worker (\d+) serves, pid (\d+)", log)).values()]
+
+
+def state(pid):
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0]
+    return "Z"
+
+
+class At(requests.Session):
+    """A client whose connection is that worker's: the other stands still while it is made."""
+
+    def __init__(self, cloud, pid):
+        super().__init__()
+        self.url = cloud.url
+        self.headers.update(cloud.session.headers)
+        [other] = set(workers(cloud)) - {pid}
+        os.kill(other, signal.SIGSTOP)
+        until(lambda: state(other) == "T", 5, "it stands still")
+        self.get("/")
+        os.kill(other, signal.SIGCONT)
+
+    def request(self, method, url, **more):
+        return super().request(method, self.url + url, timeout=60, **more)
+
+
+@pytest.fixture
+def both(cloud):
+    one, other = (At(cloud, pid) for pid in workers(cloud))
+    with one, other:
+        yield one, other
+
+
+def log_in(at, password):
+    user = {"name": "demo", "domain": {"id": "default"}, "password": password}
+    scope = {"project": {"name": "demo", "domain": {"id": "default"}}}
+    body = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": scope}}
+    return at.post("/identity/v3/auth/tokens", json=body)
+
+
+def test_each_answers_what_only_the_controller_knows(cloud, both):
+    for at in both:
+        body = cloud.boot_body("s")
+        server = at.post("/v2.1/servers", json=body).json()["server"]["id"]
+        cloud.rested(server)
+        assert at.get(f"/v2.1/servers/{server}").json()["server"]["host_status"] == "UP"
+        assert "output" in at.post(f"/v2.1/servers/{server}/action", json={"os-getConsoleOutput": {}}).json()
+        assert at.put(f"/v2.1/servers/{server}", json={"server": {"name": "renamed"}}).ok
+        assert "lab2" in at.post("/nova0/v1/schedule/explain", json={"flavor": body["server"]["flavorRef"]}).text
+        assert "lab2" in at.get("/mesh/v1/agents").text
+        for method, status in (("host_state", 403), ("none", 404)):
+            assert at.post("/mesh/v1/call", json={"agent": "compute@lab1", "method": method}).status_code == status
+
+
+def test_a_token_taken_back_at_one_is_refused_by_the_other_at_once(cloud, both):
+    one, other = both
+    token = log_in(one, (cloud.controller.state / "secrets/demo.password").read_text()).headers["X-Subject-Token"]
+    assert other.get("/v2.1/servers", headers={"X-Auth-Token": token}).ok
+    assert one.delete("/identity/v3/auth/tokens", headers={"X-Subject-Token": token}).ok
+    assert other.get("/v2.1/servers", headers={"X-Auth-Token": token}).status_code == 401
+
+
+def test_failed_log_ins_are_counted_together(both):
+    assert [log_in(at, "wrong").status_code for at in both * 3] == [401] * 6
+    assert log_in(both[0], "wrong").elapsed.total_seconds() >= 2
+
+
+def test_a_quota_holds_when_both_are_asked_at_once(cloud, both):
+    assert both[0].put(f"/network/v2.0/quotas/{cloud.project}", json={"quota": {"network": 12}}).ok
+    asking = [
+        gevent.spawn(
+            lambda at=at: [at.post("/network/v2.0/networks", json={"network": {}}).status_code for _ in range(10)]
+        )
+        for at in both
+    ]
+    assert sorted(status for one in asking for status in one.get()) == [201] * 11 + [409] * 9
+
+
+def test_a_zone_made_at_one_counts_for_the_next_boot_at_the_other(cloud, both):
+    one, other = both
+    for server in {cloud.rested(cloud.boot())["id"], *cloud.servers()}:  # the scheduler has read its hosts
+        assert cloud.delete(server)
+    assert not cloud.check()
+    made = one.post("/v2.1/os-aggregates", json={"aggregate": {"name": "a", "availability_zone": "cellar"}}).json()
+    assert one.post(f"/v2.1/os-aggregates/{made['aggregate']['id']}/action", json={"add_host": {"host": "lab2"}}).ok
+    body = {"server": cloud.boot_body("s")["server"] | {"availability_zone": "cellar"}}
+    assert cloud.rested(other.post("/v2.1/servers", json=body).json()["server"]["id"])["OS-EXT-SRV-ATTR:host"] == "lab2"
+
+
+@pytest.mark.covers("S043")
+def test_one_that_is_killed_is_replaced_within_a_second_and_no_later_request_fails(cloud):
+    times = []
+    for _ in range(3):
+        killed, began = workers(cloud), time.monotonic()
+        for pid in killed:  # both, so that only a successor can answer
+            os.kill(pid, signal.SIGKILL)
+        until(lambda killed=killed: set(map(state, killed)) == {"Z"}, 5, "they are dead")
+        assert requests.get(f"{cloud.url}/v2.1/servers", headers=cloud.session.headers, timeout=30).ok
+        times.append(time.monotonic() - began)
+        until(lambda killed=killed: not set(killed) & set(workers(cloud)), 10, "both are replaced")
+    print(f"\nfrom the kill to a successor's answer: {min(times):.2f} to {max(times):.2f} s")
+    assert min(times) < slowness()
+    assert cloud.rested(cloud.boot())["status"] == "ACTIVE"
+
+
+def test_an_upload_counts_at_the_other_until_its_worker_dies(cloud, both):
+    body = {"disk_format": "raw", "container_format": "bare"}
+    first, second = (f"/image/v2/images/{both[0].post('/image/v2/images', json=body).json()['id']}" for _ in "12")
+    assert both[0].put(f"/nova0/v1/image-quotas/{cloud.project}", json={"image_size_total": 2}).ok
+    raw = {"Content-Type": "application/octet-stream"}
+
+    def endless():
+        yield bytes((2 << 20) - (256 << 10))
+        gevent.sleep(600)
+
+    sending = gevent.spawn(both[0].put, f"{first}/file", data=endless(), headers=raw)
+    try:
+        part = cloud.controller.state / f"images/{first.rpartition('/')[2]}.part"
+        until(lambda: part.exists() and part.stat().st_size, 10, "a MiB has come")
+        with At(cloud, workers(cloud)[1]) as other:
+            assert other.put(f"{second}/file", data=bytes(1 << 20), headers=raw).status_code == 413
+        os.kill(workers(cloud)[0], signal.SIGKILL)
+    finally:
+        sending.kill()
+    until(lambda: both[1].get(first).json()["status"] == "queued", 10, "it may be uploaded again")
+    assert both[1].put(f"{second}/file", data=bytes(1 << 20), headers=raw).status_code == 204
+
+
+def test_the_controller_knows_how_far_its_workers_brought_the_store(cloud):
+    assert cloud.session.post(f"{cloud.url}/identity/v3/roles", json={"role": {"name": "last"}}).ok
+    cloud.controller.end()
+    assert witness.read(cloud.controller.state).mark == witness.look(cloud.store).mark
+    cloud.controller.start()
+
+
+@pytest.mark.once
+@pytest.mark.covers("S053")
+def test_four_are_four_one_that_hangs_is_replaced_and_none_outlives_its_controller(tmp_path, request):
+    cloud = Cloud(tmp_path, hosts=0)
+    cloud.controller.options |= {"NOVA0_API__API_WORKERS": "4", "NOVA0_WATCHDOG_S": "3"}
+    request.addfinalizer(cloud.stop)
+    cloud.controller.start()
+    [fork_server] = children(cloud.controller.child.pid)
+    assert len(children(fork_server)) == 4
+    hanging = workers(cloud)[0]
+    os.kill(fork_server, signal.SIGKILL)
+    os.kill(hanging, signal.SIGSTOP)
+    until(lambda: hanging not in workers(cloud), 20, "it is replaced")
+    everyone = [hanging, *workers(cloud), *children(cloud.controller.child.pid)]
+    cloud.controller.kill()
+    until(lambda: set(map(state, everyone)) == {"Z"}, 5, "all have ended")

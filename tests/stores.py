@@ -1,0 +1,84 @@
+"""Stores for tests. A test names its store by a file; under `--store postgresql` that name stands for a database, made
+from a template in the one server of the run, and every closure runs twice."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shutil
+from contextlib import closing
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from nova0.controller.db import backends, migrations
+from nova0.controller.db.store import Store
+from tests import postgresql
+
+KINDS = ("sqlite", "postgresql")
+SETTINGS: dict[str, str] = {}  # of the run's server, until it is started
+_numbers = itertools.count()
+_names: dict[Path, str] = {}
+
+
+def kind() -> str:
+    return os.environ.get("NOVA0_TEST_STORE", "sqlite")
+
+
+def runs() -> int:
+    """Of each closure."""
+    return 2 if os.environ.get("NOVA0_CLOSURES_TWICE") else 1
+
+
+def new_server(**settings: str) -> postgresql.Server:
+    if not postgresql.PROGRAMS.exists():
+        pytest.skip("needs PostgreSQL's server: apt-get install postgresql")
+    return postgresql.Server(**settings)
+
+
+@cache
+def server() -> postgresql.Server:
+    made = new_server(**SETTINGS)
+    with closing(backends.connect(made.database("migrated"), write=True)) as connection:
+        migrations.run(connection)
+    return made
+
+
+def location(file: Path, of_kind: str = "", template: str = "migrated") -> backends.Location:
+    """The same for the same file, until the tests of this module are over."""
+    if (of_kind or kind()) == "sqlite":
+        return file
+    if file not in _names:
+        _names[file] = f"store{next(_numbers)}"
+        server().database(_names[file], template)
+    return server().url(_names[file])
+
+
+def options(where: backends.Location) -> dict[str, str]:
+    """The environment of a controller's process."""
+    return {} if isinstance(where, Path) else {"NOVA0_STORE": where}
+
+
+def open_store(file: Path) -> Store:
+    return backends.open_store(location(file))
+
+
+def duplicate(file: Path, to: Path) -> None:
+    """Of a store that nobody has open."""
+    if kind() == "sqlite":
+        shutil.copy(file, to)
+    else:
+        location(to, template=_names[file])
+
+
+def sql(where: backends.Location, statement: str, *values: Any) -> list[Any]:
+    """Ask a store, or change it, behind its controller's back."""
+    with closing(backends.connect(where, write=not statement.startswith("SELECT"))) as connection:
+        return connection.rows(statement, values)
+
+
+def drop_all() -> None:
+    while _names:
+        server().sql(f"DROP DATABASE {_names.popitem()[1]} WITH (FORCE)")
