@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import os
-import sqlite3
 import subprocess
 import sys
 from contextlib import closing
 
 import pytest
 
+from nova0.controller.db import backends
 from tests.faults.processes import Cloud, until
 
 
@@ -24,18 +24,14 @@ def cloud(tmp_path):
 
 
 def back_up(cloud, to):
-    with (
-        closing(sqlite3.connect(cloud.folder / "ctl" / "store.sqlite")) as store,
-        closing(sqlite3.connect(to)) as copy,
-    ):
-        store.backup(copy)
+    done = nova0(cloud, "backup", str(to))
+    assert done.returncode == 0, done.stderr
 
 
 def put_back(cloud, copy):
     cloud.controller.end()
-    for path in (cloud.folder / "ctl").glob("store.sqlite*"):
-        path.unlink()
-    copy.rename(cloud.folder / "ctl" / "store.sqlite")
+    done = nova0(cloud, "restore", str(copy), "--yes")
+    assert done.returncode == 0, done.stderr
     cloud.controller.start()
     until(lambda: cloud.up() == ["lab1"], 40, "the host is back at the controller")
 
@@ -44,7 +40,12 @@ def nova0(cloud, *words):
     """As an operator on the controller would."""
     return subprocess.run(
         [sys.executable, "-m", "nova0.cli.main", *words],
-        env={**os.environ, "NOVA0_STATE_PATH": str(cloud.folder / "ctl"), "NOVA0_HOST": "ctl"},
+        env={
+            **os.environ,
+            **cloud.controller.options,
+            "NOVA0_STATE_PATH": str(cloud.folder / "ctl"),
+            "NOVA0_HOST": "ctl",
+        },
         capture_output=True,
         text=True,
         timeout=60,
@@ -61,10 +62,10 @@ def test_after_a_restore_hosts_delete_nothing_until_the_store_is_adopted(cloud, 
     """threat: a restored store, or a second one, has live servers destroyed."""
     kept = cloud.boot("kept")
     assert cloud.rested(kept)["status"] == "ACTIVE"
-    back_up(cloud, tmp_path / "backup.sqlite")
+    back_up(cloud, tmp_path / "backup.tar")
     later = cloud.boot("made-after-the-backup")
     assert cloud.rested(later)["status"] == "ACTIVE"
-    put_back(cloud, tmp_path / "backup.sqlite")
+    put_back(cloud, tmp_path / "backup.tar")
 
     assert cloud.server(later) is None and set(cloud.servers()) == {kept}, "listing works, of what the store knows"
     until(lambda: "nova0 store accept" in agents(cloud)["lab1/host"]["detail"], 40, "`nova0 agents` says what is wrong")
@@ -79,3 +80,13 @@ def test_after_a_restore_hosts_delete_nothing_until_the_store_is_adopted(cloud, 
     assert cloud.delete(kept)
     until(lambda: cloud.server(kept) is None, 40, "deleted")
     until(lambda: cloud.guests() == {"lab1": [later]}, 40, "what the store never knew is left alone")
+
+
+@pytest.mark.slow
+@pytest.mark.covers("S065")
+def test_a_controller_does_not_start_on_a_later_versions_store(tmp_path):
+    cloud = Cloud(tmp_path, hosts=0)
+    with closing(backends.connect(cloud.store, write=True)) as store:
+        store.set_schema_version(9999)
+        done = nova0(cloud, "agent", "run", "controller")
+        assert (done.returncode, store.schema_version()) == (1, 9999) and "install the newer nova0" in done.stderr

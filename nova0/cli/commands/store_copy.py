@@ -1,0 +1,48 @@
+"""Copy a store from SQLite to PostgreSQL, or back, and compare every row.
+
+Each is a file or a postgresql:// URL; the target must be empty. The source is only read. A copy that was interrupted
+goes on when it is asked for again. To move a cloud: `nova0 down` (guests run on), copy, set the option `store`, `nova0
+up` (docs/postgresql.md). Other users see a command's words: keep a password in ~/.pgpass, not in the URL.
+
+Example:
+    $ sudo nova0 store copy /var/lib/nova0/store.sqlite postgresql://nova0@db/nova0
+    postgresql://db/nova0 has store 4f1c09d2: 5210 rows, all equal
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("source", metavar="SOURCE", help="a store's file, or a postgresql:// URL")
+    parser.add_argument("target", metavar="TARGET", help="a new file, or the URL of an empty database")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.machine import processes, settings
+    from nova0.cli.output import Progress, show_json
+    from nova0.cli.store import access
+    from nova0.controller.db import backends
+    from nova0.controller.db.transfer import copying
+
+    state_path, progress = settings.state_path(args), Progress(args.json)
+    try:
+        with access.refusals(), access.connected(backends.located(args.source)) as source:
+            with source.snapshot():
+                copying.present(source)
+            place = backends.located(args.target)
+            access.refuse_foreign_file(place)
+            with access.connected(place, write=True) as target:
+                copied = copying.copy(source, target, progress.stage)
+            in_use = source.commit_mark() != copied.store.mark or bool(processes.holder(state_path, "controller"))
+    finally:
+        progress.end()
+    store_id = copied.store.store_id
+    if args.json:
+        show_json({"store_id": store_id, "rows": copied.rows, "written": copied.written, "in_use": in_use})
+        return 0
+    print(f"{target.shown} has store {store_id[:8]}: {copied.rows} rows, all equal")
+    if in_use:
+        print("a controller is running: what it writes now is not in the copy. To move a cloud, `nova0 down` first")
+    return 0

@@ -1,0 +1,163 @@
+"""`nova0 restore`: everything is unpacked and checked before anything is changed, and what was there is kept."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from nova0 import atomic_file
+from nova0.cli import asking
+from nova0.cli.failure import Failure
+from nova0.cli.machine import kept_token, processes, role, start, state
+from nova0.cli.output import Progress
+from nova0.cli.store import access
+from nova0.controller.db import backends, migrations, witness
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.transfer import archive, copying
+from nova0.controller.image import storage
+
+GONE_WITHIN_S = 3.0
+_OTHERS = (
+    "SELECT host(client_addr) FROM pg_stat_activity "
+    "WHERE datname = current_database() AND application_name = 'nova0' AND pid != pg_backend_pid()"
+)
+
+
+def restore(file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet: bool) -> dict[str, Any]:
+    """What was done, as `--json` shows it. Raises Failure, OSError."""
+    if not file.is_file():
+        raise Failure(f"there is no file {file}: name one that `nova0 backup` made")
+    role.make_state(state_path)
+    if state_path.stat().st_uid != os.geteuid():
+        raise Failure(f"{state_path} is another user's, who could not read what you put there: run this as that user")
+    scratch, is_new = state_path / "run/restore", not (state_path / "mesh/root.pub").exists()
+    with ExitStack() as held, access.refusals():
+        if not held.enter_context(atomic_file.locked(state_path / "run/restore.held")):
+            raise Failure("another restore is under way here: wait for its end")
+        shutil.rmtree(scratch, ignore_errors=True)  # of one that was killed
+        scratch.mkdir(mode=0o700)
+        held.callback(shutil.rmtree, scratch)
+        location = backends.configured(state_path)
+        progress = Progress(quiet)
+        try:
+            manifest = archive.unpack(file, scratch, state_path, progress.stage)
+            found = _checked(scratch, state_path, location)
+        finally:
+            progress.end()
+        made = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(manifest.made_at))
+        if not keep_store:
+            question = f"put the store of {made} into {backends.connect(location).shown}?"
+            asking.confirm(f"{question} What was made since is known no more; guests run on.", yes)
+        elif witness.look(location, write=False) is None:
+            raise Failure("there is no store to keep: set the option store, or leave --keep-store out")
+        held.enter_context(witness.kept_closed(state_path))
+        was_up = processes.holder(state_path, "up") is not None
+        processes.stop_one(state_path, "controller")
+        aside = "" if keep_store else _put_store(scratch, state_path, location, quiet)
+        _put_files(scratch, state_path)
+        seen = None if keep_store else witness.read(state_path)
+        if seen is not None and (seen.store_id, seen.in_file) != (found.store_id, isinstance(location, Path)):
+            witness.want_this(state_path)
+        kept_token.forget(state_path)
+        with access.snapshot(state_path) as store:
+            lacking = archive.images_without_bytes(store, state_path)
+    if was_up:
+        _wait_for_controller(state_path)
+    return {
+        "made": made,
+        "rows": 0 if keep_store else manifest.rows,
+        "replaced_store": aside or None,
+        "images_without_bytes": lacking,
+        "next": ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"],
+    }
+
+
+def _checked(scratch: Path, state_path: Path, location: backends.Location) -> witness.Found:
+    """The backup's store, brought to this nova0's schema, if it belongs here."""
+    with access.connected(scratch / archive.STORE, write=True) as source:
+        migrations.run(source)
+        with source.snapshot():
+            found = copying.present(source)
+    root = state_path / "mesh/root.pub"
+    if root.exists() and root.read_bytes().hex() != found.cluster:
+        raise Failure(
+            "this machine is of another cluster than the backup: nothing was changed; restore where nova0 is not set "
+            "up, or name another folder by NOVA0_STATE_PATH"
+        )
+    if state.is_hosts(state_path):
+        raise Failure("this machine is a host: nothing was changed; restore on the controller, or on a new machine")
+    if isinstance(location, Path) and not (witness.read(state_path) or witness.Witness()).in_file:
+        raise Failure(
+            "this cloud's store is in PostgreSQL, but the option store is not set here: set it; to go back to SQLite, "
+            f"`nova0 down` and remove {witness.path_of(state_path)}"
+        )
+    there = None if isinstance(location, Path) else witness.look(location)
+    if there is not None and there.cluster not in ("", found.cluster):
+        shown = backends.connect(location).shown
+        raise Failure(f"{shown} holds another cluster's store: nothing was changed; name an empty database")
+    if there is not None:
+        with access.connected(location) as target:
+            migrations.pending(target)
+    return found
+
+
+def _put_store(scratch: Path, state_path: Path, location: backends.Location, quiet: bool) -> str:
+    """Returns where the store that was there is kept; "" where none was."""
+    if isinstance(location, Path):
+        aside = witness.set_aside(state_path)
+        (scratch / archive.STORE).rename(location)
+        atomic_file.sync_folder(state_path)
+        return aside
+    aside, there, progress = "", witness.look(location), Progress(quiet)
+    try:
+        with access.connected(scratch / archive.STORE) as source, access.connected(location, write=True) as target:
+            _refuse_if_in_use(target)
+            if there is not None and not there.copy_of:
+                migrations.run(target)
+                aside = witness.aside_name(state_path)
+                with access.connected(Path(aside), write=True) as kept:
+                    copying.replace(target, kept, lambda _, detail: progress.stage("set aside", detail))
+            copying.replace(source, target, progress.stage)
+    finally:
+        progress.end()
+    return aside
+
+
+def _refuse_if_in_use(database: Connection) -> None:
+    """By a controller on another machine: that of this one has just ended."""
+    deadline = time.monotonic() + GONE_WITHIN_S
+    while others := database.rows(_OTHERS):
+        if time.monotonic() > deadline:
+            raise Failure(
+                f"another nova0 (at {others[0][0] or 'that server'}) is at work on {database.shown}: nothing was "
+                "changed; `nova0 down` there, or name an empty database"
+            )
+        time.sleep(start.LOOK_EVERY_S)
+
+
+def _put_files(scratch: Path, state_path: Path) -> None:
+    """Only what is not there: keys of a machine that lives are newer than the backup's, and images never change."""
+    storage.make_folder(state_path)
+    for name in (*(str(path.relative_to(scratch)) for path in (scratch / archive.IMAGES).glob("*")), *archive.IDENTITY):
+        source, place = scratch / name, state_path / name
+        if source.exists() and not (any(place.iterdir()) if place.is_dir() else place.exists()):
+            if source.is_dir():
+                source.chmod(0o755 if name == "tls" else 0o700)
+            if source.stat().st_dev == place.parent.stat().st_dev:
+                source.rename(place)
+            else:  # images may have a disk of their own
+                with source.open("rb") as unpacked, atomic_file.writing(place) as out:
+                    shutil.copyfileobj(unpacked, out)
+            atomic_file.sync_folder(place.parent)
+
+
+def _wait_for_controller(state_path: Path) -> None:
+    deadline = time.monotonic() + start.READY_WITHIN_S
+    while processes.facts(state_path, "controller") is None:
+        if time.monotonic() > deadline:
+            raise Failure(f"the store is back, but the controller has not started: see {state_path}/log/controller.log")
+        time.sleep(start.LOOK_EVERY_S)

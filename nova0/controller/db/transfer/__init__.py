@@ -1,0 +1,1 @@
+"""A store from one place to another: copies between databases, backups."""

@@ -1,0 +1,134 @@
+"""A backup: one tar file with a controller's state, as it lies in its folder.
+
+Its store is an SQLite file whatever database it came from. MANIFEST comes last and has the SHA-256 of every other file.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import os
+import shutil
+import tarfile
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path, PurePosixPath
+from typing import IO
+
+import msgspec
+
+from nova0 import atomic_file
+from nova0.controller.db import backends, witness
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.transfer import copying
+from nova0.controller.db.witness import StoreRefused
+
+STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
+IDENTITY = ("mesh", "secrets", "tls", "token.key", "role.json")  # what makes a machine this controller
+_WITH_BYTES = "SELECT id FROM image WHERE deleted_at IS NULL AND status IN ('active', 'deactivated') ORDER BY id"
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """`made_at`: seconds since the epoch. `files`: name -> SHA-256 in hex."""
+
+    made_at: float
+    rows: int
+    files: dict[str, str]
+
+    @property
+    def images(self) -> int:
+        return sum(name.startswith(f"{IMAGES}/") for name in self.files)
+
+
+def write(
+    file: Path, source: Connection, state_dir: Path, scratch: Path, *, images: bool, progress: copying.Progress
+) -> tuple[Manifest, list[str]]:
+    """Make `file`, of mode 0600, whole or not at all; `scratch` is an empty folder. Also returns the ids of images
+    that were deleted meanwhile. Raises OSError, and as `copying.copy`."""
+    made_at, digests, gone = time.time(), {}, []
+    with closing(backends.connect(scratch / STORE, write=True)) as target:
+        copied = copying.replace(source, target, progress)
+        names = [*_identity(state_dir), *(f"{IMAGES}/{id}" for (id,) in target.rows(_WITH_BYTES) if images)]
+    with atomic_file.writing(file) as out, tarfile.open(fileobj=out, mode="w") as archive:
+        for name, path in {STORE: scratch / STORE, **{name: state_dir / name for name in names}}.items():
+            progress("pack", name)
+            try:
+                with path.open("rb") as opened:
+                    entry, hashed = archive.gettarinfo(arcname=name, fileobj=opened), _Hashed(opened)
+                    entry.type, entry.linkname, entry.size = tarfile.REGTYPE, "", os.fstat(opened.fileno()).st_size
+                    archive.addfile(entry, hashed)
+                    digests[name] = hashed.digest.hexdigest()
+            except FileNotFoundError:  # deleted since the snapshot
+                gone += [path.name] if name.startswith(f"{IMAGES}/") else []
+        if lost := set(gone) & set(images_without_bytes(source, state_dir)):
+            raise StoreRefused(
+                f"the bytes of image {min(lost)} are not in {state_dir / IMAGES}: no backup was written; put them "
+                "back, delete that image, or say --no-images"
+            )
+        manifest = Manifest(made_at, copied.rows, digests)
+        text, entry = msgspec.json.encode(manifest), tarfile.TarInfo(MANIFEST)
+        entry.size, entry.mtime = len(text), made_at
+        archive.addfile(entry, io.BytesIO(text))
+    return manifest, gone
+
+
+def unpack(file: Path, into: Path, state_dir: Path, progress: copying.Progress) -> Manifest:
+    """Into an empty folder, each file checked; images that `state_dir` has are left out. Raises OSError; StoreRefused
+    for what is no whole backup, or names a file that none holds."""
+    try:
+        with tarfile.open(file, "r:") as archive:
+            manifest = msgspec.json.decode(_member(archive, MANIFEST).read(), type=Manifest)
+            for name in {STORE, *manifest.files}:
+                parts = PurePosixPath(name).parts
+                if not parts or parts[0] not in (STORE, IMAGES, *IDENTITY) or ".." in parts:
+                    raise ValueError(f"it names {name!r}")
+                if parts[0] == IMAGES and (state_dir / name).exists():
+                    continue
+                progress("unpack", name)
+                hashed = _Hashed(_member(archive, name))
+                with atomic_file.writing(into / name, archive.getmember(name).mode & 0o044 | 0o600) as out:
+                    shutil.copyfileobj(hashed, out)
+                if hashed.digest.hexdigest() != manifest.files[name]:
+                    raise ValueError(f"{name} is not as it was written")
+    except (tarfile.TarError, KeyError, ValueError, msgspec.MsgspecError) as error:
+        raise StoreRefused(
+            f"{file} is no whole backup of nova0's ({error}): nothing was changed; take another"
+        ) from None
+    return manifest
+
+
+def is_backup(file: Path) -> bool:
+    try:
+        with tarfile.open(file, "r:") as archive:
+            return MANIFEST in archive.getnames()
+    except (tarfile.TarError, OSError):
+        return False
+
+
+def images_without_bytes(store: Connection, state_dir: Path) -> list[str]:
+    return [id for (id,) in store.rows(_WITH_BYTES) if not (state_dir / IMAGES / id).exists()]
+
+
+def _identity(state_dir: Path) -> Iterator[str]:
+    for top in IDENTITY:
+        for path in (state_dir / top, *sorted((state_dir / top).rglob("*"))):
+            if path.is_file() and not path.name.startswith(".") and path != witness.path_of(state_dir):
+                yield str(path.relative_to(state_dir))
+
+
+def _member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
+    found = archive.extractfile(name) if archive.getmember(name).isreg() else None
+    if found is None:
+        raise ValueError(f"{name} is no plain file")
+    return found
+
+
+class _Hashed:
+    def __init__(self, source: IO[bytes]) -> None:
+        self._source, self.digest = source, hashlib.sha256()
+
+    def read(self, size: int = -1) -> bytes:
+        data = self._source.read(size)
+        self.digest.update(data)
+        return data
