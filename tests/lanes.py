@@ -15,6 +15,8 @@ import sys
 import threading
 import time
 import tomllib
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 HERE = Path(__file__).parent
@@ -25,9 +27,10 @@ NO_TESTS = 5  # pytest's status when the arguments left out every test
 
 
 class Folder:
-    """One folder's run. `code`: pytest's status."""
+    """One folder's run. `code`: pytest's status. `again`: it is these folders, on PostgreSQL."""
 
-    def __init__(self, name: str, share: float) -> None:
+    def __init__(self, name: str, share: float, again: list[str] | None = None) -> None:
+        self._what = [*(["--store=postgresql"] if again else []), *(f"tests/{one}" for one in again or [name])]
         self.name, self.share = name, share
         self.seconds, self.peak_mib, self.code = 0.0, 0.0, 0
         self._process: subprocess.Popen[bytes] | None = None
@@ -35,7 +38,7 @@ class Folder:
     def run(self, arguments: list[str], kept: Path, said: Path | None) -> None:
         """With its words in the file `said`, or here."""
         began = time.monotonic()
-        words = [sys.executable, "-m", "pytest", f"--basetemp={kept / self.name}", *arguments, f"tests/{self.name}"]
+        words = [sys.executable, "-m", "pytest", f"--basetemp={kept / self.name}", *arguments, *self._what]
         out = said.open("ab") if said else None
         try:
             # an interrupt is passed on by `end`, once
@@ -94,31 +97,39 @@ def memory_mib(root: int) -> float:
     return total / 1024
 
 
+def stages(lane: list[str | list[str]]) -> list[list[str]]:
+    """What runs side by side, one after the other."""
+    return [[stage] if isinstance(stage, str) else stage for stage in lane]
+
+
 def main(kept: Path, arguments: list[str]) -> int:
     budget = tomllib.loads((HERE / "budget.toml").read_text())
-    lanes = [[Folder(name, budget["minutes"][name]) for name in names] for names in budget["lanes"].values()]
-    ending = threading.Event()
+    lanes = [stages(lane) for lane in budget["lanes"].values()]
+    named = {name: Folder(name, share, budget["postgresql"].get(name)) for name, share in budget["minutes"].items()}
+    folders, ending = list(named.values()), threading.Event()
 
-    def lane(folders: list[Folder], said: Path | None) -> None:
-        for folder in folders:
-            if not ending.is_set():
-                folder.run(arguments, kept, said)
-
-    aside = [kept / f"lane{number}.said" for number in range(len(lanes) - 1)]
-    threads = [threading.Thread(target=lane, args=pair) for pair in zip(lanes, [*aside, None], strict=True)]
-    for thread in threads:
-        thread.start()
-    try:
+    def together(work: list[Callable[[], None]]) -> None:
+        threads = [threading.Thread(target=one) for one in work]
+        for thread in threads:
+            thread.start()
         for thread in threads:
             thread.join()
+
+    def run(lane: list[list[str]]) -> None:
+        for stage in lane:
+            outputs = {name: None if lane is lanes[-1] else kept / f"{name}.said" for name in stage}
+            if not ending.is_set():
+                together([partial(named[name].run, arguments, kept, output) for name, output in outputs.items()])
+
+    try:
+        together([partial(run, lane) for lane in lanes])
     except KeyboardInterrupt:
         ending.set()
-        for folder in (folder for folders in lanes for folder in folders):
+        for folder in folders:
             folder.end()
         return 130
-    for said in aside:
-        print(said.read_text(errors="replace"), flush=True)
-    folders = [folder for folders in lanes for folder in folders]
+    for output in sorted(kept.glob("*.said")):
+        print(f"--- {output.stem}\n{output.read_text(errors='replace')}", flush=True)
     for folder in folders:
         print(folder.line())
     code = next((folder.code for folder in folders if folder.code), 0)

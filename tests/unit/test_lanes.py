@@ -6,20 +6,20 @@ import subprocess
 import sys
 import tomllib
 
-from tests.lanes import HERE, Folder, memory_mib
+from tests.lanes import HERE, Folder, memory_mib, stages
 
 
 def test_every_folder_has_a_share_and_a_lane():
     budget = tomllib.loads((HERE / "budget.toml").read_text())
     folders = {path.relative_to(HERE).parts[0] for path in HERE.rglob("test_*.py")}
-    in_lanes = [name for lane in budget["lanes"].values() for name in lane]
-    assert sorted(in_lanes) == sorted(budget["minutes"]) == sorted(folders)
+    in_lanes = [name for lane in budget["lanes"].values() for stage in stages(lane) for name in stage]
+    assert sorted(in_lanes) == sorted(budget["minutes"]) == sorted([*folders, *budget["postgresql"]])
 
 
 def test_no_lane_is_given_more_than_45_minutes():
     budget = tomllib.loads((HERE / "budget.toml").read_text())
     for lane in budget["lanes"].values():
-        assert sum(budget["minutes"][name] for name in lane) <= 45
+        assert sum(max(budget["minutes"][name] for name in stage) for stage in stages(lane)) <= 45
 
 
 def test_over_twice_its_share_is_over_and_said():
