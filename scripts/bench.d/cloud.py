@@ -111,14 +111,14 @@ class Cloud:
             time.sleep(0.2)
 
     def pss_mib(self, process: str) -> float:
-        text = Path(f"/proc/{self._pid(process)}/smaps_rollup").read_text()
+        text = Path(f"/proc/{self.pid(process)}/smaps_rollup").read_text()
         return int(re.search(r"^Pss:\s+(\d+) kB", text, re.MULTILINE).group(1)) / 1024
 
     def idle(self) -> dict[str, tuple[float, int]]:
         """Of each process: percent of a core while nobody asks for anything, and bytes written to disk."""
 
         def spent(process: str) -> tuple[int, int]:
-            process = Path(f"/proc/{self._pid(process)}")
+            process = Path(f"/proc/{self.pid(process)}")
             ran = sum(int(path.read_text().split()[0]) for path in process.glob("task/*/schedstat"))
             return ran, int(re.search(r"^write_bytes: (\d+)", (process / "io").read_text(), re.MULTILINE).group(1))
 
@@ -140,7 +140,7 @@ class Cloud:
             times.append(time.monotonic() - began)
         return statistics.median(times)
 
-    def _pid(self, process: str) -> int:
+    def pid(self, process: str) -> int:
         return int(json.loads((self.state / "run" / f"{process}.json").read_text())["pid"])
 
     def down(self) -> None:
