@@ -13,24 +13,27 @@ from nova0.controller.assembly import Controller
 from nova0.controller.conductor import departure, reports, start_permission
 from nova0.controller.conductor.instance_view import page_for
 from nova0.controller.conductor.reports import Reported
+from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.hosts import fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
-from nova0.mesh.errors import BadArguments, NotAllowed
+from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
 from nova0.objects.errors import ControllerUnavailable
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkPieces
 from nova0.objects.states import PowerState
+from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 MOST_REPORT_BYTES = 256 << 10  # as JSON, of what a host says of itself
+LATELY_S = 300.0  # longer than any report is on its way
 READ, WRITTEN = 1000, 100  # guests read, or changed, in one transaction: nobody else is served meanwhile
 
 
@@ -77,11 +80,35 @@ class ConductorAgent(ConductorAPI):
         unassigned: list[UnassignedGuest] = []
         for some in _pieces(guests, READ):
             for few in _pieces(store.read(partial(reports.differing, host, some)), WRITTEN):
-                unassigned += self._alone(partial(reports.reconcile, host, few)) or []
+                current = self._current(host, {guest.uuid: guest.power_state for guest in few})
+                unassigned += self._alone(partial(_reconcile, host, few, current)) or []
         for absent in _pieces(store.read(lambda: reports.absent(host, guests)), WRITTEN):
-            self._alone(partial(reports.missing, host, absent))
+            self._alone(partial(_missing, host, self._current(host, dict.fromkeys(absent))))
         self.controller.removals.ask(host, unassigned)
         return unassigned
+
+    def _current(self, host: str, reported: dict[str, PowerState | None]) -> Callable[[], list[str]]:
+        """Which of these (None: no such guest) were not overtaken by an operation, as a function for the transaction
+        that acts on them. A guest that was listed just before its start would else count as stopped, and be stopped.
+        Where an operation has ended lately the host is asked again."""
+        before = self.store.read(partial(reports.last_operations, host, list(reported)))
+        current, answers = [], True
+        for uuid, power_state in reported.items():
+            ended = before.get(uuid, 0.0)
+            if ended is not None and abs(now() - ended) > LATELY_S:
+                current.append(uuid)
+            elif ended is not None and answers:
+                try:
+                    found = self.controller.bus.stub(ComputeAPI, host).inspect(uuid)
+                    current += [uuid] if (found and found.power_state) == power_state else []
+                except MeshError:  # its next report settles them
+                    answers = False
+
+        def still() -> list[str]:
+            after = reports.last_operations(host, current)
+            return [uuid for uuid in current if after.get(uuid, 0.0) == before.get(uuid, 0.0)]
+
+        return still
 
     def _alone(self, closure: Callable[[], T]) -> T | None:
         """In a transaction of its own: what fails in one leaves the others, and is looked at again next time."""
@@ -115,7 +142,8 @@ class ConductorAgent(ConductorAPI):
             if (row := meant()) is not None:
                 reports.power_reported(row, power_state, reason)
 
-        if self.store.read(meant) is not None:  # a host may say it of any server, as often as it likes
+        # A host may say it of any server, as often as it likes. What an operation causes is no news when that ends.
+        if (found := self.store.read(meant)) is not None and found.task_state is None:
             self.store.write(closure)
 
     @every(300)
@@ -149,6 +177,15 @@ class ConductorAgent(ConductorAPI):
 
     def _host(self) -> str:
         return self.controller.bus.caller().host
+
+
+def _reconcile(host: str, guests: list[GuestInfo], current: Callable[[], list[str]]) -> list[UnassignedGuest]:
+    uuids = set(current())
+    return reports.reconcile(host, [guest for guest in guests if guest.uuid in uuids])
+
+
+def _missing(host: str, current: Callable[[], list[str]]) -> None:
+    reports.missing(host, current())
 
 
 def _pieces(items: list[T], most: int) -> Iterator[list[T]]:

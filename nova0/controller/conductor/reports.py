@@ -7,6 +7,7 @@ from enum import Enum, auto
 from typing import Any
 
 import msgspec
+from peewee import fn
 
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.context import RequestContext
@@ -60,6 +61,16 @@ def differing(host: str, guests: list[GuestInfo]) -> list[GuestInfo]:
     known = {uuid: (where, vm_state, power) for uuid, where, vm_state, power in columns.tuples()}
     here = {(host, *kind.rests) for kind in kinds.known().values() if kind.rests}
     return [guest for guest in guests if known.get(guest.uuid) not in here or known[guest.uuid][2] != guest.power_state]
+
+
+def last_operations(host: str, uuids: list[str]) -> dict[str, float | None]:
+    """In a transaction: of those servers that are placed on this host and ever had an operation, when the last one
+    ended; None while one is under way. A report may be from before it."""
+    table = OperationRow
+    here = InstanceRow.select(InstanceRow.uuid).where(InstanceRow.uuid.in_(uuids), InstanceRow.host == host)
+    under_way = fn.COUNT(table.id).filter(table.state.in_(UNDER_WAY))
+    found: Any = table.select(table.subject, fn.MAX(table.finished_at), under_way).where(table.subject.in_(here))
+    return {uuid: None if busy else ended or 0.0 for uuid, ended, busy in found.group_by(table.subject).tuples()}
 
 
 def absent(host: str, guests: list[GuestInfo]) -> list[str]:

@@ -95,3 +95,12 @@ def test_the_host_a_server_moved_from_keeps_its_guest_while_the_move_may_go_back
     cloud.store.write(lambda: claims.free(uuid, "lab1"))
     assert [one.uuid for one in source.bus.stub(ConductorAPI).reconcile_guests([there])] == [uuid]
     assert target.bus.stub(ConductorAPI).reconcile_guests([there]) == []
+
+
+@pytest.mark.parametrize("was_defined", [True, False])
+def test_a_report_from_before_a_guests_start_stops_nothing(cloud, was_defined):
+    host = cloud.host("lab1")
+    uuid = cloud.settled(cloud.boot()).uuid
+    late = [msgspec.structs.replace(guest, power_state=PowerState.SHUTDOWN) for guest in host.guests() if was_defined]
+    host.bus.stub(ConductorAPI).reconcile_guests(late)
+    assert (cloud.row(uuid).vm_state, cloud.row(uuid).power_state) == (VmState.ACTIVE, PowerState.RUNNING)
