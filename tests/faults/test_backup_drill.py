@@ -116,6 +116,11 @@ def test_a_cloud_moves_to_postgresql_and_its_hosts_doubt_nothing(cloud, tmp_path
     for words in (("up", "--daemon"), restore, ("backup", str(tmp_path / "stale.tar"))):
         with pytest.raises(AssertionError, match="the option store"):
             cloud.nova0("lab1", *words)
+    (tmp_path / "lab1/store.sqlite").unlink()
+    with pytest.raises(AssertionError, match="the option store"):  # it would count no server
+        cloud.nova0("lab1", "destroy", "--purge", "--yes")
+    cloud.keep_store_in(url)
+    assert "kept: the store's database" in cloud.nova0("lab1", "destroy", "--purge", "--yes")
 
 
 @pytest.mark.once

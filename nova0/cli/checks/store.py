@@ -8,6 +8,7 @@ import shutil
 from pathlib import Path
 
 from nova0.cli.failure import Failure
+from nova0.cli.machine import state
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
 
 WAL_WARNS_MB = 256  # SQLite begins it again long before, unless a reader never ends
@@ -23,7 +24,7 @@ def check(look: Look) -> list[Finding]:
         held = witness.read(look.state_path)
     except OSError:
         return []  # of another user: the other subjects say so
-    if CONF.store:
+    if CONF.store and not state.is_hosts(look.state_path):  # hosts may have the same file of options
         return [_store(look), *_clock(look)]
     if held is None and not os.path.lexists(path):
         return []  # no controller was ever here

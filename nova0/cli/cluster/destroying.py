@@ -129,6 +129,7 @@ def _count(state_path: Path, answering: set[str]) -> Counted:
         tombstones = Tombstones(identity.load(state_path / "mesh"))
         here = peer_files.hosts_let_in(state_path / "mesh/peers", tombstones)
         out = set(tombstones.for_good) - here - answering
+    access.refuse_forgotten_option(state_path)
     if not CONF.store and not (state_path / "store.sqlite").exists():
         return Counted([], 0, [], 0, 0)
     try:

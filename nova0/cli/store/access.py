@@ -10,6 +10,7 @@ from pathlib import Path
 import peewee
 
 from nova0.cli.failure import Failure
+from nova0.config import CONF
 from nova0.controller.db import backends, witness
 from nova0.controller.db.migrations import StoreTooNew
 from nova0.controller.db.sql.connection import Connection
@@ -34,13 +35,21 @@ def own(state_path: Path) -> backends.Location:
         location = backends.configured(state_path)
     if state_path.exists() and os.geteuid() not in (0, state_path.stat().st_uid):
         raise Failure(f"{state_path} is for root, or the user nova0 runs as: use sudo")
-    if isinstance(location, Path) and not (witness.read(state_path) or witness.Witness()).in_file:
-        raise Failure("this cloud's store is in PostgreSQL, but the option store is not set here: set it in nova0.conf")
+    refuse_forgotten_option(state_path)
     if isinstance(location, Path) and not location.exists():
         raise Failure(f"no store in {state_path}: run this on a controller (see `nova0 agents`)")
     if isinstance(location, Path) and not location.stat().st_size:
         raise Failure(f"{location} is empty: `nova0 doctor` says what that means")
     return location
+
+
+def refuse_forgotten_option(state_path: Path) -> None:
+    """Raises Failure where this command would take a file for the store, and the controller does not."""
+    if not CONF.store and not (witness.read(state_path) or witness.Witness()).in_file:
+        raise Failure(
+            "this cloud's store is in PostgreSQL, but the option store is not set here: set it; if that database is "
+            f"given up, `nova0 down` and remove {witness.path_of(state_path)}"
+        )
 
 
 def refuse_foreign_file(location: backends.Location) -> None:

@@ -90,11 +90,7 @@ def _checked(scratch: Path, state_path: Path, location: backends.Location) -> wi
         )
     if state.is_hosts(state_path):
         raise Failure("this machine is a host: nothing was changed; restore on the controller, or on a new machine")
-    if isinstance(location, Path) and not (witness.read(state_path) or witness.Witness()).in_file:
-        raise Failure(
-            "this cloud's store is in PostgreSQL, but the option store is not set here: set it; to go back to SQLite, "
-            f"`nova0 down` and remove {witness.path_of(state_path)}"
-        )
+    access.refuse_forgotten_option(state_path)
     there = None if isinstance(location, Path) else witness.look(location)
     if there is not None and there.cluster not in ("", found.cluster):
         shown = backends.connect(location).shown

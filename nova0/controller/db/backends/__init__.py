@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib
 import re
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from oslo_config import cfg
 
@@ -72,8 +72,10 @@ def connect(location: Location, *, write: bool = False) -> Connection:
     StoreUnavailable."""
     if isinstance(location, Path):
         return SqliteConnection(location, write=write)
-    found: Connection = _postgresql("postgresql_connection").PostgresqlConnection(location, CONF.store_timeout_s)
-    return found
+    found = _postgresql("postgresql_connection").PostgresqlConnection(location, CONF.store_timeout_s)
+    if write:  # whole tables at a time
+        found.timeout_s = _postgresql("postgresql").MIGRATION_S
+    return cast(Connection, found)
 
 
 def _postgresql(name: str) -> Any:
