@@ -22,7 +22,7 @@ from served import PASSWORD, FakeGuests, FakeHosts, login
 from stretches import Stretches
 
 from nova0.controller.api.application import make_app
-from nova0.controller.api.compute.server_create import SERVERS_MOST
+from nova0.controller.api.compute.server_create import ITEMS_MOST, SERVERS_MOST
 from nova0.controller.assembly import Controller
 from nova0.controller.db.compute_tables import FlavorRow, InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
@@ -397,7 +397,8 @@ def test_much_in_one_request_does_not_keep_the_loop_or_the_store(crowd, host):
 
     def chosen() -> tuple[str, str]:
         project = ProjectRow.get(ProjectRow.name == "demo").id
-        limits.set_limits(project, {"instances": -1, "cores": -1, "ram": -1, "port": -1, "security_group_rule": -1})
+        counted = ("instances", "cores", "ram", "port", "security_group", "security_group_rule")
+        limits.set_limits(project, dict.fromkeys(counted, -1))
         return NetworkRow.get(NetworkRow.project_id == project).id, ImageRow.select().first().id
 
     network, image = crowd.store.write(chosen)
@@ -436,13 +437,16 @@ def test_much_in_one_request_does_not_keep_the_loop_or_the_store(crowd, host):
         server = {"name": "one", "imageRef": image, "flavorRef": "1", "networks": [{"uuid": network}] * 64}
         measured("a server of 64 ports", "/v2.1/servers", {"server": server})
         server = server | {"max_count": SERVERS_MOST, "networks": "none", "user_data": "eHh4" * 16_000}
-        server["metadata"] = {f"k{number}": "v" * 255 for number in range(128)}
+        server["metadata"] = {f"k{number}": "v" * 255 for number in range(ITEMS_MOST // SERVERS_MOST)}
+        assert crowd.ask("POST", "/v2.1/servers", {"server": server | {"tags": ["one more"]}})[0] == 400
         host.controller.stop()  # that they are asked for is what is measured
         store = []
         for _ in range(TRIES):
             crowd.stretches.reset()
             assert crowd.ask("POST", "/v2.1/servers", {"server": server})[0] == 202
             store.append(crowd.stretches.store_s)
+        if os.environ.get("NOVA0_BUDGET_SHOWN"):
+            print(f"    store {min(store) * 1000:6.1f} ms many servers")
         if min(store) > STORE_S:
             over.append(f"{SERVERS_MOST} servers: store {min(store) * 1000:.0f} ms at a stretch")
     assert over == []

@@ -22,6 +22,7 @@ from nova0.objects.server_spec import ServerSpec
 
 declare([cfg.BoolOpt("enable_instance_password", default=True, help="Tell adminPass in the answer to a boot.")])
 
+ITEMS_MOST = 5000  # tags and items of metadata of all servers of one request: each is a row
 SERVERS_MOST = 250  # of one request, in one transaction; a project's quota mostly says less
 
 
@@ -110,6 +111,10 @@ def _counts(body: dict[str, Any]) -> tuple[int, int]:
         raise BadRequest("min_count must be <= max_count")
     if at_most > SERVERS_MOST:
         raise BadRequest(f"max_count: {at_most} servers; at most {SERVERS_MOST} are made by one request.")
+    if at_most * (len(body.get("metadata") or ()) + len(body.get("tags") or ())) > ITEMS_MOST:
+        raise BadRequest(
+            f"max_count: one request makes at most {ITEMS_MOST} tags and items of metadata; ask for fewer."
+        )
     return at_least, at_most
 
 

@@ -26,7 +26,7 @@ PIECE = 250  # rows read in one transaction
 CONTROLS = ("fields", "sort_key", "sort_dir", "limit", "marker", "page_reverse")
 View = dict[str, Any]
 DESCRIBED = {"name": {"type": "string", "maxLength": 255, "pattern": v.PRINTABLE}, "description": v.TEXT}
-OWNED = {"project_id": TEXT, "tenant_id": TEXT}
+OWNED = {"project_id": v.TEXT, "tenant_id": v.TEXT}
 TIMED = ("id", "name", "description", "project_id", "tenant_id", "created_at", "updated_at", "revision_number")
 
 

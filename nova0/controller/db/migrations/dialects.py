@@ -24,7 +24,8 @@ _POSTGRESQL = {  # SQLite's integers and reals have 64 bits, its texts any lengt
     " WITHOUT ROWID": "",
 }
 _TABLE = (
-    'CREATE TABLE "{joined}" ("owner" TEXT NOT NULL, "key" TEXT NOT NULL, "value" TEXT, PRIMARY KEY ("owner", "key"))',
+    'CREATE TABLE "{joined}" ("owner" TEXT NOT NULL, "key" TEXT NOT NULL, "value" TEXT, PRIMARY KEY ("owner", "key"))'
+    " WITHOUT ROWID",
     'CREATE INDEX "{joined}_key" ON "{joined}" ("key", "owner")',
 )
 _EMPTY = 'DELETE FROM "{joined}" WHERE "owner" = CAST(OLD."{owner}" AS TEXT)'
