@@ -72,6 +72,8 @@ def sweep(store: Store, state_dir: Path) -> None:
     again, and the bytes of deleted ones go."""
     left: Any = ImageRow.select(ImageRow.id, ImageRow.status).where(ImageRow.status.in_(("saving", "deleted")))
     for image_id, status in store.read(lambda: list(left.tuples())):
+        if not storage.names_a_file(image_id):
+            continue
         if status == "deleted":
             offload(storage.remove, state_dir, image_id)
             continue

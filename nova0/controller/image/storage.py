@@ -63,8 +63,15 @@ def make_folder(state_dir: Path) -> None:
     folder(state_dir).chmod(0o711)
 
 
+def names_a_file(image_id: str) -> bool:
+    """The API makes no other ids, but rows may come from a backup or from another machine's database."""
+    return "/" not in image_id and "\0" not in image_id and image_id not in ("", ".", "..")
+
+
 def path(state_dir: Path, image_id: str) -> Path:
-    """Where an image's bytes are."""
+    """Where an image's bytes are. Raises FileNotFoundError for an id that would lead out of their folder."""
+    if not names_a_file(image_id):
+        raise FileNotFoundError(errno.ENOENT, "no file has such a name", image_id)
     return folder(state_dir) / image_id
 
 
@@ -93,7 +100,7 @@ def _blocks(descriptor: int, close: Callable[[], None], start: int, stop: int) -
 
 
 def _part(state_dir: Path, image_id: str) -> Path:
-    return folder(state_dir) / f"{image_id}.part"
+    return path(state_dir, f"{image_id}.part")
 
 
 def receive(

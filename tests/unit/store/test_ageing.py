@@ -23,6 +23,9 @@ from nova0.controller.db.compute_tables import (
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.transfer import archive
+from nova0.controller.image import catalogue, storage
 from nova0.controller.upkeep import DAY_S, Upkeep
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo
@@ -280,3 +283,17 @@ def test_a_store_of_an_earlier_version_shrinks_too(tmp_path):
         assert full > 5_000_000 > 1_000_000 > path.stat().st_size
     finally:
         store.close()
+
+
+def test_bytes_of_deleted_images_are_swept_and_no_id_leads_out_of_their_folder(store, tmp_path):
+    """Rows may come from a backup, or from a database on another machine."""
+    storage.make_folder(tmp_path)
+    statuses = {"gone": "deleted", "kept": "active", "../key": "deleted", "../secret": "active"}
+    for name in statuses:
+        (storage.folder(tmp_path) / name).touch()
+    store.write(lambda: [ImageRow.create(id=name, status=status) for name, status in statuses.items()])
+    catalogue.sweep(store, tmp_path)
+    assert [name for name in statuses if not (storage.folder(tmp_path) / name).exists()] == ["gone"]
+    with pytest.raises(FileNotFoundError):
+        storage.send(tmp_path, "../secret", 0, 1)
+    assert store.read(lambda: archive.stored_images(DATABASE)) == ["kept"]

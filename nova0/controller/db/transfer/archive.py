@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path, PurePosixPath
-from typing import IO
+from typing import IO, Annotated
 
 import msgspec
 
@@ -23,6 +23,7 @@ from nova0.controller.db import backends, witness
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer import copying
 from nova0.controller.db.witness import StoreRefused
+from nova0.controller.image import storage
 
 STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
 IDENTITY = ("mesh", "secrets", "tls", "token.key", "role.json")  # what makes a machine this controller
@@ -32,7 +33,7 @@ _WITH_BYTES = "SELECT id FROM image WHERE deleted_at IS NULL AND status IN ('act
 class Manifest(msgspec.Struct, frozen=True):
     """`made_at`: seconds since the epoch. `files`: name -> SHA-256 in hex."""
 
-    made_at: float
+    made_at: Annotated[float, msgspec.Meta(ge=0, le=2**37)]
     rows: int
     files: dict[str, str]
 
@@ -49,7 +50,7 @@ def write(
     made_at, digests, gone = time.time(), {}, []
     with closing(backends.connect(scratch / STORE, write=True)) as target:
         copied = copying.replace(source, target, progress)
-        names = [*_identity(state_dir), *(f"{IMAGES}/{id}" for (id,) in target.rows(_WITH_BYTES) if images)]
+        names = [*_identity(state_dir), *(f"{IMAGES}/{id}" for id in stored_images(target) if images)]
     with atomic_file.writing(file) as out, tarfile.open(fileobj=out, mode="w") as archive:
         for name, path in {STORE: scratch / STORE, **{name: state_dir / name for name in names}}.items():
             progress("pack", name)
@@ -106,8 +107,13 @@ def is_backup(file: Path) -> bool:
         return False
 
 
+def stored_images(store: Connection) -> list[str]:
+    """Ids of those that should have a file."""
+    return [id for (id,) in store.rows(_WITH_BYTES) if storage.names_a_file(id)]
+
+
 def images_without_bytes(store: Connection, state_dir: Path) -> list[str]:
-    return [id for (id,) in store.rows(_WITH_BYTES) if not (state_dir / IMAGES / id).exists()]
+    return [id for id in stored_images(store) if not storage.path(state_dir, id).exists()]
 
 
 def _identity(state_dir: Path) -> Iterator[str]:
