@@ -12,6 +12,7 @@ import pytest
 
 from nova0.controller.db import backends, witness
 from nova0.controller.db.operation_tables import OutboxRow
+from nova0.controller.db.transfer import copying
 from tests import stores
 from tests.upgrade import fixture
 
@@ -84,3 +85,19 @@ def test_nothing_is_copied_over_what_is_there(source, tmp_path):
     assert "there is no file" in copy(tmp_path / "none", tmp_path / "new")
     assert (everything(source), (tmp_path / "letter").read_text()) == (before, "dear reader")
     assert not (tmp_path / "new").exists()
+
+
+def test_a_store_that_is_replaced_halfway_stays_as_it_was(source, target, tmp_path):
+    copy(source, target)
+    before = everything(source)
+    stores.sql(source, "DELETE FROM instance")
+
+    def interrupt(stage, table):
+        if table == "port":
+            raise InterruptedError
+
+    with closing(backends.connect(source)) as backup, closing(backends.connect(target, write=True)) as database:
+        with pytest.raises(InterruptedError):
+            copying.replace(backup, database, interrupt)
+    copy(target, tmp_path / "back")
+    assert everything(tmp_path / "back") == before

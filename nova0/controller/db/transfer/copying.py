@@ -73,7 +73,6 @@ def replace(source: Connection, target: Connection, progress: Progress) -> Copie
                 target.execute_sql(f'DELETE FROM "{table.name}"')  # noqa: S608 - our own names, here and below
                 for rows in table.pieces(source):
                     table.insert(target, rows)
-                crash_point(f"replace.{table.name}")
             count = _finish(source, target, progress)
     return Copied(found, count, count)
 
