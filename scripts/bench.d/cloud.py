@@ -73,7 +73,7 @@ class Cloud:
         began = time.monotonic()
         server = self.boot(name)
         while (status := self._get(f"/v2.1/servers/{server}")["server"]["status"]) == "BUILD":
-            time.sleep(POLL_S)
+            time.sleep(POLL_S)  # polling, as a client does
         took = time.monotonic() - began
         if status != "ACTIVE":
             raise SystemExit(f"boot of {name} ended {status}: see {self.state}/log")
@@ -101,14 +101,14 @@ class Cloud:
         for thread in threads:
             thread.join()
         while self._get("/v2.1/servers?status=BUILD&limit=1")["servers"]:
-            time.sleep(0.02)
+            time.sleep(0.02)  # polling, as a client does
         return number / (time.monotonic() - began)
 
     def clear(self) -> None:
         while servers := self._get("/v2.1/servers?limit=1000")["servers"]:
             for server in servers:
                 self.session.delete(f"{self.url}/v2.1/servers/{server['id']}")
-            time.sleep(0.2)
+            time.sleep(0.2)  # deletes are not announced
 
     def pss_mib(self, process: str) -> float:
         text = Path(f"/proc/{self.pid(process)}/smaps_rollup").read_text()
@@ -122,9 +122,9 @@ class Cloud:
             ran = sum(int(path.read_text().split()[0]) for path in process.glob("task/*/schedstat"))
             return ran, int(re.search(r"^write_bytes: (\d+)", (process / "io").read_text(), re.MULTILINE).group(1))
 
-        time.sleep(SETTLED_S)
+        time.sleep(SETTLED_S)  # until the reports of a start are over
         before = {process: spent(process) for process in ("controller", "host")}
-        time.sleep(IDLE_S)
+        time.sleep(IDLE_S)  # the span that is measured
         after = {process: spent(process) for process in before}
         return {
             process: ((after[process][0] - ran) / IDLE_S / 1e7, after[process][1] - wrote)
@@ -153,7 +153,7 @@ class Cloud:
                 if requests.get(self.url, timeout=1).status_code == 200:
                     return time.monotonic() - began
             except requests.RequestException:
-                time.sleep(0.005)
+                time.sleep(0.005)  # nothing listens yet
         raise SystemExit(f"{self.url} does not answer: see {self.state}/log")
 
     def _log_in(self) -> None:

@@ -97,7 +97,7 @@ def _checked(scratch: Path, state_path: Path, location: backends.Location) -> wi
         raise Failure(f"{shown} holds another cluster's store: nothing was changed; name an empty database")
     if there is not None:
         with access.connected(location) as target:
-            migrations.pending(target)
+            migrations.pending(target)  # refuses a later nova0's schema, before the controller is stopped
     return found
 
 
@@ -132,7 +132,7 @@ def _refuse_if_in_use(database: Connection) -> None:
                 f"another nova0 (at {others[0][0] or 'that server'}) is at work on {database.shown}: nothing was "
                 "changed; `nova0 down` there, or name an empty database"
             )
-        time.sleep(start.LOOK_EVERY_S)
+        time.sleep(start.LOOK_EVERY_S)  # the server does not announce the end of a session
 
 
 def _put_files(scratch: Path, state_path: Path) -> None:
@@ -156,4 +156,4 @@ def _wait_for_controller(state_path: Path) -> None:
     while processes.facts(state_path, "controller") is None:
         if time.monotonic() > deadline:
             raise Failure(f"the store is back, but the controller has not started: see {state_path}/log/controller.log")
-        time.sleep(start.LOOK_EVERY_S)
+        time.sleep(start.LOOK_EVERY_S)  # the ready file of a daemon

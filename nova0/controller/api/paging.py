@@ -82,9 +82,11 @@ def _url(request: Request, query: str) -> str:
 
 def _moved(request: Request, marker: str, limit: int, **more: str) -> str:
     pairs = [
-        (name, value) for name in request.query for value in request.query.all(name) if name not in ("marker", "limit")
+        (name, value)
+        for name in request.query
+        for value in request.query.all(name)
+        if name not in ("marker", "limit", "page_reverse")
     ]
-    pairs = [(name, value) for name, value in pairs if name != "page_reverse"]
     return urlencode([("limit", str(limit)), *pairs, ("marker", marker), *more.items()])
 
 

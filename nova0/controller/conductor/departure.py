@@ -21,7 +21,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import PowerState, VmState
 
-AT_ONCE = 50  # servers settled in one transaction, of which there is one at a time
+AT_ONCE = 50  # servers settled in one transaction, for which other commits wait
 
 
 def leave(context: OperationContext, host: str) -> list[str]:

@@ -32,8 +32,8 @@ from nova0.objects.errors import NotSupported, NoValidHost
 
 ALTERNATES = 2  # hosts named besides the best one, for the tries that may follow
 LEASE = "placement"
-LEASE_S = 0.1  # after its last claim a scheduler counts as busy
-TURN_S = 1.0  # so long another waits for a busy one
+LEASE_S = 0.1  # a scheduler counts as busy for this long after its last claim
+TURN_S = 1.0  # another waits this long for a busy one, then takes the lease from it
 
 
 class Scheduler:

@@ -106,10 +106,9 @@ class ForWorker:
             self.close_tunnel(handle, "the API worker has ended")
         for handle in list(self._attempts):
             self.end_attempt(handle, None)
-        any_upload = bool(self._uploading)
         for project_id, size in list(self._uploading.items()):
             self.upload(project_id, -size)
-        if any_upload:
+        if self._uploading:
             gevent.spawn(catalogue.sweep, self._services.store, self._services.state_dir)
 
 

@@ -49,7 +49,7 @@ class LongPoll:
         return True
 
     def _committed(self) -> None:
-        """On the store's thread."""
+        """On the store's writing thread."""
         if self._held:
             self._mailbox.post()
 

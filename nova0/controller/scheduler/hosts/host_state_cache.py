@@ -252,7 +252,7 @@ class HostStateCache:
             self._columns.update(view)
 
     def _read(self, names: set[str] | None) -> list[HostView]:
-        """On the store's thread: hosts by name (None: all), with their claims and aggregates."""
+        """In a read of the store: hosts by name (None: all), with their claims and aggregates."""
         chosen = [None] if names is None else [list(names)[at : at + AT_ONCE] for at in range(0, len(names), AT_ONCE)]
         aggregates = list(AggregateRow.select())
         # an aggregate may give that weigher a multiplier where the option has none
