@@ -96,8 +96,11 @@ def test_a_store_that_is_replaced_halfway_stays_as_it_was(source, target, tmp_pa
         if table == "port":
             raise InterruptedError
 
-    with closing(backends.connect(source)) as backup, closing(backends.connect(target, write=True)) as database:
-        with pytest.raises(InterruptedError):
-            copying.replace(backup, database, interrupt)
+    with (
+        closing(backends.connect(source)) as backup,
+        closing(backends.connect(target, write=True)) as database,
+        pytest.raises(InterruptedError),
+    ):
+        copying.replace(backup, database, interrupt)
     copy(target, tmp_path / "back")
     assert everything(tmp_path / "back") == before
