@@ -40,6 +40,7 @@ def test_a_host_that_never_ends_what_it_is_asked_keeps_no_boot_elsewhere_waiting
     evil.script["prepare"] = lambda uuid: end.wait(60)
     held = [cloud.boot() for _ in range(30)]
     cloud.until(lambda: len(evil.asked) == 4 and cloud.controller.context.asked["evil"] == 4)
+    cloud.until(lambda: all(cloud.row(uuid).host for uuid in held))  # else the rest makes the next host the fuller one
     cloud.host("good", memory_mb=1_000_000, vcpus=100)
     for _ in range(3):
         row = cloud.settled(cloud.boot())
