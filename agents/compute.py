@@ -12,7 +12,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.guests import adopt, by_person, delete, power_off, prepare, start
+from nova0.host.operations import adopt, by_person, delete, power_off, prepare, start
 from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every

@@ -19,7 +19,6 @@ from nova0.host.compute.power_watch import PowerWatch
 from nova0.host.compute.resources import Resources
 from nova0.host.compute.upkeep import Upkeep
 from nova0.host.disk import ownership
-from nova0.host.guests.adopt import Adoption
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.networks import Networks, fetch_views
 from nova0.host.guests.records import Records
@@ -27,6 +26,7 @@ from nova0.host.image.cache import ImageCache
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
+from nova0.host.operations.adopt import Adoption
 from nova0.host.virt.driver_loader import load_driver
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable

@@ -110,7 +110,7 @@ class Host(Agent):
         )
 
     def _live(self) -> None:
-        """As nova0.host.guests.adopt and the timers of agents/compute.py do it."""
+        """As nova0.host.operations.adopt and the timers of agents/compute.py do it."""
         self._say("report", lambda: (self.state(),))
         self._say("instances_after", lambda: (0,))
         self._say("reconcile_guests", lambda: (self._told(),))

@@ -8,7 +8,7 @@ import gevent
 import msgspec
 import pytest
 
-from nova0.host.guests import power_off
+from nova0.host.operations import power_off
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError, InstanceNotFound, Stale, StartRefused
 from nova0.objects.network import in_piece

@@ -5,9 +5,10 @@ from __future__ import annotations
 import gevent
 import pytest
 
-from nova0.host.guests import adopt, networks
+from nova0.host.guests import networks
 from nova0.host.guests.records import Records
 from nova0.host.network.none import NoopNetworkDriver
+from nova0.host.operations import adopt
 from nova0.objects.errors import NetworkError, Stale
 from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState
@@ -139,7 +140,7 @@ def test_what_was_unassigned_under_an_older_generation_is_left_alone(lab):
     machine = adopted(lab.host())
     server = an_instance(generation=1)
     boot(lab, server)
-    from nova0.host.guests.delete import remove_unassigned
+    from nova0.host.operations.delete import remove_unassigned
 
     again = an_instance(uuid=server.uuid, generation=2)
     lab.compute().prepare(again, [in_piece(a_view(again, revision=2))])

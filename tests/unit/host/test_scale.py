@@ -10,7 +10,7 @@ import gevent
 import pytest
 from gevent.pool import Pool
 
-from nova0.host.guests import adopt
+from nova0.host.operations import adopt
 from nova0.host.virt.fake import FakeGuest
 from nova0.objects.network import in_piece
 from nova0.objects.states import PowerState

@@ -7,9 +7,9 @@ import pytest
 
 from nova0.clock import Moment
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.host.guests import adopt
 from nova0.host.guests.records import Records
 from nova0.host.guests.unassigned_guests import FILE, WINDOW_S, UnassignedGuests
+from nova0.host.operations import adopt
 from nova0.mesh.errors import NotAllowed, StoreMismatch
 from nova0.objects.host import UnassignedGuest
 from nova0.objects.network import in_piece

@@ -15,7 +15,7 @@ from nova0.controller.image.catalogue import ref, register_file
 from nova0.controller.scheduler.hosts import claims
 from nova0.host.compute import disk_errors
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.guests import adopt
+from nova0.host.operations import adopt
 from nova0.host.virt import fake
 from nova0.mesh.errors import NotAllowed, Unreachable
 from nova0.objects.errors import (

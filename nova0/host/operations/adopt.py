@@ -18,11 +18,11 @@ from oslo_config import cfg
 
 from nova0 import atomic_file
 from nova0.config import CONF, declare
-from nova0.host.guests import by_person
-from nova0.host.guests.delete import remove, remove_unassigned
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import Record
-from nova0.host.guests.start import start
+from nova0.host.operations import by_person
+from nova0.host.operations.delete import remove, remove_unassigned
+from nova0.host.operations.start import start
 from nova0.mesh.errors import StoreMismatch, Unreachable
 from nova0.native import let_others
 from nova0.objects.errors import NetworkError, StartRefused

@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 
 from nova0.host.guests.guests import OFF, Guests
-from nova0.host.guests.power_off import shut_down
 from nova0.host.guests.records import Record, checked_uuid
+from nova0.host.operations.power_off import shut_down
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import InstanceNotFound, NetworkError, StartRefused
 from nova0.objects.host import GuestInfo

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import checked_uuid
-from nova0.host.guests.start import start_with_permission
+from nova0.host.operations.start import start_with_permission
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState
 
