@@ -1,26 +1,30 @@
 """The metadata service at 169.254.169.254: one listener for each network, in that network's namespace.
 
 Who asks is known by network and source address (anti-spoofing holds it true). Answers come from this
-host's own records, so they go on while the controller is down. No mesh and no devices may enter.
+host's own records, so they go on while the controller is down. No devices may enter.
 """
 
 from __future__ import annotations
 
 import logging
 import os
+import re
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
 from gevent import pywsgi, socket
 from gevent.pool import Pool
 
+from nova0.mesh.errors import MeshError
 from nova0.objects import metadata
 from nova0.objects.instance import Instance
+from nova0.rpcapi.conductor import MOST_PASSWORD
 
 LOG = logging.getLogger(__name__)
 AT_ONCE = 64  # requests of one network worked on; more wait, so that a guest can't exhaust the host
 SLOW_S = 10.0  # a guest that says nothing for so long is hung up on
 SEED_BYTES = 512
+PASSWORD = [f"openstack/{version}/password" for version in metadata.OPENSTACK_VERSIONS]
 
 Lookup = Callable[[str, str], Instance | None]  # (network id, source address)
 
@@ -38,6 +42,7 @@ class MetadataServer:
 
     def __init__(self, host: str, lookup: Lookup, port: int = 80, address: str = "169.254.169.254") -> None:
         self.host, self._lookup, self._port, self._address = host, lookup, port, address
+        self.keep_password: Callable[[str, str], bool] = lambda uuid, encrypted: False  # set by who can keep one
         self._listeners: dict[str, _Server] = {}
         self.refused: dict[str, str] = {}  # network -> why it can't be listened for
 
@@ -64,6 +69,7 @@ class MetadataServer:
             self._application(network_id),
             handler_class=_Handler,
             spawn=Pool(AT_ONCE),
+            environ={"SERVER_NAME": self._address},  # else DNS is asked for it: ten seconds where none answers
             log=None,
             error_log=LOG,
         )
@@ -96,7 +102,10 @@ class MetadataServer:
     def _application(self, network_id: str) -> Callable[..., Iterable[bytes]]:
         def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
             instance = self._lookup(network_id, environ["REMOTE_ADDR"])
-            status, kind, body = answer(instance, environ["REQUEST_METHOD"], environ["PATH_INFO"])
+            if instance and environ["REQUEST_METHOD"] == "POST" and environ["PATH_INFO"].strip("/") in PASSWORD:
+                status, kind, body = self._posted(instance, environ["wsgi.input"].read(MOST_PASSWORD + 1))
+            else:
+                status, kind, body = answer(instance, environ["REQUEST_METHOD"], environ["PATH_INFO"])
             headers = [("Content-Type", kind), ("Content-Length", str(len(body)))]
             if status.startswith("405"):
                 headers.append(("Allow", "GET, HEAD"))
@@ -105,18 +114,27 @@ class MetadataServer:
 
         return application
 
+    def _posted(self, instance: Instance, body: bytes) -> tuple[str, str, bytes]:
+        encrypted = b"".join(body.split())
+        if len(body) > MOST_PASSWORD or not re.fullmatch(rb"[A-Za-z0-9+/=]+", encrypted):
+            return "400 Bad Request", "text/plain", b"a password is up to %d characters of base64\n" % MOST_PASSWORD
+        try:
+            if instance.encrypted_password or not self.keep_password(instance.uuid, encrypted.decode()):
+                return "409 Conflict", "text/plain", b"a password is kept already\n"
+        except MeshError:
+            return "503 Service Unavailable", "text/plain", b"it can't be kept now: try again\n"
+        return "200 OK", "text/plain", b""
+
 
 def answer(instance: Instance | None, method: str, path: str) -> tuple[str, str, bytes]:
     """Status, content type and body for one request of `instance` (None: nobody we know)."""
     path = "/".join(part for part in path.split("/") if part)
     if instance is None:
         return "404 Not Found", "text/plain", b"no server of this network has your address\n"
-    versions = metadata.OPENSTACK_VERSIONS
-    if path in [f"openstack/{version}/password" for version in versions]:
-        text = b"passwords set by guests are not kept by this cloud: use a key pair\n"
-        return "501 Not Implemented", "text/plain", text
     if method not in ("GET", "HEAD"):
         return "405 Method Not Allowed", "text/plain", b"metadata is read only\n"
+    if path in PASSWORD:
+        return "200 OK", "text/plain", instance.encrypted_password.encode()
     files = metadata.tree(instance, os.urandom(SEED_BYTES))
     if path in files:
         return "200 OK", _kind(path), files[path]
