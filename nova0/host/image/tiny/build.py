@@ -26,11 +26,13 @@ PROGRAMS = {  # where Debian has them (first that exists) -> where the guest has
     "bin/busybox": ("bin/busybox", "usr/bin/busybox"),
     "usr/sbin/dropbear": ("usr/sbin/dropbear",),
     "usr/bin/dropbearkey": ("usr/bin/dropbearkey",),
+    "usr/sbin/qemu-ga": ("usr/sbin/qemu-ga",),
     "sbin/mke2fs": ("sbin/mke2fs", "usr/sbin/mke2fs"),
 }
 PROPERTIES = {
     "hw_cdrom_bus": "virtio",  # the config drive as a read-only virtio disk: no IDE driver to wait for
     "hw_machine_type": "q35",  # emulated, it reaches its login line half a second before "pc"
+    "hw_qemu_guest_agent": "yes",
     "os_distro": "nova0-tiny",
     "os_command_line": "console=ttyS0 quiet cryptomgr.notests",
     "architecture": "x86_64",
@@ -64,7 +66,7 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None,
 
 def _build(work: Path, output_dir: Path, progress: Callable[[str], None], arch: str) -> Built:
     kernel_package = packages.kernel_package(arch)
-    names = packages.with_libraries(["busybox-static", "dropbear-bin", "e2fsprogs"])
+    names = packages.with_libraries(["busybox-static", "dropbear-bin", "e2fsprogs", "qemu-guest-agent"])
     progress(f"downloading {kernel_package} and {len(names)} packages")
     archives = packages.download([kernel_package, *names], work / "archives")
     progress("unpacking")
@@ -125,6 +127,7 @@ def _ramdisk(tree: Path, modules: Path) -> Ramdisk:
         guest.file(path, content.encode())
     for target, name in (("init", "init.sh"), ("etc/configure.sh", "configure.sh"), ("etc/dhcp.sh", "dhcp.sh")):
         guest.file(target, (GUEST / name).read_bytes(), 0o755)
+    guest.file("usr/sbin/chpasswd", (GUEST / "chpasswd.sh").read_bytes(), 0o755)
     guest.file("etc/stop.sh", (GUEST / "stop.sh").read_bytes(), 0o755)
     guest.file("etc/acpi/PWRF/00000080", b"#!/bin/sh\nexec /bin/poweroff\n", 0o755)
     return guest

@@ -10,6 +10,7 @@ EARLY = (
     "virtio_pci",
     "virtio_blk",
     "virtio_net",
+    "virtio_console",
     "virtio-rng",
     "button",
     "evdev",

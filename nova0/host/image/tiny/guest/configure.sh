@@ -72,6 +72,9 @@ fi
 passwords=-s
 grep -q '^root:\$' /etc/shadow && passwords=
 dropbear -r /etc/dropbear/ed25519 $passwords
+for port in /dev/vport*; do # the only one is the guest agent's
+  [ -e "$port" ] && qemu-ga --path "$port" --statedir /run >/dev/null 2>&1 &
+done
 address=$(ip -4 -o addr show dev "${first:-lo}" scope global | sed -n 's,.* inet \([0-9.]*\)/.*,\1,p' | head -n 1)
 uuid=$(sed -n 's/.*"uuid": *"\([^"]*\)".*/\1/p' /run/meta_data.json 2>/dev/null | head -n 1)
 said "data: $source; up after $(cut -d' ' -f1 /proc/uptime) s"
