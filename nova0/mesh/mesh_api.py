@@ -49,6 +49,17 @@ class Totals(msgspec.Struct, kw_only=True):
     stalls: Total
 
 
+class TaskReport(msgspec.Struct):
+    """A periodic task of an agent, and its last run that ended."""
+
+    agent: Annotated[str, Meta(max_length=256)]
+    name: Annotated[str, Meta(max_length=256)]
+    every_s: Seconds
+    ago_s: Seconds | None  # None: it has not run yet
+    took_s: Seconds
+    result: Annotated[str, Meta(max_length=256)]  # the text that it returned, "ok", or that it failed
+
+
 class MeshAPI(Surface):
     topic = "mesh"
     served_by = MEMBER
@@ -61,6 +72,10 @@ class MeshAPI(Surface):
     def describe(self) -> list[dict[str, Any]]:  # type: ignore[empty-body]
         """Every method offered there: its signature, arguments with types and units, time-outs in seconds, who may
         call it (nova0.mesh.calls.describing)."""
+
+    @call(allow=MEMBER, timeout=SHORT, repeatable=True)
+    def tasks(self) -> list[TaskReport]:  # type: ignore[empty-body]
+        """The periodic tasks of the agents there."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def cards(self) -> list[MemberReport]:  # type: ignore[empty-body]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import inspect
 import logging
-import random
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar, Token
 from functools import lru_cache
@@ -21,6 +20,7 @@ from greenlet import getcurrent
 
 from nova0 import log
 from nova0.mesh.calls.describing import described
+from nova0.mesh.calls.periodic import PeriodicTask
 from nova0.mesh.codec import MethodCodec, codecs_of, encode, fits
 from nova0.mesh.errors import (
     BadArguments,
@@ -153,6 +153,7 @@ class Dispatcher:
         self.node = node
         self.agents: dict[str, Surface] = {}
         self._methods: dict[tuple[str, str], Handler] = {}
+        self.tasks: dict[tuple[str, str], PeriodicTask] = {}
         self._timers: list[gevent.Greenlet] = []
         self._ticking = False
         self._followed: set[Role] = set()
@@ -221,7 +222,8 @@ class Dispatcher:
 
     def _start_timers(self, agent: Surface) -> None:
         for name, seconds in type(agent).timers().items():
-            self._timers.append(gevent.spawn(_tick, agent, name, seconds))
+            task = self.tasks[agent.topic, name] = PeriodicTask(agent, name, seconds)
+            self._timers.append(gevent.spawn(task.keep_running))
 
     def describe(self) -> list[dict[str, Any]]:
         """One plain mapping per method, for people and programs."""
@@ -345,13 +347,3 @@ def hear(handler: Handler, running: RunningCall, body: bytes | msgspec.Raw) -> N
             log.request.reset(about)
         _running.reset(token)
     handler.tally.took(monotonic() - started)
-
-
-def _tick(agent: Surface, name: str, seconds: float) -> None:
-    gevent.sleep(random.uniform(0, seconds))  # noqa: S311  (spread, not secrecy)
-    while True:
-        try:
-            getattr(agent, name)()
-        except Exception:  # one failing run never stops the next
-            LOG.exception("%s: timer %s failed; next run in %s s", type(agent).__name__, name, seconds)
-        gevent.sleep(seconds)

@@ -14,7 +14,7 @@ from nova0.mesh.cluster.machine_key_rotation import MachineKeyRotation
 from nova0.mesh.cluster.signer_rotation import SignerRotation
 from nova0.mesh.errors import BadArguments, NotAllowed
 from nova0.mesh.membership.peer import Peer
-from nova0.mesh.mesh_api import LinkReport, MeshAPI, Totals
+from nova0.mesh.mesh_api import LinkReport, MeshAPI, TaskReport, Totals
 from nova0.mesh.metrics.telemetry import Telemetry
 from nova0.mesh.trust import operators
 from nova0.mesh.trust.certificate import Certificate, Chain, Trust
@@ -43,6 +43,9 @@ class MeshAgent(MeshAPI):
 
     def describe(self) -> list[dict[str, Any]]:
         return self._telemetry.dispatcher.describe()
+
+    def tasks(self) -> list[TaskReport]:
+        return [task.report() for task in self._telemetry.dispatcher.tasks.values()]
 
     def cards(self) -> list[MemberReport]:
         return [self._this.report(), *self._roster.member_reports()]
