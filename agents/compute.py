@@ -1,6 +1,6 @@
 """The compute agent: runs servers on this machine.
 
-Read here what a compute host answers and does on a timer; how each step is done is in nova0/host/compute,
+Read here what a compute host answers and does on a timer; how each step is done is in nova0/host/operations,
 one file an operation.
 """
 
@@ -12,13 +12,17 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.operations import adopt, by_person, delete, power_off, prepare, start
+from nova0.host.operations import adopt, by_person, delete, disks, interfaces, power_off, prepare, running, start
+from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.errors import BadArguments
+from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
+from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.host import GuestInfo, HeldGuest, HostState
+from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, whole
+from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
 from nova0.rpcapi.compute import ComputeAPI
 
 LOG = logging.getLogger(__name__)
@@ -38,15 +42,18 @@ declare(
 class ComputeAgent(ComputeAPI):
     def __init__(self, machine: ComputeHost) -> None:
         self.machine, self._guests = machine, machine.guests
+        self._files = Files(machine.bus)
 
     # the life of a server
 
     def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
-        try:
-            views = [whole([piece]) for piece in networks]
-        except ValueError as error:
-            raise BadArguments(f"{self._guests.host}: networks: {error}") from error
-        return prepare.prepare(self._guests, instance, views, self.machine.bus.progress)
+        return prepare.prepare(self._guests, instance, self._views(networks), self.machine.bus.progress)
+
+    def redefine(self, instance: Instance, networks: list[NetworkPiece]) -> None:
+        prepare.redefine(self._guests, instance, self._views(networks))
+
+    def cache_image(self, image: ImageRef) -> None:
+        prepare.cache_image(self._guests, image, self.machine.bus.progress)
 
     def start(self, uuid: str, generation: int) -> GuestInfo:
         return start.start(self._guests, uuid, generation)
@@ -62,6 +69,37 @@ class ComputeAgent(ComputeAPI):
 
     def unpause(self, uuid: str, generation: int) -> GuestInfo:
         return power_off.unpause(self._guests, uuid, generation)
+
+    def suspend(self, uuid: str, generation: int) -> GuestInfo:
+        return power_off.suspend(self._guests, uuid, generation)
+
+    def hand_over(self, uuid: str, generation: int, shutdown_timeout_s: float) -> None:
+        power_off.hand_over(self._guests, uuid, generation, shutdown_timeout_s)
+
+    def export_disk(self, uuid: str, generation: int, disk: str, copy: str) -> str:
+        return disks.export(self._guests, uuid, generation, disk, copy)
+
+    def offer_disk(self, uuid: str, copy: str, peer: str) -> FileOffer:
+        return disks.offer(self._guests, self._files, uuid, copy, peer)
+
+    def receive_disk(self, instance: Instance, disk_format: str, offer: FileOffer | None) -> None:
+        progress = current_call().progress  # it is called from the greenlets of the stream
+        disks.receive(self._guests, self._files, instance, disk_format, offer, progress)
+
+    def drop_disk(self, uuid: str, generation: int, disk: str) -> None:
+        disks.drop(self._guests, uuid, generation, disk)
+
+    def attach_interface(self, uuid: str, generation: int, port_id: str) -> None:
+        interfaces.attach(self._guests, uuid, generation, port_id)
+
+    def detach_interface(self, uuid: str, generation: int, port: Port) -> None:
+        interfaces.detach(self._guests, uuid, generation, port)
+
+    def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
+        running.set_admin_password(self._guests, uuid, generation, password)
+
+    def trigger_crash_dump(self, uuid: str, generation: int) -> None:
+        running.trigger_crash_dump(self._guests, uuid, generation)
 
     def update_metadata(self, instance: Instance) -> None:
         self._guests.update_metadata(instance)
@@ -88,6 +126,9 @@ class ComputeAgent(ComputeAPI):
 
     def inspect(self, uuid: str) -> GuestInfo | None:
         return self._guests.inspect(uuid)
+
+    def diagnostics(self, uuid: str) -> Diagnostics:
+        return running.diagnostics(self._guests, uuid)
 
     def guests(self) -> list[GuestInfo]:
         return self._guests.all()
@@ -120,6 +161,16 @@ class ComputeAgent(ComputeAPI):
         if not self.machine.adoption.resumes:  # what a reboot ended would be told as stopped, and stay so
             self.machine.tell(lambda: adopt.reconcile(self._guests))
 
+    @every(600)
+    def poll_bandwidth_usage(self) -> None:
+        """Report what guests sent and received."""
+        self.machine.tell(lambda: running.report_bandwidth(self._guests))
+
+    @every(300)
+    def run_pending_deletes(self) -> None:
+        """Remove what is left of guests whose delete was cut short."""
+        adopt.finish_deletes(self._guests)
+
     @every(2400)
     def run_image_cache_manager_pass(self) -> None:
         """Remove base images no server here is made of and nobody asked for lately."""
@@ -130,3 +181,9 @@ class ComputeAgent(ComputeAPI):
             LOG.warning("image cache: not cleaned: guests without a record may need any image: %s", unrecorded)
             return
         self.machine.images.age(self._guests.images_in_use(), CONF.remove_unused_original_minimum_age_seconds)
+
+    def _views(self, networks: list[NetworkPiece]) -> list[NetworkView]:
+        try:
+            return [whole([piece]) for piece in networks]
+        except ValueError as error:
+            raise BadArguments(f"{self._guests.host}: networks: {error}") from error

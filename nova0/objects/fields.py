@@ -58,6 +58,8 @@ GuestName = Annotated[str, Meta(pattern=r"\A(?:[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za
 # ids; a path part is no ".", no ".." and holds no "/"
 Uuid = Annotated[str, Meta(pattern=_whole(_UUID), max_length=36)]
 PathPart = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9][A-Za-z0-9._-]*\Z", max_length=128)]
+DiskId = Annotated[str, Meta(pattern=r"\A[0-9a-f]*\Z", max_length=32)]  # "": the first disk of a server
+Base64 = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9+/=]*\Z", max_length=65535)]
 # where a list in pages goes on: a network, and the port that was last, or "~" past its ports
 PageMark = Annotated[str, Meta(pattern=_whole(rf"(?:{_UUID} (?:{_UUID}|~)?)?"), max_length=73)]
 Sha512 = Annotated[str, Meta(pattern=r"\A[0-9a-fA-F]*\Z", max_length=128)]
@@ -94,6 +96,9 @@ Vni = Annotated[int, Meta(ge=1, le=(1 << 24) - 1)]  # a VXLAN network's number h
 Count = Annotated[int, Meta(ge=0, le=(1 << 31) - 1)]
 Size = Annotated[int, Meta(ge=0, le=1 << 48)]  # MiB, GiB or bytes
 Generation = Annotated[int, Meta(ge=0, le=(1 << 62) - 1)]
+# A server that gets another guest goes on at the next multiple of this generation. So a store from before that, out of
+# a backup, does not catch up by counting, and can't have the new disk dropped.
+EPOCH = 10_000
 Ratio = Annotated[float, Meta(ge=0, le=1e6)]  # bounds refuse NaN too
 Measure = Annotated[float, Meta(ge=-1e18, le=1e18)]
 Seconds = Annotated[float, Meta(ge=0, le=1e7)]  # seconds

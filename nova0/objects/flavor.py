@@ -24,7 +24,7 @@ class Flavor(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     is_public: bool = True
     disabled: bool = False
     description: Free | None = None
-    extra_specs: dict[Short, Free] = {}  # for the scheduler; nothing on a host is made of them
+    extra_specs: dict[Short, Free] = {}  # for the scheduler; a host reads those of objects.numa
 
     @property
     def disk_gb(self) -> int:

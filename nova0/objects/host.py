@@ -11,6 +11,7 @@ from nova0.objects.fields import (
     AddressOrNone,
     Count,
     Described,
+    DiskId,
     Generation,
     HostName,
     Instant,
@@ -92,6 +93,7 @@ class GuestInfo(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     leased: bool = False  # was started with the controller's permission
     reason: Line = ""  # why it does not run though nobody asked for that, with the way out; "" where there is none
     by_person: bool = False  # a person at the host wished that it runs, or that it is off, and the store may not know
+    disk: DiskId = ""  # the root disk that it was last defined with
 
 
 class UnassignedGuest(msgspec.Struct, frozen=True, kw_only=True):

@@ -23,6 +23,10 @@ class ImageRef(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     kernel: ImageRef | None = None  # resolved from properties kernel_id / ramdisk_id
     ramdisk: ImageRef | None = None
 
+    def parts(self) -> list[ImageRef]:
+        """Itself, and its kernel and ramdisk where it has them."""
+        return [part for part in (self, self.kernel, self.ramdisk) if part]
+
 
 class ImageHolders(msgspec.Struct, frozen=True, kw_only=True):
     """Where an image's bytes can be had. `digest`: of `mesh.streams.files`, over `size` bytes."""

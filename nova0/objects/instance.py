@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from nova0.objects.fields import Count, Generation, GuestName, Instant, Name, Text, Uuid, Word
+from nova0.objects.fields import Base64, Count, DiskId, Generation, GuestName, Instant, Mac, Name, Text, Uuid, Word
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
@@ -21,6 +21,13 @@ class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     type: Word = "ssh"
 
 
+class Rescue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """What a server boots from while it is rescued: a disk of its own, made of that image."""
+
+    image: ImageRef
+    disk: DiskId
+
+
 class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The part of a ServerSpec that a host needs, too: what stands here reaches the host with its Instance."""
 
@@ -29,6 +36,17 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     keypair: Keypair | None = None
     config_drive: bool = False
     launch_index: Count = 0  # its place among those made by one request, from 0
+    disk: DiskId = ""  # which of the server's files is its root disk: a rebuild or a move makes another
+    rescue: Rescue | None = None
+    files: dict[Name, Base64] = {}  # its personality: path in the guest -> content
+
+    @property
+    def image_properties(self) -> dict[str, str]:
+        return self.image.properties if self.image else {}
+
+    def image_says(self, name: str) -> bool:
+        """Whether that property of its image is true."""
+        return self.image_properties.get(name, "").lower() in ("yes", "true", "1", "on")
 
     def for_host(self) -> dict[str, Any]:
         """These fields, and none that a class made of this one adds: for its Instance."""
@@ -36,9 +54,8 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Instance(GuestSpec, frozen=True, kw_only=True, gc=False):
-    """One server. `generation` grows when it is placed elsewhere, rebooted hard or deleted; a host refuses lower ones
-    than it has seen (Stale). What comes with it is as it was when the server was made (GuestSpec) or is now (ports).
-    """
+    """One server. `generation` grows whenever its place or what it is made of may change; a host refuses lower ones
+    than it has seen (Stale), and defines the guest again before it starts one of a lower generation."""
 
     uuid: Uuid
     generation: Generation
@@ -51,6 +68,8 @@ class Instance(GuestSpec, frozen=True, kw_only=True, gc=False):
     metadata: dict[str, str] = {}  # properties that its user gave it
     security_groups: tuple[Name, ...] = ()
     admin_password: str | None = None  # for the config drive; a host keeps it nowhere else
+    encrypted_password: Base64 = ""  # that only the owner of its key can read
+    device_tags: dict[Mac, Name] = {}
     availability_zone: Name = "nova"
     reservation_id: Word = ""
     created_at: Instant = 0.0  # seconds since the epoch, for show

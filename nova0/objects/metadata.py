@@ -13,8 +13,11 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from nova0.objects import numa
 from nova0.objects.instance import Instance
 from nova0.objects.network import FixedIpv4, FixedIpv6, Port
+
+MOST_VCPUS = 4096  # more than a hypervisor gives a guest
 
 # versions of both forms are those that Nova serves (nova.api.metadata.base); guests choose the newest they know
 LATEST = "latest"
@@ -61,7 +64,7 @@ def tree(instance: Instance, random_seed: bytes | None = None) -> dict[str, byte
 
 def openstack_tree(instance: Instance, random_seed: bytes | None = None) -> dict[str, bytes]:
     """The part of `tree` below openstack/."""
-    files: dict[str, bytes] = {}
+    files = {f"openstack/content/{n:04}": _decoded(text) for n, text in enumerate(instance.files.values())}
     user_data = _user_data(instance)
     for version in OPENSTACK_VERSIONS:
         root = f"openstack/{version}"
@@ -103,6 +106,8 @@ def openstack_meta_data(instance: Instance, version: str, random_seed: bytes | N
     }
     if instance.metadata:
         data["meta"] = instance.metadata
+    if instance.files:
+        data["files"] = [{"path": path, "content_path": f"/content/{n:04}"} for n, path in enumerate(instance.files)]
     if instance.keypair is not None:
         key = instance.keypair
         data["public_keys"] = {key.name: key.public_key}
@@ -112,9 +117,14 @@ def openstack_meta_data(instance: Instance, version: str, random_seed: bytes | N
     if version >= "2015-10-15":
         data["project_id"] = instance.project_id
     if version >= "2016-06-30":
-        data["devices"] = []  # only tagged devices are listed; there are no device tags yet
+        data["devices"] = [
+            {"type": "nic", "bus": "none", "address": "none", "mac": port.mac, "tags": [instance.device_tags[port.mac]]}
+            for port in instance.ports
+            if port.mac in instance.device_tags
+        ]
     if version >= "2020-10-14":
-        data["dedicated_cpus"] = []
+        dedicated = numa.wanted(instance.flavor, instance.image_properties).dedicated
+        data["dedicated_cpus"] = list(range(min(instance.flavor.vcpus, MOST_VCPUS))) if dedicated else []
     return data
 
 
@@ -213,12 +223,14 @@ def _network(index: int, port: Port, address: FixedIpv4 | FixedIpv6) -> dict[str
 
 
 def _user_data(instance: Instance) -> bytes | None:
-    if not instance.user_data:
-        return None
+    return _decoded(instance.user_data) if instance.user_data else None
+
+
+def _decoded(text: str) -> bytes:
     try:
-        return base64.b64decode(instance.user_data)
+        return base64.b64decode(text)
     except ValueError:  # not base64, or not even ASCII
-        return instance.user_data.encode()  # checked at the API's edge; never keep a guest from its own words
+        return text.encode()  # checked at the API's edge; never keep a guest from its own words
 
 
 def _flat(directory: Mapping[str, Any], above: str = "") -> dict[str, str]:

@@ -61,6 +61,11 @@ class FixedIpv6(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="
     dns: tuple[Ipv6, ...] = ()
 
 
+def tap_name(port_id: str) -> str:
+    """Name of a port's device on its host. Linux takes 15 characters (IFNAMSIZ), which go for all names here."""
+    return "n0t" + port_id.replace("-", "")[:11]
+
+
 class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A server's place on a network. Addresses, MAC and rules are as the store has them."""
 
@@ -77,8 +82,7 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def tap(self) -> str:
-        """Name of its device on the host. Linux takes 15 characters (IFNAMSIZ), which go for all names here."""
-        return "n0t" + self.id.replace("-", "")[:11]
+        return tap_name(self.id)
 
     @property
     def ipv4(self) -> tuple[str, ...]:

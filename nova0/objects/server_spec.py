@@ -9,7 +9,7 @@ from nova0.objects.instance import GuestSpec
 
 
 class ServerSpec(GuestSpec, frozen=True, kw_only=True, gc=False):
-    """What was asked for: written when the server is made and when its user changes it, never by what happens to it.
+    """What was asked for: written when the server is made and by what changes it, as a rebuild or a resize.
 
     The API makes it of a request, the store keeps it as JSON in one column (`InstanceRow.spec`), the scheduler
     chooses a host by it (`scheduler.request.Request`). What a host needs of it, and no more, is in GuestSpec. An
@@ -29,3 +29,8 @@ class ServerSpec(GuestSpec, frozen=True, kw_only=True, gc=False):
     disk_config: Short = "MANUAL"  # or "AUTO"
     access_ip_v4: Short | None = None
     access_ip_v6: Short | None = None
+
+    def tags_by_position(self) -> dict[int, str]:
+        """Device tags of its interfaces, by the position of the port."""
+        asked = self.requested_networks if isinstance(self.requested_networks, list) else []
+        return {position: one["tag"] for position, one in enumerate(asked) if one.get("tag")}

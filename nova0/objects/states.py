@@ -45,6 +45,24 @@ class TaskState(StrEnum):
     SUSPENDING = "suspending"
     RESUMING = "resuming"
     DELETING = "deleting"
+    SOFT_DELETING = "soft-deleting"
+    RESTORING = "restoring"
+    REBUILDING = "rebuilding"
+    RESCUING = "rescuing"
+    UNRESCUING = "unrescuing"
+    UPDATING_PASSWORD = "updating_password"  # noqa: S105 - a state
+    IMAGE_SNAPSHOT = "image_snapshot"
+    IMAGE_BACKUP = "image_backup"
+    IMAGE_UPLOADING = "image_uploading"
+    SHELVING = "shelving"
+    SHELVING_IMAGE_UPLOADING = "shelving_image_uploading"
+    SHELVING_OFFLOADING = "shelving_offloading"
+    UNSHELVING = "unshelving"
+    RESIZE_PREP = "resize_prep"
+    RESIZE_MIGRATING = "resize_migrating"
+    RESIZE_FINISH = "resize_finish"
+    RESIZE_CONFIRMING = "resize_confirming"
+    RESIZE_REVERTING = "resize_reverting"
 
 
 class PowerState(IntEnum):
@@ -75,7 +93,14 @@ _STATUS = {
 
 _SOFT_REBOOT = {TaskState.REBOOTING, TaskState.REBOOT_PENDING, TaskState.REBOOT_STARTED}
 _HARD_REBOOT = {TaskState.REBOOTING_HARD, TaskState.REBOOT_PENDING_HARD, TaskState.REBOOT_STARTED_HARD}
-
+STATUS_OF_TASK: dict[str | None, str] = {  # whatever the vm_state
+    TaskState.REBUILDING: "REBUILD",
+    TaskState.UPDATING_PASSWORD: "PASSWORD",
+    TaskState.RESIZE_PREP: "RESIZE",
+    TaskState.RESIZE_MIGRATING: "RESIZE",
+    TaskState.RESIZE_FINISH: "RESIZE",
+    TaskState.RESIZE_REVERTING: "REVERT_RESIZE",
+}
 
 # What only its host can confirm: shown as UNKNOWN where that host was evicted from the cluster.
 AT_ITS_HOST = frozenset(
@@ -92,4 +117,4 @@ def status(vm_state: str, task_state: str | None) -> str:
         task_state in _HARD_REBOOT
     ):
         return "HARD_REBOOT"
-    return _STATUS.get(VmState(vm_state), "UNKNOWN")
+    return STATUS_OF_TASK.get(task_state) or _STATUS.get(VmState(vm_state), "UNKNOWN")

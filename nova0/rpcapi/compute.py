@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
-from nova0.objects.fields import Count, Generation, Line, Name, PathPart, Seconds, Uuid, Word
+from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.fields import Count, DiskId, Generation, Line, Name, PathPart, Seconds, Uuid, Word
 from nova0.objects.host import GuestInfo, HeldGuest, HostState
+from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece
+from nova0.objects.network import NetworkPiece, Port
 
 
 class ComputeAPI(Surface):
@@ -27,7 +30,7 @@ class ComputeAPI(Surface):
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def start(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
-        """Start a prepared or stopped guest, with the conductor's permission (`ConductorAPI.may_start`),
+        """Start a prepared, stopped or suspended guest, with the conductor's permission (`ConductorAPI.may_start`),
         and only within the lease granted. A running guest is left as it is.
         Raises Stale, InstanceNotFound, StartRefused, NetworkError, DriverError."""
 
@@ -50,6 +53,63 @@ class ComputeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER)
     def unpause(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
         """Let them run on. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
+
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def suspend(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
+        """Save its memory on the host and stop it; `start` resumes. Raises as `pause`."""
+
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def hand_over(self, uuid: Uuid, generation: Generation, shutdown_timeout_s: Seconds) -> None:
+        """As `stop`, where there is a guest. From then on only the controller starts it, no person at the host: it may
+        run elsewhere. Raises Stale, DriverError."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def cache_image(self, image: ImageRef) -> None:
+        """Fetch an image with its kernel and ramdisk. Progress as `prepare`. Raises NoSpace, ImageUnusable."""
+
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def redefine(self, instance: Instance, networks: list[NetworkPiece]) -> None:
+        """As `prepare`, around a root disk that must be here. A guest that runs loses its power."""
+
+    @call(timeout=LONG, allow=CONTROLLER)
+    def export_disk(self, uuid: Uuid, generation: Generation, disk: DiskId, copy: DiskId) -> Word:  # type: ignore[empty-body]
+        """Make a copy of the root disk that needs no base image; returns its format. A running guest runs on, and is
+        quiesced where its agent answers. Raises Stale, InstanceNotFound, NoSpace, DriverError, NotSupported."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def offer_disk(self, uuid: Uuid, copy: DiskId, peer: Name) -> FileOffer:  # type: ignore[empty-body]
+        """Let that host fetch such a copy, once. Raises DriverError."""
+
+    @call(timeout=LONG, allow=CONTROLLER)
+    def receive_disk(self, instance: Instance, disk_format: Word, offer: FileOffer | None) -> None:
+        """Make a copy the root disk `instance.disk`, grown to its flavor. Without an offer it is one that was exported
+        here. Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
+
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def drop_disk(self, uuid: Uuid, generation: Generation, disk: DiskId) -> None:
+        """Remove that disk or copy, and end what calls of lower generations still do. Never Stale: ids of disks are not
+        used again. Raises DriverError."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
+    def attach_interface(self, uuid: Uuid, generation: Generation, port_id: Uuid) -> None:
+        """Give the guest that port, if the store says that it is the server's (`ConductorAPI.instance`).
+        Raises Stale, InstanceNotFound, NetworkError, DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def detach_interface(self, uuid: Uuid, generation: Generation, port: Port) -> None:
+        """Take it away; its tap is gone also where the guest does not let go. Raises as `attach_interface`."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
+    def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
+        """By the guest agent, for the image's os_admin_user or root. Raises as `pause`."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def trigger_crash_dump(self, uuid: Uuid, generation: Generation) -> None:
+        """Send the guest a non-maskable interrupt. Raises as `pause`."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def diagnostics(self, uuid: Uuid) -> Diagnostics:  # type: ignore[empty-body]
+        """The guest's counters. Raises InstanceNotFound, DriverError, NotSupported."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def delete(self, uuid: Uuid, generation: Generation) -> None:

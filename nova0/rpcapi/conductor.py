@@ -7,12 +7,14 @@ from typing import Annotated
 from msgspec import Meta
 
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
-from nova0.objects.fields import Count, Generation, Line, PageMark, Uuid
+from nova0.objects.diagnostics import Nics
+from nova0.objects.fields import Base64, Count, Generation, Line, PageMark, Uuid
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPieces
 from nova0.objects.states import PowerState
 
+MOST_PASSWORD = 2048  # characters of an encrypted password in base64: enough for RSA of 8192 bits
 MOST_GUESTS = 20_000  # of one host; ten thousand are tried (tests/unit/host/test_scale.py)
 
 
@@ -31,6 +33,19 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def report(self, state: HostState) -> None:
         """The calling host's capacity, at its start and whenever it changes."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def instance(self, uuid: Uuid) -> Instance:  # type: ignore[empty-body]
+        """That instance as it is now. Raises InstanceNotFound unless it is placed on the calling host."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def password_posted(self, uuid: Uuid, encrypted: Base64) -> Base64:  # type: ignore[empty-body]
+        """A guest left its encrypted password. Returns the one that is kept: the first stays until its user clears it.
+        Raises as `instance`, BadArguments."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def report_bandwidth(self, uuid: Uuid, nics: Nics) -> None:
+        """The counters of a guest's interfaces; ignored unless it is placed on the calling host."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def instances_after(self, number: int) -> list[Instance]:  # type: ignore[empty-body]

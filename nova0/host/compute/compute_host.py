@@ -27,6 +27,7 @@ from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.host.operations.adopt import Adoption
+from nova0.host.operations.running import keep_posted_password
 from nova0.host.virt.driver_loader import load_driver
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable
@@ -175,8 +176,10 @@ class ComputeHost:
         try:
             ownership.passage(s.state_dir / "images")
             self.images.open(owner, self.driver.formats)
-            owner.folder(s.state_dir / "instances")
-            owner.everything(s.state_dir / "instances")
+            ownership.passage(s.state_dir / "instances")
+            for folder in (s.state_dir / "instances").iterdir():
+                if folder.is_dir() and not folder.is_symlink():
+                    owner.everything(folder)
         except OSError as error:
             raise DriverError(
                 f"{self.host}: the files of its guests: {error}: mend the rights of {s.state_dir}"
@@ -196,7 +199,9 @@ class ComputeHost:
         return LinuxNetworkDriver(self.host, s.cluster_id, s.state_dir, s.tunnel_address, guest_nat=CONF.guest_nat)
 
     def _metadata_server(self) -> MetadataServer:
-        return MetadataServer(self.host, lambda network, address: self.guests.instance_at(network, address))
+        server = MetadataServer(self.host, lambda network, address: self.guests.instance_at(network, address))
+        server.keep_password = lambda uuid, encrypted: keep_posted_password(self.guests, uuid, encrypted)
+        return server
 
     def _members(self) -> frozenset[str]:
         """Addresses of the cluster's machines as known here, also of those that are silent."""

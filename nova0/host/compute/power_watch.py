@@ -42,6 +42,10 @@ class PowerWatch:
     def heard(self, event: GuestEvent) -> None:
         """In the loop; does not block."""
         self._guests.notify(event.uuid)
+        if event.kind == "paused" and self._guests.locks.held(
+            event.uuid
+        ):  # the copy of its disk may have filled the host
+            self._disk_errors.look_after(event.uuid)
         if not self._guests.locks.held(event.uuid) and self._waiting.qsize() < MOST:
             self._waiting.put(event.uuid)
 

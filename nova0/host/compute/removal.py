@@ -7,6 +7,7 @@ is told. Guests go first: what they stand on stays while one of them could not b
 from __future__ import annotations
 
 import os
+import shutil
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -43,6 +44,7 @@ class Removal:
     def remove(self) -> list[str]:
         """A line for each thing removed. Raises DriverError, NetworkError; can be repeated."""
         removed = self._driver().sweep()
+        shutil.rmtree(self.state_dir / "images" / "_transfers", ignore_errors=True)  # copies of their disks
         if self.network_driver == "linux":
             from nova0.host.network.linux import LinuxNetworkDriver
 

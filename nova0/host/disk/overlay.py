@@ -23,7 +23,7 @@ def make(path: Path, base: Path | None, base_format: str, size_gb: int) -> bool:
     if base is None and not size:
         raise DriverError(f"making disk {path.name}: a server without an image needs a flavor with a root disk")
     if base is not None:
-        virtual = _stands_alone(base, base_format)
+        virtual = stands_alone(base, base_format)
         if size and virtual > size:
             raise DriverError(
                 f"making disk {path.name}: the image needs {virtual / GIB:.1f} GiB, the flavor gives {size_gb}: "
@@ -42,10 +42,10 @@ def make(path: Path, base: Path | None, base_format: str, size_gb: int) -> bool:
 
 def virtual_size(path: Path, disk_format: str) -> int:
     """Bytes a guest would see. The format is said, never guessed: a guest may write a qcow2 header."""
-    return int(_info(path, disk_format)["virtual-size"])
+    return int(info(path, disk_format)["virtual-size"])
 
 
-def _stands_alone(base: Path, disk_format: str) -> int:
+def stands_alone(base: Path, disk_format: str) -> int:
     """Bytes a guest would see. An image may name other files of this host as its backing or data file, which a
     guest would read, or be none that QEMU should open: ImageUnusable."""
     try:
@@ -53,20 +53,21 @@ def _stands_alone(base: Path, disk_format: str) -> int:
             virtual = inspection.inspect(file.fileno(), disk_format)
     except BadFormat as error:
         raise ImageUnusable(f"making a disk: {error}") from None
-    info = _info(base, disk_format)
-    elsewhere = info.get("backing-filename") or info.get("format-specific", {}).get("data", {}).get("data-file")
+    found = info(base, disk_format)
+    elsewhere = found.get("backing-filename") or found.get("format-specific", {}).get("data", {}).get("data-file")
     if elsewhere:
         raise ImageUnusable(f"making a disk: the image refers to another file ({elsewhere}): upload it flattened")
-    return max(virtual or 0, int(info["virtual-size"]))
+    return max(virtual or 0, int(found["virtual-size"]))
 
 
 def backing(path: Path) -> Path | None:
     """The image under a guest's disk; None where there is none."""
-    name = _info(path, "qcow2").get("full-backing-filename")
+    name = info(path, "qcow2").get("full-backing-filename")
     return Path(name) if name else None
 
 
-def _info(path: Path, disk_format: str) -> dict:
+def info(path: Path, disk_format: str) -> dict:
+    """What `qemu-img info` says. Raises DriverError."""
     out = _run(["qemu-img", "info", "-U", "-f", disk_format, "--output=json", str(path)], f"reading disk {path.name}")
     return json.loads(out)
 

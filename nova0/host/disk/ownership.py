@@ -66,10 +66,12 @@ def ours() -> Owner:
 
 
 def passage(path: Path) -> None:
-    """A folder that others pass through and can't list. Raises OSError."""
+    """A folder that others pass through, and can neither list nor put a link into. Raises OSError."""
     path.mkdir(parents=True, exist_ok=True, mode=PASSAGE)
     if stat.S_IMODE(path.stat().st_mode) != PASSAGE:
         path.chmod(PASSAGE)
+    if os.geteuid() == 0 and path.stat().st_uid:
+        os.chown(path, 0, 0)
 
 
 def close_socket(path: Path) -> bool:

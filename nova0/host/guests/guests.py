@@ -1,7 +1,7 @@
 """The guests of this host and what they are made with: what every operation on one shares.
 
 Generation checks, per-instance locks, what is known of a guest. Each operation has a file of its own
-(prepare, start, power_off, delete); no operation's steps may enter here.
+(nova0/host/operations); no operation's steps may enter here.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ class Guests:
         store_mismatch: Callable[[], str] = lambda: "",
     ) -> None:
         self.host, self.directory = host, state_dir / "instances"
+        self.transfers = state_dir / "images" / "_transfers"  # copies of disks on their way
         self.driver, self.networks, self.images, self.records = driver, networks, images, records
         self.conductor, self.store_mismatch = conductor, store_mismatch
         self.unassigned = UnassignedGuests(records)
@@ -105,8 +106,8 @@ class Guests:
 
     def image_ids(self, instance: Instance) -> set[str]:
         """Images this instance is made of."""
-        image = instance.image
-        return {part.id for part in (image, image and image.kernel, image and image.ramdisk) if part}
+        images = (instance.image, instance.rescue.image if instance.rescue else None)
+        return {part.id for image in images if image for part in image.parts()}
 
     def info(self, uuid: str, found: Found | None = None) -> GuestInfo:
         """What is there now; NOSTATE for an instance without a guest."""
@@ -126,6 +127,7 @@ class Guests:
             leased=bool(record and record.leased),
             reason=one_line(f"{self.host}: {reason}")[:MOST_REASON] if reason else "",
             by_person=by_person,
+            disk=record.instance.disk if record else "",
         )
 
     def inspect(self, uuid: str) -> GuestInfo | None:
@@ -178,6 +180,7 @@ class Guests:
     def inventory(self) -> dict[str, list[str]]:
         """See ComputeAPI.inventory."""
         disks = [path.name for path in self.directory.iterdir()] if self.directory.is_dir() else []
+        disks += [path.name for path in self.transfers.glob("*")]
         return {
             "guests": sorted(found.uuid for found in self.driver.found()),
             "disks": sorted(disks),
@@ -189,8 +192,19 @@ class Guests:
         """Replace the metadata that the guest is shown. Raises Stale, InstanceNotFound."""
         with self.work_on(instance.uuid, instance.generation):
             record = self.record(instance.uuid, instance.generation)
+            self.unplug_others(record, instance)
             record.instance = instance
             self.records.keep(record)
+
+    def unplug_others(self, record: Record, instance: Instance) -> None:
+        """Before a record names that instance: taps that it would name no more could never be found again."""
+        for port_id in {port.id for port in record.instance.ports} - {port.id for port in instance.ports}:
+            self.unplug(record.uuid, port_id)
+
+    def unplug(self, uuid: str, port_id: str) -> None:
+        """A port that this instance had; unless another one here has it by now."""
+        if all(port.id != port_id for one in self.records.all() if one.uuid != uuid for port in one.instance.ports):
+            self.networks.unplug(port_id)
 
     def instance_at(self, network_id: str, address: str) -> Instance | None:
         """The instance with that address on that network, for the metadata service."""
@@ -203,7 +217,7 @@ class Guests:
         return {port.network_id for record in self.records.all() for port in record.instance.ports}
 
     def images_in_use(self) -> set[str]:
-        return {image_id for record in self.records.all() for image_id in self.image_ids(record.instance)}
+        return {id for one in self.records.all() for id in (*self.image_ids(one.instance), *one.bases.values())}
 
     def unrecorded(self) -> list[str]:
         """Guests found here without a record: what they are made of is not known."""

@@ -36,6 +36,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     run: bool = False  # was last asked to run, for resuming after the machine's own restart
     by_person: bool = False  # asked by a person at this machine, and the controller has not decided since
     started_at: float | None = None  # seconds since the epoch, for show
+    bases: dict[str, str] = {}  # disk -> the image under it, for disks that are here though `instance` names another
 
     @property
     def uuid(self) -> str:

@@ -111,7 +111,7 @@ def adopt(guests: Guests, resume: bool = False) -> None:
         _alone(guests, instance.uuid, "take up", partial(_take_up, guests, instance))
     if resume:
         for record in guests.records.all():
-            if record.run and not guests.records.deleted_at_generation(record.uuid):
+            if record.run and guests.records.deleted_at_generation(record.uuid) < record.generation:
                 again = partial(_start_again, guests, record)
                 if record.by_person and record.uuid in placed:  # the store may not have heard that it is to run
                     again = partial(by_person.start, guests, record.uuid)
@@ -213,6 +213,7 @@ def _take_up(guests: Guests, instance: Instance) -> None:
         elif (
             known is not None and instance.generation >= known.generation and instance != _without_rules(known.instance)
         ):
+            guests.unplug_others(known, instance)
             known.instance, known.generation = instance, instance.generation
             guests.records.keep(known)
 

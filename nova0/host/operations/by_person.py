@@ -1,7 +1,7 @@
 """Start and stop a guest on the word of a person at this machine, whether or not a controller answers.
 
-No permission is asked for: a guest that ran here is run nowhere else until its server is deleted, or this host was
-evicted. What was wished is remembered, and reported with each comparison until the controller decides again.
+No permission is asked for: a guest that ran here is run nowhere else until it was handed over or deleted, or this
+host was evicted. What was wished is remembered, and reported with each comparison until the controller decides again.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from nova0.host.operations.power_off import shut_down
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import InstanceNotFound, NetworkError, StartRefused
 from nova0.objects.host import GuestInfo
+from nova0.objects.states import PowerState
 
 
 def start(guests: Guests, uuid: str) -> GuestInfo:
@@ -26,8 +27,8 @@ def start(guests: Guests, uuid: str) -> GuestInfo:
                 f"{guests.host}: the cloud does not place {uuid} here: see `nova0 guests`; nothing was started"
             )
         if not record.leased:
-            raise StartRefused(f"{guests.host}: {uuid} never ran here: its first start is the controller's")
-        if guests.info(uuid).power_state not in OFF:
+            raise StartRefused(f"{guests.host}: {uuid} never ran here as it is now: this start is the controller's")
+        if guests.info(uuid).power_state not in (*OFF, PowerState.SUSPENDED):
             return guests.info(uuid)
         for port in record.instance.ports:
             try:

@@ -18,6 +18,8 @@ from nova0.objects.errors import DriverError, NetworkError, Stale
 def delete(guests: Guests, uuid: str, generation: int) -> None:
     """See ComputeAPI.delete."""
     checked_uuid(uuid)
+    if guests.records.get(uuid) is None:  # it was deleted here later than a restored store knows
+        generation = max(generation, guests.records.deleted_at_generation(uuid))
     _refuse_older(guests, uuid, generation)
     with guests.overtaking(uuid, generation), guests.locks.hold(uuid):
         _refuse_older(guests, uuid, generation)
@@ -36,11 +38,13 @@ def remove(guests: Guests, uuid: str) -> None:
     failed: list[str] = []
     for port in ports:
         try:
-            guests.networks.unplug(port.id)
+            guests.unplug(uuid, port.id)
         except NetworkError as error:
             failed.append(error.message)
     files = guests.files(uuid)
     try:
+        for copy in guests.transfers.glob(f"{uuid}-*"):
+            offload(copy.unlink)
         if files.exists():
             offload(shutil.rmtree, files)
     except OSError as error:

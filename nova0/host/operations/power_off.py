@@ -1,4 +1,4 @@
-"""Stop, reboot, pause: what changes a guest's power short of its end."""
+"""Stop, reboot, pause, suspend: what changes a guest's power short of its end."""
 
 from __future__ import annotations
 
@@ -31,11 +31,17 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
     """See ComputeAPI.reboot. A guest that does not run needs the controller's permission, as any start."""
     checked_uuid(uuid)
     with guests.overtaking(uuid, generation) if hard else nullcontext(), guests.work_on(uuid, generation):
-        record = guests.record(uuid, generation)
-        state = _state(guests, uuid)
-        if state in OFF:
-            start_with_permission(guests, record, lambda: guests.driver.start(uuid))
-        elif not hard and state == PowerState.RUNNING and shut_down(guests, uuid, generation, SOFT_REBOOT_S):
+        found = guests.driver.find(uuid)
+        if found is None and guests.records.get(uuid):  # somebody removed it from the hypervisor
+            start_with_permission(guests, uuid, generation, None)
+            return guests.info(uuid)
+        record, state = guests.record(uuid, generation), _state(guests, uuid)
+        if state == PowerState.SUSPENDED:
+            guests.driver.cut_power(uuid)
+        if state in (*OFF, PowerState.SUSPENDED) or (hard and found and found.generation < generation):
+            start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
+            return guests.info(uuid)
+        if not hard and state == PowerState.RUNNING and shut_down(guests, uuid, generation, SOFT_REBOOT_S):
             guests.driver.start(uuid)
         else:
             guests.driver.reset(uuid)
@@ -58,6 +64,26 @@ def unpause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
         guests.record(uuid, generation)
         guests.driver.unpause(uuid)
         return guests.info(uuid)
+
+
+def suspend(guests: Guests, uuid: str, generation: int) -> GuestInfo:
+    """See ComputeAPI.suspend."""
+    with guests.work_on(uuid, generation):
+        record = guests.record(uuid, generation)
+        guests.driver.suspend(uuid)
+        record.run = record.by_person = False
+        guests.records.keep(record)
+        return guests.info(uuid)
+
+
+def hand_over(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: float) -> None:
+    """See ComputeAPI.hand_over."""
+    with guests.work_on(uuid, generation):
+        if record := guests.records.get(uuid):
+            record.generation, record.leased, record.run, record.by_person = generation, False, False, False
+            guests.records.keep(record)
+        if not shut_down(guests, uuid, generation, shutdown_timeout_s):
+            guests.driver.cut_power(uuid)
 
 
 def shut_down(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: float) -> bool:

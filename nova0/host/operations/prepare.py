@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from nova0.crashpoints import crash_point
-from nova0.host.guests.guests import Guests, Progress
+from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import Record, without_password
-from nova0.host.virt.driver import GuestDisks
+from nova0.host.virt.driver import GuestDisks, config_drive_name
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
 from nova0.objects.image import ImageRef
@@ -25,24 +25,45 @@ LOOK_S = 1.0  # between looks whether it is still wanted, while waiting for a tu
 
 def prepare(guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress) -> GuestInfo:
     """See ComputeAPI.prepare. What a failed run leaves is remembered by the record and removed by delete."""
-    uuid, generation = instance.uuid, instance.generation
-    with guests.work_on(uuid, generation):
-        _remember(guests, instance)
+    with guests.work_on(instance.uuid, instance.generation):
+        remember(guests, instance)
         with _turn(guests, instance):
-            disks = _fetch_image(guests, instance, progress)
-            progress({"stage": "network", "percent": 0})
-            for view in networks:
-                guests.networks.apply(view)
-            for port in instance.ports:
-                guests.networks.plug(port)
-            guests.check(uuid, generation)
-            progress({"stage": "disk", "percent": 0})
-            disks = _write_config_drive(guests, instance, disks)
-            progress({"stage": "define", "percent": 0})
-            guests.driver.define(instance, disks)
-        crash_point("host.prepare.defined")
-        progress({"stage": "define", "percent": 100})
-        return guests.info(uuid)
+            _make(guests, instance, networks, progress, from_image=True)
+        return guests.info(instance.uuid)
+
+
+def redefine(guests: Guests, instance: Instance, networks: list[NetworkView]) -> None:
+    """See ComputeAPI.redefine."""
+    with guests.work_on(instance.uuid, instance.generation):
+        found = guests.driver.find(instance.uuid)
+        if found is not None and found.power_state not in OFF:
+            guests.driver.cut_power(instance.uuid)
+        remember(guests, instance)
+        _make(guests, instance, networks, lambda value: None, from_image=False)
+
+
+def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:
+    """See ComputeAPI.cache_image."""
+    for part in image.parts() if guests.driver.needs_files() else ():
+        guests.images.fetch(part, lambda percent: progress({"stage": "image", "percent": percent}))
+
+
+def _make(
+    guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress, *, from_image: bool
+) -> None:
+    disks = _fetch_images(guests, instance, progress, from_image)
+    progress({"stage": "network", "percent": 0})
+    for view in networks:
+        guests.networks.apply(view)
+    for port in instance.ports:
+        guests.networks.plug(port)
+    guests.check(instance.uuid, instance.generation)
+    progress({"stage": "disk", "percent": 0})
+    disks = _write_config_drive(guests, instance, disks)
+    progress({"stage": "define", "percent": 0})
+    guests.driver.define(instance, disks)
+    crash_point("host.prepare.defined")
+    progress({"stage": "define", "percent": 100})
 
 
 @contextmanager
@@ -56,7 +77,7 @@ def _turn(guests: Guests, instance: Instance) -> Iterator[None]:
         guests.builds.release()
 
 
-def _remember(guests: Guests, instance: Instance) -> None:
+def remember(guests: Guests, instance: Instance) -> None:
     """The intent, on disk before the first effect. A lease or a wish to run survives a repeated prepare of
     the same generation only."""
     known = guests.records.get(instance.uuid)
@@ -65,6 +86,12 @@ def _remember(guests: Guests, instance: Instance) -> None:
         record.started_at = known.started_at
         record.run = known.run
         record.leased = known.leased and (known.generation == instance.generation or _runs(guests, instance.uuid))
+        record.bases = dict(known.bases)
+        if known.instance.image and known.instance.disk != instance.disk:
+            record.bases.setdefault(known.instance.disk, known.instance.image.id)
+        if instance.image and known.instance.disk != instance.disk:
+            record.bases.setdefault(instance.disk, instance.image.id)
+        guests.unplug_others(known, instance)
     if record != known:
         guests.records.keep(record)
 
@@ -74,9 +101,9 @@ def _runs(guests: Guests, uuid: str) -> bool:
     return found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED)
 
 
-def _fetch_image(guests: Guests, instance: Instance, progress: Progress) -> GuestDisks:
+def _fetch_images(guests: Guests, instance: Instance, progress: Progress, from_image: bool) -> GuestDisks:
     directory = guests.files(instance.uuid)
-    image = instance.image
+    image = instance.rescue.image if instance.rescue else instance.image
     if image is None or not guests.driver.needs_files():
         return GuestDisks(directory=directory, base=None, base_format="raw")
 
@@ -94,7 +121,7 @@ def _fetch_image(guests: Guests, instance: Instance, progress: Progress) -> Gues
 
     return GuestDisks(
         directory=directory,
-        base=fetch(image),
+        base=fetch(image) if from_image or instance.rescue else None,
         base_format=image.disk_format if image.disk_format in guests.driver.formats else "raw",
         kernel=fetch(image.kernel) if image.kernel else None,
         ramdisk=fetch(image.ramdisk) if image.ramdisk else None,
@@ -106,11 +133,12 @@ def _write_config_drive(guests: Guests, instance: Instance, disks: GuestDisks) -
         return disks
     from nova0.host.disk.config_drive import write  # only hosts that make one load its library
 
-    path = disks.directory / "disk.config"
+    path = disks.directory / config_drive_name(instance.rescue.disk if instance.rescue else instance.disk)
     try:
         owner = guests.driver.owner()
         owner.folder(disks.directory)
-        write(config_drive_tree(instance, os.urandom(512)), path)
+        if not path.exists():  # it may hold a password that nobody else has any more
+            write(config_drive_tree(instance, os.urandom(512)), path)
         owner.file(path)
     except OSError as error:
         raise DriverError(

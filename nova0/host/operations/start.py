@@ -8,13 +8,13 @@ it asked, so that no delay on the way can stretch it.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 
 from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import Guests
-from nova0.host.guests.records import Record
+from nova0.host.operations.prepare import redefine
+from nova0.host.virt.driver import Found
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable
-from nova0.objects.errors import ControllerUnavailable, StartRefused
+from nova0.objects.errors import ControllerUnavailable, Stale, StartRefused
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState
 
@@ -22,27 +22,30 @@ from nova0.objects.states import PowerState
 def start(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.start."""
     with guests.work_on(uuid, generation):
-        record = guests.record(uuid, generation)
+        guests.record(uuid, generation)
         found = guests.driver.find(uuid)
         if found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED):
             return guests.info(uuid, found)
-        start_with_permission(guests, record, lambda: guests.driver.start(uuid))
+        start_with_permission(guests, uuid, generation, found)
         return guests.info(uuid)
 
 
-def start_with_permission(guests: Guests, record: Record, begin: Callable[[], None]) -> None:
-    """Ask, remember, plug, `begin`; the caller holds the lock. Raises StartRefused, Stale, DriverError."""
-    uuid, generation = record.uuid, record.generation
-    asked_at = time.monotonic()
+def start_with_permission(guests: Guests, uuid: str, generation: int, found: Found | None) -> None:
+    """Ask, remember, plug, start; the caller holds the lock. A guest that was `found` with an older definition, or with
+    none, is first defined as the store has it. Raises StartRefused, Stale, DriverError."""
     try:
+        if found is None or (found.generation < generation and found.power_state != PowerState.SUSPENDED):
+            _define_again(guests, uuid, generation)
+        asked_at = time.monotonic()
         lease_ms = guests.conductor().may_start(uuid, generation)
     except (Unreachable, CallTimeout, Busy, ControllerUnavailable) as error:
         raise StartRefused(
-            f"{guests.host}: start of {record.instance.domain_name}: the controller did not permit it ({error}); "
+            f"{guests.host}: start of {uuid}: the controller did not permit it ({error}); "
             "nothing was started: try again when it answers",
             unanswered=True,
         ) from error
     crash_point("host.start.permitted")
+    record = guests.record(uuid, generation)
     record.leased, record.run, record.by_person, record.started_at = True, True, False, time.time()
     guests.records.keep(record)
     for port in record.instance.ports:
@@ -55,5 +58,12 @@ def start_with_permission(guests: Guests, record: Record, begin: Callable[[], No
             "ago; nothing was started: the host is too busy or its disk too slow, try again",
             expired=True,
         )
-    begin()
+    guests.driver.start(uuid)
     crash_point("host.start.started")
+
+
+def _define_again(guests: Guests, uuid: str, generation: int) -> None:
+    instance = guests.conductor().instance(uuid)
+    if (instance.uuid, instance.generation) != (uuid, generation):
+        raise Stale(f"{guests.host}: server {uuid} is at generation {instance.generation}, not {generation}")
+    redefine(guests, instance, [])

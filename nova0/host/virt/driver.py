@@ -16,10 +16,22 @@ from typing import ClassVar
 from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
+from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
+from nova0.objects.network import Port
 from nova0.objects.states import PowerState
+
+
+def disk_name(disk: str) -> str:
+    """The file of the disk with that id, in its guest's directory."""
+    return f"disk-{disk}.qcow2" if disk else "disk.qcow2"
+
+
+def config_drive_name(disk: str) -> str:
+    """That of the config drive that belongs to it."""
+    return disk_name(disk).replace(".qcow2", ".config")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -27,7 +39,7 @@ class GuestDisks:
     """Files a guest is made of, already on this host. Paths; None where not wanted."""
 
     directory: Path  # instances_path/<uuid>
-    base: Path | None  # verified image in the cache, None for a guest without an image
+    base: Path | None  # verified image under the disk it boots from; None: it has no image, or that disk is there
     base_format: str  # one of the driver's `formats`
     kernel: Path | None = None
     ramdisk: Path | None = None
@@ -60,6 +72,7 @@ class Driver(ABC):
 
     - `name`: that of its entry point.
     - `formats`: of disk images that its guests boot from, in Glance's words.
+    - `export_format`: of the copies of disks that it makes and takes.
     - `network_driver`: linux or none: what its guests need, where the option of that name is auto.
     - `packages`: the programs it runs, each with its Debian package.
     - `guest_options`: GROUP.OPTION of those without whose present values its guests would not be found again.
@@ -68,6 +81,7 @@ class Driver(ABC):
 
     name: ClassVar[str] = ""
     formats: ClassVar[tuple[str, ...]] = ("raw", "qcow2")
+    export_format: ClassVar[str] = "qcow2"
     network_driver: ClassVar[str] = "linux"
     packages: ClassVar[dict[str, str]] = {}
     guest_options: ClassVar[tuple[str, ...]] = ()
@@ -126,11 +140,11 @@ class Driver(ABC):
     @abstractmethod
     def define(self, instance: Instance, disks: GuestDisks) -> None:
         """Make disks and definition; not started. An existing guest of the same uuid that does not run
-        is made again, one that runs is left alone."""
+        is defined again, one that runs is left alone. A disk that is there stays as it is."""
 
     @abstractmethod
     def start(self, uuid: str) -> None:
-        """Raises InstanceNotFound if not defined."""
+        """A suspended guest goes on where it was. Raises InstanceNotFound if not defined."""
 
     @abstractmethod
     def shut_down(self, uuid: str) -> None:
@@ -148,6 +162,38 @@ class Driver(ABC):
 
     def unpause(self, uuid: str) -> None:
         raise NotSupported(f"{self.host}: the {self.name} driver cannot unpause a server")
+
+    def suspend(self, uuid: str) -> None:
+        """Save its memory and stop it: found as SUSPENDED until `start` or `cut_power`."""
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot suspend a server")
+
+    def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
+        """Write its root disk as it is at this moment into `target`, an empty file of `owner`. `check` is called now
+        and then; what it raises ends the copy."""
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot copy a server's disk")
+
+    def abort_export(self, uuid: str) -> None:  # noqa: B027  (for most the end of the call is the end of the copy)
+        """End what an export that was cut short has left going on in the hypervisor."""
+
+    def grow_disk(self, copy: Path, size_gb: int) -> None:
+        """Check a copy that any host exported, and grow it to that size (0: as it is)."""
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot take in a server's disk")
+
+    def attach_interface(self, instance: Instance, port: Port) -> None:
+        """To its definition, and to the guest if it runs. The tap is there."""
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot attach an interface")
+
+    def detach_interface(self, uuid: str, port: Port) -> None:
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot detach an interface")
+
+    def set_password(self, uuid: str, user: str, password: str) -> None:
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot set a password")
+
+    def inject_nmi(self, uuid: str) -> None:
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot trigger a crash dump")
+
+    def diagnostics(self, uuid: str) -> Diagnostics:
+        raise NotSupported(f"{self.host}: the {self.name} driver has no diagnostics")
 
     @abstractmethod
     def remove(self, uuid: str) -> None:

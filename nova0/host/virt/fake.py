@@ -10,6 +10,7 @@ import fnmatch
 import logging
 import shutil
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import ClassVar
 
@@ -20,13 +21,16 @@ from oslo_config import cfg
 from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
+from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
 from nova0.objects.host import HostState
 from nova0.objects.instance import Instance
+from nova0.objects.network import Port
 from nova0.objects.states import PowerState
 
 LOG = logging.getLogger(__name__)
-STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove")
+STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",
+          "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi")  # fmt: skip
 NO_SPACE = "paused since its disk found no space: free some on this host, then it goes on by itself"
 DISK_FAILS = "paused by an I/O error of its disk: see this host's kernel log; it is tried again every few minutes"
 FAIL_KEY = "nova0:fail"  # server property: the stage that shall fail, e.g. nova0:fail=start
@@ -70,6 +74,10 @@ class FakeGuest(msgspec.Struct, gc=False):
     boots: int = 0
     fail: str = ""
     reason: str = ""  # why it is paused or off though nobody asked
+    disk: str = ""  # id of the one it boots from
+    vcpus: int = 1
+    memory_mb: int = 0
+    macs: dict[str, str] = {}  # by tap
 
 
 _guests = msgspec.json.Decoder(dict[str, FakeGuest])
@@ -77,6 +85,7 @@ _guests = msgspec.json.Decoder(dict[str, FakeGuest])
 
 class FakeDriver(Driver):
     name: ClassVar[str] = "fake"
+    export_format: ClassVar[str] = "raw"
     network_driver: ClassVar[str] = "none"
     simulated: ClassVar[bool] = True
 
@@ -128,6 +137,7 @@ class FakeDriver(Driver):
             },
             supported=[("x86_64", "fake", "hvm"), ("aarch64", "fake", "hvm")],
             disk_free_gb=CONF.fake.disk_gb,
+            numa=[{"cpus": CONF.fake.vcpus, "memory_mb": CONF.fake.memory_mb}],
             booted_at=self._started_at,
         )
 
@@ -141,6 +151,11 @@ class FakeDriver(Driver):
             domain=instance.domain_name,
             directory=str(disks.directory),
             fail=instance.metadata.get(FAIL_KEY, ""),
+            boots=known.boots if known else 0,
+            disk=instance.rescue.disk if instance.rescue else instance.disk,
+            vcpus=instance.flavor.vcpus,
+            memory_mb=instance.flavor.memory_mb,
+            macs={port.tap: port.mac for port in instance.ports},
         )
         self._work("define", made)
         self.owner().folder(disks.directory)
@@ -171,18 +186,57 @@ class FakeDriver(Driver):
         self._become(uuid, PowerState.RUNNING, "started")
 
     def pause(self, uuid: str) -> None:
-        guest = self._guest(uuid)
-        self._work("pause", guest)
-        if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
-            raise DriverError(f"{self.host}: pause {guest.domain}: it does not run: start it first")
+        self._work_in_running("pause", uuid)
         self._become(uuid, PowerState.PAUSED, "paused")
 
     def unpause(self, uuid: str) -> None:
-        guest = self._guest(uuid)
-        self._work("unpause", guest)
-        if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
-            raise DriverError(f"{self.host}: unpause {guest.domain}: it does not run: start it first")
+        self._work_in_running("unpause", uuid)
         self._become(uuid, PowerState.RUNNING, "resumed")
+
+    def suspend(self, uuid: str) -> None:
+        if self._guest(uuid).power != PowerState.SUSPENDED:
+            self._work_in_running("suspend", uuid)
+            self._become(uuid, PowerState.SUSPENDED, "stopped")
+
+    def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
+        """A fake disk has no file until something writes one."""
+        self._work("export_disk", self._guest(instance.uuid))
+        check()
+        atomic_file.write(target, disk.read_bytes() if disk.exists() else bytes(512), sync=False)
+
+    def grow_disk(self, copy: Path, size_gb: int) -> None:
+        gevent.sleep(float(CONF.fake.delays.get("grow_disk", 0)))
+
+    def attach_interface(self, instance: Instance, port: Port) -> None:
+        guest = self._guest(instance.uuid)
+        self._work("attach_interface", guest)
+        guest.macs[port.tap] = port.mac
+        self._save()
+
+    def detach_interface(self, uuid: str, port: Port) -> None:
+        guest = self._guest(uuid)
+        self._work("detach_interface", guest)
+        guest.macs.pop(port.tap, None)
+        self._save()
+
+    def set_password(self, uuid: str, user: str, password: str) -> None:
+        self._work_in_running("set_password", uuid)
+
+    def inject_nmi(self, uuid: str) -> None:
+        self._work_in_running("inject_nmi", uuid)
+
+    def diagnostics(self, uuid: str) -> Diagnostics:
+        """Nothing runs, so every counter is 0."""
+        guest = self._guest(uuid)
+        return Diagnostics(
+            driver="libvirt",  # clients take only the names of Nova's real drivers; its own fake says the same
+            hypervisor="fake",
+            memory_mb=guest.memory_mb,
+            memory_used_mb=0,
+            cpu_times_ns=[0] * guest.vcpus,
+            disks={"vda": DiskCounters()},
+            nics={tap: NicCounters(mac_address=mac) for tap, mac in guest.macs.items()},
+        )
 
     def remove(self, uuid: str) -> None:
         guest = self._all.get(uuid)
@@ -236,6 +290,12 @@ class FakeDriver(Driver):
                 f"{self.host}: {stage} {guest.domain}: fails as ordered by [fake] fail or its property {FAIL_KEY}"
             )
 
+    def _work_in_running(self, stage: str, uuid: str) -> None:
+        guest = self._guest(uuid)
+        self._work(stage, guest)
+        if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
+            raise DriverError(f"{self.host}: {stage} {guest.domain}: it does not run: start it first")
+
     def _obey(self, uuid: str, guest: FakeGuest) -> None:
         if self._all.get(uuid) is guest and guest.power == PowerState.RUNNING:
             self._become(uuid, PowerState.SHUTDOWN, "stopped")
@@ -244,7 +304,7 @@ class FakeDriver(Driver):
         guest = self._guest(uuid)
         if guest.power == power:
             return
-        if power == PowerState.RUNNING and guest.power != PowerState.PAUSED:
+        if power == PowerState.RUNNING and guest.power not in (PowerState.PAUSED, PowerState.SUSPENDED):
             guest.boots += 1
         guest.power, guest.reason = power, reason
         self._save()

@@ -56,6 +56,9 @@ class FakeConductor(ConductorAPI):
     def report(self, state: HostState) -> None:
         self.reports.append(state)
 
+    def instance(self, uuid: str) -> Instance:
+        return next(one for one in self.placed if one.uuid == uuid)
+
     def instances_after(self, number: int) -> list[Instance]:
         rest = sorted((one for one in self.placed if one.number > number), key=lambda one: one.number)
         return rest[: self.page]

@@ -7,6 +7,7 @@ import time
 import gevent
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from nova0.host.operations import power_off
 from nova0.mesh.errors import BadArguments
@@ -229,10 +230,11 @@ def test_a_delete_does_not_wait_for_the_timeout_of_a_stop(compute, running, opti
 
 @pytest.mark.covers("S284")
 @pytest.mark.parametrize("waits", ["reboot", "stop"])
-def test_a_hard_reboot_does_not_wait_for_a_guest_that_does_not_hear(compute, running, option, waits):
+def test_a_hard_reboot_does_not_wait_for_a_guest_that_does_not_hear(lab, compute, running, option, waits):
     """One of a higher generation ends what waits for the guest; that leaves the guest alone from then on."""
     option("shutdown_s", -1, group="fake")
     words = {"reboot": (running.uuid, 1, False), "stop": (running.uuid, 1, 60)}[waits]
+    lab.conductor.placed = [replace(running, generation=2)]
     waiting = gevent.spawn(getattr(compute, waits), *words)
     gevent.sleep(0.05)
     with gevent.Timeout(30):

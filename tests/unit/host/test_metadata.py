@@ -186,7 +186,7 @@ def test_each_guest_gets_fresh_random_bytes(guest):
 def test_metadata_cannot_be_written(guest):
     assert guest("/latest/meta-data/instance-id", "POST")[0] == 405
     status, body = guest("/openstack/latest/password", "POST")
-    assert status == 501 and "key pair" in body
+    assert status == 400 and "base64" in body
 
 
 def test_a_request_that_is_not_finished_is_hung_up_on_and_fills_no_log(instance, monkeypatch, capfd, caplog):
@@ -248,3 +248,10 @@ def test_the_asker_is_known_by_network_and_address_while_the_controller_is_down(
     assert machine.guests.instance_at(other, address) is None
     assert machine.guests.instance_at(NETWORK, two.ports[0].ip) is None
     lab.controller_up()
+
+
+def test_it_starts_without_asking_dns(monkeypatch):
+    monkeypatch.setattr("gevent.socket.getfqdn", pytest.fail)
+    server = MetadataServer("lab1", lambda network, address: None, port=0, address="127.0.0.1")
+    assert server.serve("n", None)[1]
+    server.close()

@@ -25,7 +25,7 @@ def test_what_a_host_makes_for_guests_is_nobody_elses(lab):
         os.umask(old)
     state = lab.directory / "lab1"
     found = modes(state / "instances")
-    assert found[instance.uuid] == 0o700 and stat.S_IMODE((state / "instances").stat().st_mode) == 0o700
+    assert found[instance.uuid] == 0o700 and stat.S_IMODE((state / "instances").stat().st_mode) == 0o711
     assert not [name for name, mode in found.items() if mode & 0o077]
     assert stat.S_IMODE((state / "images").stat().st_mode) == 0o711, "passed through, not listed"
     assert stat.S_IMODE((state / "images" / "_base").stat().st_mode) == 0o700

@@ -17,23 +17,27 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.local.local_agent import LocalAgent
 from nova0.mesh.mesh_api import MeshAPI
 from nova0.objects import fields
+from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, Trouble, UnassignedGuest
 from nova0.objects.image import ImageHolders, ImageRef
-from nova0.objects.instance import Instance, Keypair
+from nova0.objects.instance import Instance, Keypair, Rescue
 from nova0.objects.network import FixedIpv4, FixedIpv6, Neighbour, NetworkPiece, NetworkPieces, NetworkView, Port, Rule
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
 from nova0.rpcapi.network import NetworkAPI
+from nova0.rpcapi.notifications import NotificationsAPI
 
 RECORDS = (
     *(Flavor, HostState, Trouble, GuestInfo, UnassignedGuest, HeldGuest, ImageRef, ImageHolders, Keypair, Instance),
     *(Rule, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
+    *(Rescue, Diagnostics, DiskCounters, NicCounters),
 )
-SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI)
+SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI)
 # free by their nature, and nothing but a value of JSON on their way to a guest or a person
 FREE = {
+    "notifications.notify.message",
     "Flavor.description",
     "Flavor.extra_specs",
     "Instance.metadata",
@@ -86,7 +90,7 @@ def test_no_text_of_a_record_or_call_takes_what_ends_a_line_or_steers_a_terminal
 def test_every_surface_of_the_application_is_walked_here():
     assert set(SURFACES) | {MeshAPI, LocalAgent} == set(surfaces())
     told = {kind.__name__ for surface in SURFACES for m in surface.methods().values() for kind in _records(m)}
-    assert told - {"Ticket"} <= {record.__name__ for record in RECORDS}
+    assert told - {"Ticket", "FileOffer"} <= {record.__name__ for record in RECORDS}
 
 
 def _records(method):

@@ -14,7 +14,7 @@ from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE, HostCapabilities, guest_xml, metadata_xml, with_own_screen
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import Instance
+from nova0.objects.instance import Instance, Rescue
 from nova0.objects.network import FixedIpv4, Port
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -53,7 +53,15 @@ def with_properties(**properties: str) -> Instance:
     return msgspec.structs.replace(INSTANCE, image=msgspec.structs.replace(IMAGE, properties=properties))
 
 
+def rescued(**properties: str) -> Instance:
+    return msgspec.structs.replace(
+        INSTANCE, disk="1a", rescue=Rescue(image=with_properties(**properties).image, disk="2b")
+    )
+
+
 CASES = {
+    "rescue": (rescued(), FROM_DISK, MACHINE),
+    "stable_rescue": (rescued(hw_rescue_device="cdrom", hw_rescue_bus="scsi"), FROM_DISK, MACHINE),
     "from_disk": (INSTANCE, FROM_DISK, dataclasses.replace(MACHINE, virt_type="kvm", host_cpu=True)),
     "direct_kernel_config_drive": (
         with_properties(hw_machine_type="q35", hw_cdrom_bus="virtio", os_command_line="console=ttyS0 quiet"),

@@ -7,7 +7,6 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 from typing import Any
 
-from nova0.host.disk import overlay
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.libvirt import libvirt
 
@@ -47,14 +46,13 @@ def bound(domain: Any) -> None:
 
 
 def hand_over(xml: str, folder: Path, owner: Owner) -> None:
-    """Give a stopped guest's folder and files, and the images under them, to QEMU's user. Raises OSError."""
+    """Give a stopped guest's folder and the files that libvirt names to QEMU's user. Never what a disk's header
+    names: that user may have written it. Raises OSError."""
     owner.folder(folder)
     domain = ET.fromstring(xml)  # noqa: S314  libvirt's own answer
     found = [*domain.iterfind("devices/disk/source[@file]"), *domain.iterfind("devices/serial/log[@file]")]
     paths = {Path(element.attrib["file"]) for element in found}
     paths |= {Path(text) for name in ("os/kernel", "os/initrd") if (text := domain.findtext(name))}
-    disks = [path for path in paths if path.name.endswith(".qcow2") and path.exists()]
-    paths |= {base for disk in disks if (base := overlay.backing(disk)) is not None}
     for path in paths:
         if path.parent == folder or path.exists():
             owner.file(path)

@@ -7,23 +7,25 @@ from __future__ import annotations
 
 import platform
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 
+from gevent.lock import BoundedSemaphore, RLock
 from oslo_config import cfg
 
 from nova0 import native
 from nova0.config import CONF, declare
 from nova0.drivers.findings import Finding, Look
-from nova0.host.disk import overlay, ownership
+from nova0.host.disk import copies, overlay, ownership
 from nova0.host.disk.ownership import Owner
-from nova0.host.virt.driver import Driver, Found, GuestDisks
+from nova0.host.virt.driver import Driver, Found, GuestDisks, disk_name
 from nova0.host.virt.libvirt import (
     capacity,
     confinement,
     console_log,
-    domain_state,
     guest_xml,
     kvm_probe,
     libvirt,
@@ -32,11 +34,15 @@ from nova0.host.virt.libvirt import (
 )
 from nova0.host.virt.libvirt.checks import guests, machine
 from nova0.host.virt.libvirt.connection import Connection
-from nova0.host.virt.libvirt.domain_state import STOPPED, power_state
+from nova0.host.virt.libvirt.domain import backup, counters, guest_agent, interfaces, lookup, numa, power
+from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
+from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
+from nova0.objects.network import Port
+from nova0.objects.numa import wanted as numa_wanted
 from nova0.objects.states import PowerState
 
 T = TypeVar("T")
@@ -51,6 +57,12 @@ declare(
         ),
         cfg.StrOpt("virt_type", default="auto", choices=["auto", "kvm", "qemu"], help="auto: KVM where it answers."),
         cfg.BoolOpt("vnc", default=True, help="Give guests a screen: VNC on a UNIX socket in their folder."),
+        cfg.StrOpt(
+            "cpu_dedicated_set",
+            default="",
+            help="Processors kept for servers with hw:cpu_policy=dedicated, one for each vCPU, as 2-7,^4. Other guests "
+            "that are defined from then on stay off them.",
+        ),
     ],
     group="libvirt",
 )
@@ -85,6 +97,9 @@ class LibvirtDriver(Driver):
         super().__init__(host, cluster_id, state_dir, address=address, tunnel_address=tunnel_address)
         self._wanted_type = CONF.libvirt.virt_type if virt_type is None else virt_type
         self._vnc = CONF.libvirt.vnc if vnc is None else vnc
+        self._dedicated = numa.cpu_set(CONF.libvirt.cpu_dedicated_set)
+        self._placing = RLock()  # two guests at once would find the same processors free
+        self._slow = BoundedSemaphore(3)  # for calls that a guest can drag out: libvirtd takes five at a time
         self.notes: list[str] = []
         self._capabilities: guest_xml.HostCapabilities | None = None
         self._owner = ownership.ours()
@@ -137,6 +152,8 @@ class LibvirtDriver(Driver):
         virt_type = self._opened().virt_type
         state = self._call("reading its capacity", lambda c: capacity.read(c, self.host, self.state_dir, virt_type))
         state.address, state.tunnel_address, state.notes = self.address, self.tunnel_address, list(self.notes)
+        described = self._call("reading its capacity", lambda conn: conn.getCapabilities())
+        state.numa, state.resources = numa.capacity(numa.cells_of(described, self._dedicated))
         consoles = (self.state_dir / "instances").glob(f"*/{guest_xml.CONSOLE_LOG}")
         for log in (*consoles, *self.connection.daemon.logs.rglob("*.log")):
             console_log.trim(log)
@@ -144,7 +161,7 @@ class LibvirtDriver(Driver):
 
     def define(self, instance: Instance, disks: GuestDisks) -> None:
         step = f"defining {instance.domain_name}"
-        known = self._call(step, lambda conn: _lookup(conn, instance.uuid))
+        known = self._call(step, lambda conn: lookup.by_uuid(conn, instance.uuid))
         if known is not None:
             about = self._call(step, lambda conn: self._about(known))
             if about is None:
@@ -153,73 +170,113 @@ class LibvirtDriver(Driver):
                 )
             if self._call(step, lambda conn: known.state()[0]) not in STOPPED:
                 return
-        owner = self.owner()
-        owner.folder(disks.directory)
-        if disks.base is not None or instance.flavor.root_gb:
-            try:
-                overlay.make(
-                    disks.directory / guest_xml.ROOT_DISK, disks.base, disks.base_format, instance.flavor.root_gb
-                )
-            except (DriverError, ImageUnusable, NoSpace) as error:
-                raise type(error)(f"{self.host}: {step}: {error.message}") from error
-            owner.file(disks.directory / guest_xml.ROOT_DISK)
-        owner.file(disks.directory / guest_xml.CONSOLE_LOG)
+        with self._errors_of(step):
+            self._make_disks(instance, disks)
         text = guest_xml.guest_xml(instance, disks, self._opened())
+        wanted = numa_wanted(instance.flavor, instance.image_properties)
+
+        def work(conn: Any) -> None:
+            if not (wanted.cells or self._dedicated):
+                conn.defineXML(text)
+                return
+            cells = numa.cells_of(conn.getCapabilities(), self._dedicated)
+            if wanted.cells:
+                numa.take(cells, lookup.other_definitions(conn, instance.uuid))
+            conn.defineXML(numa.placed(text, instance.flavor, wanted, cells))
+
         self._ours.add(instance.uuid)
-        self._call(step, lambda conn: conn.defineXML(text) and None)
+        with self._placing if wanted.cells else nullcontext():
+            self._call(step, work)
+
+    def _make_disks(self, instance: Instance, disks: GuestDisks) -> None:
+        owner, root = self.owner(), disks.directory / disk_name(instance.disk)
+        owner.folder(disks.directory)
+        if instance.image and (instance.rescue or not disks.base) and not root.exists():
+            raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
+        boots, size_gb = root, instance.flavor.root_gb
+        if instance.rescue:
+            boots, size_gb = disks.directory / disk_name(instance.rescue.disk), 0
+        if (disks.base or size_gb) and not boots.exists():
+            overlay.make(boots, disks.base, disks.base_format, size_gb)
+        for path in (boots, disks.base):
+            if path and path.exists():
+                owner.file(path)
+        owner.file(disks.directory / guest_xml.CONSOLE_LOG)
 
     def start(self, uuid: str) -> None:
         def work(domain: Any) -> None:
-            if domain.state()[0] in STOPPED:
-                domain.create()
-                confinement.bound(domain)
+            power.start(domain)
             ownership.close_socket(self._screen(domain, uuid))
 
         self._give_files("starting", uuid)
         self._on_guest("starting", uuid, work)
 
     def shut_down(self, uuid: str) -> None:
-        def work(domain: Any) -> None:
-            if domain.state()[0] not in STOPPED:
-                domain.shutdownFlags(libvirt.VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
-
-        self._on_guest("shutting down", uuid, work)
+        self._on_guest("shutting down", uuid, power.shut_down)
 
     def cut_power(self, uuid: str) -> None:
-        self._on_guest("cutting the power of", uuid, _destroy)
+        self._on_guest("cutting the power of", uuid, power.cut)
 
     def reset(self, uuid: str) -> None:
-        def work(domain: Any) -> None:
-            if domain.state()[0] in STOPPED:
-                domain.create()
-                confinement.bound(domain)
-            ownership.close_socket(self._screen(domain, uuid))
-
-        self._on_guest("resetting", uuid, _destroy)
-        self._give_files("resetting", uuid)
-        self._on_guest("resetting", uuid, work)
+        self.cut_power(uuid)
+        self.start(uuid)
 
     def pause(self, uuid: str) -> None:
-        def work(domain: Any) -> None:
-            if domain.state()[0] != libvirt.VIR_DOMAIN_PAUSED:
-                domain.suspend()
-
-        self._on_guest("pausing", uuid, work)
+        self._on_guest("pausing", uuid, power.pause)
 
     def unpause(self, uuid: str) -> None:
-        def work(domain: Any) -> None:
-            if domain.state()[0] != libvirt.VIR_DOMAIN_RUNNING:
-                domain.resume()
+        self._on_guest("unpausing", uuid, power.unpause)
 
-        self._on_guest("unpausing", uuid, work)
+    def suspend(self, uuid: str) -> None:
+        with self._slow:
+            self._on_guest("suspending", uuid, power.suspend)
+
+    def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
+        on_domain = partial(self._on_guest, "copying the disk of", instance.uuid)
+        with self._errors_of(f"copying the disk of guest {instance.uuid}"):
+            if on_domain(lambda domain: domain.isActive()):
+                backup.copy(
+                    on_domain, self._slow, target, self._owner, instance.image_says("os_require_quiesce"), check
+                )
+            else:
+                disk.stat()  # one that is gone is not made
+                self._owner.file(disk)
+                copies.flatten(disk, target, self._owner, check)
+
+    def abort_export(self, uuid: str) -> None:
+        with self._slow:
+            self._on_guest("ending the copy of", uuid, backup.abort)
+
+    def grow_disk(self, copy: Path, size_gb: int) -> None:
+        with self._errors_of("taking in a disk"):
+            copies.grow(copy, size_gb, self._owner)
+
+    def attach_interface(self, instance: Instance, port: Port) -> None:
+        element = guest_xml.interface(port, instance.image_properties)
+        self._on_guest("attaching to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element))
+
+    def detach_interface(self, uuid: str, port: Port) -> None:
+        self._on_guest("detaching from", uuid, lambda domain: interfaces.detach(domain, port.mac))
+
+    def set_password(self, uuid: str, user: str, password: str) -> None:
+        with self._slow:
+            self._on_guest(
+                "setting a password in", uuid, lambda domain: guest_agent.set_password(domain, user, password)
+            )
+
+    def inject_nmi(self, uuid: str) -> None:
+        self._on_guest("interrupting", uuid, lambda domain: domain.injectNMI())
+
+    def diagnostics(self, uuid: str) -> Diagnostics:
+        return self._on_guest("looking at", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
 
     def remove(self, uuid: str) -> None:
         def work(conn: Any) -> str | None:
-            domain = _lookup(conn, uuid)
+            domain = lookup.by_uuid(conn, uuid)
             about = self._about(domain) if domain is not None else None
             if domain is None or about is None:
                 return None
-            _destroy(domain)
+            power.cut(domain)
             domain.undefineFlags(
                 libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
                 | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
@@ -269,7 +326,7 @@ class LibvirtDriver(Driver):
 
     def find(self, uuid: str) -> Found | None:
         def work(conn: Any) -> Found | None:
-            domain = _lookup(conn, uuid)
+            domain = lookup.by_uuid(conn, uuid)
             return self._found(domain) if domain is not None else None
 
         return self._call(f"looking for guest {uuid}", work)
@@ -350,13 +407,24 @@ class LibvirtDriver(Driver):
             self._events.subscribe(conn)
 
     def _call(self, step: str, work: Callable[[Any], T]) -> T:
-        return self.connection.call(step, work)
+        with self._errors_of(step):
+            return self.connection.call(step, work)
+
+    @contextmanager
+    def _errors_of(self, step: str) -> Iterator[None]:
+        """Give host and step to errors that have none."""
+        try:
+            yield
+        except (DriverError, ImageUnusable, NoSpace) as error:
+            if error.message.startswith(f"{self.host}: "):
+                raise
+            raise type(error)(f"{self.host}: {step}: {error.message}") from error
 
     def _on_guest(self, doing: str, uuid: str, work: Callable[[Any], T]) -> T:
         """`work(domain)` on a real thread, if the guest is there and ours."""
 
         def find_and_work(conn: Any) -> T:
-            domain = _lookup(conn, uuid)
+            domain = lookup.by_uuid(conn, uuid)
             if domain is None or self._about(domain) is None:
                 raise InstanceNotFound(f"{self.host}: {doing} guest {uuid}: there is none here")
             return work(domain)
@@ -364,54 +432,7 @@ class LibvirtDriver(Driver):
         return self._call(f"{doing} guest {uuid}", find_and_work)
 
     def _about(self, domain: Any) -> dict[str, str] | None:
-        """Our element of its metadata; None for a guest that is not this cluster's."""
-        try:
-            text = domain.metadata(libvirt.VIR_DOMAIN_METADATA_ELEMENT, guest_xml.NAMESPACE)
-        except libvirt.libvirtError as error:
-            if error.get_error_code() in (libvirt.VIR_ERR_NO_DOMAIN_METADATA, libvirt.VIR_ERR_NO_DOMAIN):
-                return None
-            raise
-        about = guest_xml.metadata_xml(text)
-        return about if about.get("cluster") == self.cluster_id else None
+        return lookup.about(domain, self.cluster_id)
 
     def _found(self, domain: Any) -> Found | None:
-        about = self._about(domain)
-        if about is None:
-            return None
-        try:
-            state, why = domain.state()[:2]
-            power: PowerState = power_state(state)
-            log = Path(about.get("directory") or self._directory(domain.UUIDString())) / guest_xml.CONSOLE_LOG
-            reason, no_space = domain_state.reason(
-                domain, state, why, lambda: console_log.tail(log, domain_state.LAST_BYTES)
-            )
-        except libvirt.libvirtError as error:
-            if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:  # removed meanwhile
-                return None
-            raise
-        return Found(
-            uuid=domain.UUIDString(),
-            power_state=power,
-            generation=int(about.get("generation", 0)),
-            reason=reason,
-            disk_error=state == libvirt.VIR_DOMAIN_PAUSED and why == libvirt.VIR_DOMAIN_PAUSED_IOERROR,
-            no_space=no_space,
-        )
-
-
-def _lookup(conn: Any, uuid: str) -> Any:
-    try:
-        return conn.lookupByUUIDString(uuid)
-    except libvirt.libvirtError as error:
-        if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
-            return None
-        raise
-
-
-def _destroy(domain: Any) -> None:
-    if domain.state()[0] not in STOPPED:
-        try:
-            domain.destroy()
-        except libvirt.libvirtError as error:
-            if error.get_error_code() != libvirt.VIR_ERR_OPERATION_INVALID:  # it stopped by itself meanwhile
-                raise
+        return lookup.found(domain, self.cluster_id, self.state_dir / "instances")

@@ -10,12 +10,15 @@ import xml.etree.ElementTree as ET
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0.host.virt.driver import GuestDisks
+from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.objects.errors import DriverError
 from nova0.objects.instance import Instance
+from nova0.objects.network import Port
 
 NAMESPACE = "https://nova0.dev/xmlns/guest/1"
-ROOT_DISK, CONSOLE_LOG, SCREEN = "disk.qcow2", "console.log", "vnc"
+CONSOLE_LOG, SCREEN = "console.log", "vnc"
+AGENT_CHANNEL = "org.qemu.guest_agent.0"
+PCIE_PORTS = 9  # beside those of its interfaces: three or more stay free for what is attached while it runs
 MOST_SOCKET_PATH = 107  # bytes the kernel takes for a UNIX socket's path
 DEFAULT_COMMAND_LINE = "console=ttyS0 quiet"
 
@@ -39,7 +42,7 @@ class HostCapabilities:
 
 def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilities) -> str:
     """The whole domain. Taps are there before (`managed='no'`): bridge, rules and addresses are not libvirt's."""
-    properties = instance.image.properties if instance.image else {}
+    properties = instance.image_properties | (instance.rescue.image.properties if instance.rescue else {})
     domain = ET.Element("domain", type=capabilities.virt_type)
     _text(domain, "name", instance.domain_name)
     _text(domain, "uuid", instance.uuid)
@@ -47,7 +50,7 @@ def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilit
     _text(domain, "memory", instance.flavor.memory_mb, unit="MiB")
     _text(domain, "vcpu", instance.flavor.vcpus)
     domain.append(_sysinfo(instance))
-    domain.append(_os(disks, properties, capabilities))
+    domain.append(_os(instance, disks, properties, capabilities))
     features = ET.SubElement(domain, "features")
     ET.SubElement(features, "acpi")
     ET.SubElement(features, "apic")
@@ -115,7 +118,9 @@ def _sysinfo(instance: Instance) -> ET.Element:
     return sysinfo
 
 
-def _os(disks: GuestDisks, properties: dict[str, str], capabilities: HostCapabilities) -> ET.Element:
+def _os(
+    instance: Instance, disks: GuestDisks, properties: dict[str, str], capabilities: HostCapabilities
+) -> ET.Element:
     os = ET.Element("os")
     _text(os, "type", "hvm", arch=capabilities.arch, machine=_board(properties, capabilities))
     if disks.kernel is not None:
@@ -123,7 +128,7 @@ def _os(disks: GuestDisks, properties: dict[str, str], capabilities: HostCapabil
         if disks.ramdisk is not None:
             _text(os, "initrd", disks.ramdisk)
         _text(os, "cmdline", properties.get("os_command_line", DEFAULT_COMMAND_LINE))
-    else:
+    elif not _is_stable_rescue(instance):
         ET.SubElement(os, "boot", dev="hd")
     ET.SubElement(os, "smbios", mode="sysinfo")
     return os
@@ -138,24 +143,20 @@ def _devices(
 ) -> ET.Element:
     devices = ET.Element("devices")
     _text(devices, "emulator", capabilities.emulator)
-    if disks.base is not None or instance.flavor.root_gb:
-        devices.append(_disk(disks.directory / ROOT_DISK, "qcow2", "vda", "virtio", discard=True))
-    if disks.config_drive is not None:
-        usual = (
-            "ide"
-            if _board(properties, capabilities).startswith("pc")
-            else "sata"
-            if capabilities.arch == "x86_64"
-            else "virtio"
-        )
-        devices.append(_config_drive(disks.config_drive, _word(properties, "hw_cdrom_bus", usual)))
-    ET.SubElement(devices, "controller", type="usb", model="none")
-    for port in instance.ports:
-        interface = ET.SubElement(devices, "interface", type="ethernet")
-        ET.SubElement(interface, "mac", address=port.mac)
-        ET.SubElement(interface, "target", dev=port.tap, managed="no")
-        ET.SubElement(interface, "model", type=_word(properties, "hw_vif_model", "virtio"))
-        ET.SubElement(interface, "mtu", size=str(port.mtu))
+    board = _board(properties, capabilities)
+    usual = "ide" if board.startswith("pc") else "sata" if capabilities.arch == "x86_64" else "virtio"
+    _add_disks(devices, instance, disks, _word(properties, "hw_cdrom_bus", usual))
+    buses = {target.get("bus") for target in devices.iterfind("disk/target")}
+    ET.SubElement(devices, "controller", type="usb", model="qemu-xhci" if "usb" in buses else "none")
+    if "scsi" in buses and _is_stable_rescue(instance):
+        ET.SubElement(devices, "controller", type="scsi", model="virtio-scsi")
+    devices.extend([interface(port, properties) for port in instance.ports])
+    if "q35" in board or board.startswith("virt"):
+        ET.SubElement(devices, "controller", type="pci", model="pcie-root")
+        for _ in range(PCIE_PORTS + len(instance.ports)):
+            ET.SubElement(devices, "controller", type="pci", model="pcie-root-port")
+    if instance.image_says("hw_qemu_guest_agent"):
+        ET.SubElement(ET.SubElement(devices, "channel", type="unix"), "target", type="virtio", name=AGENT_CHANNEL)
     serial = ET.SubElement(devices, "serial", type="pty")
     ET.SubElement(serial, "log", file=str(disks.directory / CONSOLE_LOG), append="on")
     ET.SubElement(serial, "target", port="0")
@@ -173,25 +174,51 @@ def _devices(
     return devices
 
 
-def _disk(path: Path, disk_format: str, target: str, bus: str, discard: bool = False) -> ET.Element:
-    disk = ET.Element("disk", type="file", device="disk")
+def interface(port: Port, properties: dict[str, str]) -> ET.Element:
+    element = ET.Element("interface", type="ethernet")
+    ET.SubElement(element, "mac", address=port.mac)
+    ET.SubElement(element, "target", dev=port.tap, managed="no")
+    ET.SubElement(element, "model", type=_word(properties, "hw_vif_model", "virtio"))
+    ET.SubElement(element, "mtu", size=str(port.mtu))
+    return element
+
+
+def _is_stable_rescue(instance: Instance) -> bool:
+    """The rescue disk comes last, so that the others keep their names. Else it comes first."""
+    properties = instance.rescue.image.properties if instance.rescue else {}
+    return "hw_rescue_device" in properties or "hw_rescue_bus" in properties
+
+
+def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom_bus: str) -> None:
+    rescue = instance.rescue
+    if rescue and not _is_stable_rescue(instance):
+        _add_disk(devices, disks.directory / disk_name(rescue.disk), "qcow2", "disk", "virtio")
+    if disks.base is not None or instance.image or instance.flavor.root_gb:
+        _add_disk(devices, disks.directory / disk_name(instance.disk), "qcow2", "disk", "virtio")
+    if disks.config_drive is not None:
+        _add_disk(devices, disks.config_drive, "raw", "cdrom", cdrom_bus)
+    if rescue and _is_stable_rescue(instance):
+        device = _word(rescue.image.properties, "hw_rescue_device", "disk")
+        bus = _word(rescue.image.properties, "hw_rescue_bus", cdrom_bus if device == "cdrom" else "virtio")
+        last = _add_disk(devices, disks.directory / disk_name(rescue.disk), "qcow2", device, bus)
+        ET.SubElement(last, "boot", order="1")
+
+
+def _add_disk(devices: ET.Element, path: Path, disk_format: str, device: str, bus: str) -> ET.Element:
+    """Under the next free name of its bus. virtio has no CD-ROM: there it is a read-only disk."""
+    prefix = {"virtio": "vd", "sata": "sd", "scsi": "sd", "usb": "sd"}.get(bus, "hd")
+    before = sum(target.attrib["dev"].startswith(prefix) for target in devices.iterfind("disk/target"))
+    disk = ET.SubElement(
+        devices, "disk", type="file", device="cdrom" if device == "cdrom" and bus != "virtio" else "disk"
+    )
     driver = ET.SubElement(disk, "driver", name="qemu", type=disk_format)
-    if discard:
-        driver.set("discard", "unmap")
     ET.SubElement(disk, "source", file=str(path))
-    ET.SubElement(disk, "target", dev=target, bus=bus)
-    return disk
-
-
-def _config_drive(path: Path, bus: str) -> ET.Element:
-    """A CD-ROM, or with hw_cdrom_bus=virtio a read-only disk (virtio has no CD-ROM)."""
-    if bus == "virtio":
-        drive = _disk(path, "raw", "vdb", "virtio")
+    ET.SubElement(disk, "target", dev=prefix + "abc"[before], bus=bus)
+    if device == "cdrom":
+        ET.SubElement(disk, "readonly")
     else:
-        drive = _disk(path, "raw", "sda" if bus in ("sata", "scsi") else "hda", bus)
-        drive.set("device", "cdrom")
-    ET.SubElement(drive, "readonly")
-    return drive
+        driver.set("discard", "unmap")
+    return disk
 
 
 def _screen(path: Path) -> ET.Element:

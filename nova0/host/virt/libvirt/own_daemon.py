@@ -85,12 +85,12 @@ if [ "$kvm" != whole ]; then
   for node in null zero full random urandom tty ptmx vhost-net; do
     if [ -e /dev/$node ]; then cp -a /dev/$node "$home/dev/$node"; fi
   done
-  mkdir "$home/dev/pts" "$home/dev/shm" "$home/dev/net"
+  mkdir "$home/dev/pts" "$home/dev/shm" "$home/dev/hugepages" "$home/dev/net"
   if [ -e /dev/net/tun ]; then cp -a /dev/net/tun "$home/dev/net/tun"; fi
   if [ "$kvm" = yes ] && [ -e /dev/kvm ]; then
     cp -a /dev/kvm "$home/dev/kvm"; chown "root:$user" "$home/dev/kvm"; chmod 0660 "$home/dev/kvm"
   fi
-  for mounted in pts shm; do
+  for mounted in pts shm hugepages; do
     if mountpoint -q /dev/$mounted; then mount --move /dev/$mounted "$home/dev/$mounted"; fi
   done
   ln -s /proc/self/fd "$home/dev/fd"

@@ -50,6 +50,17 @@
       <model type="virtio" />
       <mtu size="1400" />
     </interface>
+    <controller type="pci" model="pcie-root" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
+    <controller type="pci" model="pcie-root-port" />
     <serial type="pty">
       <log file="/var/lib/nova0/instances/6f1d2a3b-0c4d-4e5f-8a9b-0c1d2e3f4a5b/console.log" append="on" />
       <target port="0" />

@@ -1,0 +1,86 @@
+"""Copies of a guest's disk that stand alone, made and grown by qemu-img.
+
+A hypervisor that its guest broke out of may have written the disk's header. So qemu-img runs as the hypervisor's user,
+on files that are that user's, and gets them as open descriptors. All raise DriverError, NoSpace, OSError.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import subprocess
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+from nova0.host.disk import overlay
+from nova0.host.disk.ownership import Owner
+from nova0.objects.errors import DriverError, NoSpace
+
+LOOK_S = 0.5  # between two calls of `check`
+
+
+def flatten(disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -> None:
+    """Write a disk that is not in use, with its base image, into `target`, which is there. What `check` raises ends
+    it."""
+    info = overlay.info(disk, "qcow2")
+    with _QemuImg(owner) as qemu_img:
+        source: dict[str, Any] = {**qemu_img.node(disk, "qcow2"), "backing": None}
+        if base := info.get("full-backing-filename"):
+            source["backing"] = qemu_img.node(Path(base), info.get("backing-filename-format", "raw"))
+        qemu_img.run(["convert", "-O", "qcow2", f"json:{json.dumps(source)}", qemu_img.name(target)], check)
+
+
+def make_empty(target: Path, size_bytes: int, owner: Owner) -> None:
+    """Make a disk of zeroes of `target`, which is there."""
+    with _QemuImg(owner) as qemu_img:
+        qemu_img.run(["create", "-q", "-f", "qcow2", qemu_img.name(target), str(size_bytes)])
+
+
+def grow(disk: Path, size_gb: int, owner: Owner) -> None:
+    """Look into a copy that came from elsewhere, and make it `size_gb` GiB (0: as it is). Raises also ImageUnusable."""
+    size, wanted = overlay.stands_alone(disk, "qcow2"), size_gb * overlay.GIB
+    if 0 < wanted < size:
+        raise DriverError(f"the disk has {size / overlay.GIB:.1f} GiB, the flavor {size_gb}: use a larger flavor")
+    if wanted > size:
+        with _QemuImg(owner) as qemu_img:
+            qemu_img.run(["resize", "-q", "-f", "qcow2", qemu_img.name(disk), str(wanted)])
+
+
+class _QemuImg(ExitStack):
+    def __init__(self, owner: Owner) -> None:
+        super().__init__()
+        self._owner, self._descriptors = owner, list[int]()
+
+    def name(self, path: Path) -> str:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        self.callback(os.close, descriptor)
+        status = os.fstat(descriptor)
+        if not stat.S_ISREG(status.st_mode) or status.st_uid != self._owner.uid:
+            raise DriverError(f"{path} is no file of the hypervisor's user: see who changed it")
+        self._descriptors.append(descriptor)
+        return f"/proc/self/fd/{descriptor}"
+
+    def node(self, path: Path, disk_format: str) -> dict[str, Any]:
+        return {"driver": disk_format, "file": {"driver": "file", "filename": self.name(path)}}
+
+    def run(self, words: list[str], check: Callable[[], None] = lambda: None) -> None:
+        user = [f"--reuid={self._owner.uid}", f"--regid={self._owner.gid}", "--clear-groups"]
+        command = ["setpriv", *([] if os.geteuid() else user), "--no-new-privs", "--pdeathsig=KILL", "--", "qemu-img"]
+        with subprocess.Popen(
+            [*command, *words], stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, pass_fds=self._descriptors, cwd="/"
+        ) as process:
+            try:
+                while process.poll() is None:
+                    check()
+                    with suppress(subprocess.TimeoutExpired):
+                        process.communicate(timeout=LOOK_S)
+                why = process.communicate()[1].decode(errors="replace").strip()[-300:]
+            finally:
+                process.kill()
+        if "No space left" in why:
+            raise NoSpace(f"{why}: a copy of the disk needs room beside it: free space on that host")
+        if process.returncode:
+            raise DriverError(why or f"qemu-img ended with {process.returncode}")

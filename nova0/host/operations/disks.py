@@ -1,0 +1,142 @@
+"""Disks that come and go: copied for a snapshot or a move, received from elsewhere, dropped.
+
+Each has an id that no other disk of its server ever had. So nothing is overwritten, and dropping one is right however
+late it comes. Copies on their way lie in `Guests.transfers`, where the hypervisor's user can rename nothing.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from nova0 import atomic_file
+from nova0.crashpoints import crash_point
+from nova0.host.disk import ownership
+from nova0.host.guests.guests import Guests, Progress
+from nova0.host.guests.records import checked_uuid
+from nova0.host.operations.prepare import remember
+from nova0.host.virt.driver import config_drive_name, disk_name
+from nova0.mesh.streams.files import FileOffer, Files
+from nova0.mesh.streams.offers import fetch_offered
+from nova0.native import offload
+from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale
+from nova0.objects.fields import EPOCH
+from nova0.objects.instance import Instance
+
+
+def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> str:
+    """See ComputeAPI.export_disk."""
+    driver = guests.driver
+    with guests.work_on(uuid, generation), _files(guests, uuid):
+        instance, whole = guests.record(uuid, generation).instance, _transfer(guests, uuid, copy)
+        if not whole.exists():
+            _drop_transfer(guests, uuid, copy)
+            part = whole.with_suffix(".out")
+            source = guests.files(uuid) / disk_name(disk)
+            if source.exists() and source.stat().st_blocks * 512 > shutil.disk_usage(guests.transfers).free:
+                raise OSError(errno.ENOSPC, "there is no room for a copy")
+            driver.owner().file(part)
+            try:
+                driver.export_disk(instance, source, part, partial(guests.check, uuid, generation))
+            except Exception:
+                _drop_transfer(guests, uuid, copy)
+                raise
+            crash_point("host.export.copied")
+            offload(_move, part, whole)
+        return driver.export_format
+
+
+def offer(guests: Guests, files: Files, uuid: str, copy: str, peer: str) -> FileOffer:
+    """See ComputeAPI.offer_disk."""
+    with _files(guests, uuid):
+        return files.offer(_transfer(guests, uuid, copy), peer=peer)
+
+
+def receive(
+    guests: Guests, files: Files, instance: Instance, disk_format: str, offered: FileOffer | None, progress: Progress
+) -> None:
+    """See ComputeAPI.receive_disk."""
+    uuid, driver = instance.uuid, guests.driver
+    if disk_format != driver.export_format:
+        raise ImageUnusable(f"{guests.host}: the {driver.name} driver takes no {disk_format} disk: name another host")
+    shown = -1
+
+    def watch(done: int, size: int) -> None:
+        nonlocal shown
+        guests.check(uuid, instance.generation)
+        if (percent := 100 * done // max(size, 1)) != shown:
+            shown = percent
+            progress({"stage": "disk", "percent": percent})
+
+    with guests.work_on(uuid, instance.generation), _files(guests, uuid):
+        remember(guests, instance)
+        copy, disk = _transfer(guests, uuid, instance.disk), guests.files(uuid) / disk_name(instance.disk)
+        if disk.exists():
+            return
+        if not copy.exists():
+            if offered is None:
+                raise FileNotFoundError(errno.ENOENT, "its copy is gone", str(copy))
+            fetch_offered(files, offered, copy, watch)
+        crash_point("host.receive.fetched")
+        driver.owner().file(copy)
+        driver.grow_disk(copy, instance.flavor.root_gb)
+        driver.owner().folder(disk.parent)
+        offload(_move, copy, disk)
+
+
+def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
+    """See ComputeAPI.drop_disk."""
+    with guests.overtaking(checked_uuid(uuid), generation), guests.locks.hold(uuid), _files(guests, uuid):
+        _drop_transfer(guests, uuid, disk)
+        record = guests.records.get(uuid)
+        if record and record.instance.disk == disk and generation // EPOCH < record.generation // EPOCH:
+            raise Stale(f"{guests.host}: that has become the root disk of {uuid} since: it is kept")
+        for name in (disk_name(disk), config_drive_name(disk)):
+            offload((guests.files(uuid) / name).unlink, missing_ok=True)
+        if record is not None and guests.records.deleted_at_generation(uuid) < record.generation:
+            record.generation = max(record.generation, generation)
+            record.bases.pop(disk, None)
+            guests.records.keep(record)
+
+
+def _transfer(guests: Guests, uuid: str, copy: str) -> Path:
+    ownership.passage(guests.transfers)
+    return guests.transfers / f"{checked_uuid(uuid)}-{copy}"
+
+
+def _drop_transfer(guests: Guests, uuid: str, copy: str) -> None:
+    whole = _transfer(guests, uuid, copy)
+    if whole.with_suffix(".out").exists() and guests.driver.find(uuid):
+        guests.driver.abort_export(uuid)
+    for path in (whole, whole.with_suffix(".out"), whole.with_suffix(".part")):
+        offload(path.unlink, missing_ok=True)
+
+
+def _move(source: Path, target: Path) -> None:
+    """On a real thread; on disk when it returns."""
+    with open(source, "rb") as file:
+        os.fsync(file.fileno())
+        try:
+            source.replace(target)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+            with atomic_file.writing(target) as written:
+                shutil.copyfileobj(file, written)
+            source.unlink()
+    atomic_file.sync_folder(target.parent)
+
+
+@contextmanager
+def _files(guests: Guests, uuid: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if atomic_file.is_full(error):
+            raise NoSpace(f"{guests.host}: the disk of {uuid}: {error}: free space on that host") from error
+        raise DriverError(f"{guests.host}: the disk of {uuid}: {error}: see the log of that host") from error

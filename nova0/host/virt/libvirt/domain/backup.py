@@ -1,0 +1,87 @@
+"""A running guest's root disk as it was at one moment, by libvirt's backup job. The guest runs on meanwhile."""
+
+from __future__ import annotations
+
+import xml.etree.ElementTree as ET
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any
+
+import gevent
+
+from nova0.host.disk import copies
+from nova0.host.disk.ownership import Owner
+from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.domain import guest_agent
+from nova0.objects.errors import DriverError
+
+LOOK_S = 0.1
+THAW_TRIES = 12
+ROOT = "vda"
+
+OnDomain = Callable[[Callable[[Any], Any]], Any]  # runs a function of the domain on a real thread
+
+
+def copy(
+    on_domain: OnDomain,
+    slow: AbstractContextManager[Any],
+    target: Path,
+    owner: Owner,
+    must_quiesce: bool,
+    check: Callable[[], None],
+) -> None:
+    """In the loop; `slow` is held for calls to its agent. Raises DriverError, and what `check` raises; then
+    `abort` is due."""
+    while on_domain(_under_way):  # one that was aborted just now
+        check()
+        gevent.sleep(LOOK_S)
+    copies.make_empty(target, on_domain(lambda domain: domain.blockInfo(ROOT)[0]), owner)
+    try:
+        with slow:
+            on_domain(lambda domain: _begin(domain, target, must_quiesce))
+    finally:
+        _see_thawed(on_domain, slow, check)
+    while on_domain(_under_way):
+        check()
+        gevent.sleep(LOOK_S)
+    ended = on_domain(lambda domain: domain.jobStats(libvirt.VIR_DOMAIN_JOB_STATS_COMPLETED))
+    if ended.get("type") != libvirt.VIR_DOMAIN_JOB_COMPLETED:
+        why = ended.get("errmsg", "it was cut short")
+        raise DriverError(f"{why}: see that the host has room for a copy of the disk, and try again")
+
+
+def abort(domain: Any) -> None:
+    """End what a copy has left: its job, and frozen file systems."""
+    guest_agent.thaw(domain)
+    if _under_way(domain):
+        domain.abortJob()
+
+
+def _see_thawed(on_domain: OnDomain, slow: AbstractContextManager[Any], check: Callable[[], None]) -> None:
+    """A guest with much to flush freezes after libvirt has given up waiting, and takes no thaw before that."""
+    for _ in range(THAW_TRIES):
+        with slow:
+            if on_domain(guest_agent.thaw):
+                return
+        check()
+        gevent.sleep(LOOK_S)
+    raise DriverError("its guest agent does not answer, and may have frozen its file systems: reboot the server")
+
+
+def _begin(domain: Any, target: Path, must_quiesce: bool) -> None:
+    backup = ET.Element("domainbackup", mode="push")
+    disk = ET.SubElement(ET.SubElement(backup, "disks"), "disk", name=ROOT, type="file")
+    ET.SubElement(disk, "target", file=str(target))
+    ET.SubElement(disk, "driver", type="qcow2")
+    try:
+        if not guest_agent.freeze(domain) and must_quiesce:
+            raise DriverError("its image says os_require_quiesce, and no guest agent answers: stop the server first")
+        text = ET.tostring(backup, encoding="unicode")
+        domain.backupBegin(text, None, libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL)
+    finally:
+        guest_agent.thaw(domain)
+
+
+def _under_way(domain: Any) -> bool:
+    return bool(domain.isActive()) and domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE

@@ -1,0 +1,51 @@
+"""What QEMU's guest agent does inside a guest whose image says hw_qemu_guest_agent=yes. It is the tenant's program: it
+may be absent, or never answer."""
+
+from __future__ import annotations
+
+import logging
+from typing import Any
+
+from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.objects.errors import DriverError
+
+LOG = logging.getLogger(__name__)
+TIMEOUT_S = 20  # libvirt's own is for ever
+
+
+def set_password(domain: Any, user: str, password: str) -> None:
+    """Raises DriverError."""
+    if not _prepared(domain):
+        raise DriverError("QEMU guest agent is not enabled: its image needs the agent, and hw_qemu_guest_agent=yes")
+    try:
+        domain.setUserPassword(user, password)
+    except libvirt.libvirtError as error:
+        why = str(error).replace(password, "...")[:300]
+        raise DriverError(f"{why}: see that qemu-guest-agent runs in the guest") from None
+
+
+def freeze(domain: Any) -> bool:
+    """Whether its file systems are flushed and stand still. `thaw` follows in either case."""
+    try:
+        return _prepared(domain) and domain.fsFreeze() >= 0
+    except libvirt.libvirtError as error:
+        LOG.info("%s is copied without quiescing: %.200r", domain.name(), str(error))
+        return False
+
+
+def thaw(domain: Any) -> bool:
+    """False where an agent is there and did not answer."""
+    try:
+        if _prepared(domain):
+            domain.fsThaw()
+    except libvirt.libvirtError as error:  # else there is none, it refuses, or the guest does not run
+        silent = error.get_error_code() in (libvirt.VIR_ERR_AGENT_UNRESPONSIVE, libvirt.VIR_ERR_AGENT_UNSYNCED)
+        return not (silent and "state='connected'" in domain.XMLDesc())
+    return True
+
+
+def _prepared(domain: Any) -> bool:
+    if guest_xml.AGENT_CHANNEL not in domain.XMLDesc():
+        return False
+    domain.agentSetResponseTimeout(TIMEOUT_S)
+    return True

@@ -1,0 +1,47 @@
+"""A running guest's counters, since its hypervisor started it. Names are those of Nova's diagnostics."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
+
+from nova0.objects.fields import Count, Mac, Word
+
+Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
+
+
+class NicCounters(msgspec.Struct, frozen=True, kw_only=True):
+    """`rx` is what the guest received, `tx` what it sent."""
+
+    mac_address: Mac
+    rx_octets: Counter = 0
+    rx_packets: Counter = 0
+    rx_errors: Counter = 0
+    rx_drop: Counter = 0
+    tx_octets: Counter = 0
+    tx_packets: Counter = 0
+    tx_errors: Counter = 0
+    tx_drop: Counter = 0
+
+
+class DiskCounters(msgspec.Struct, frozen=True, kw_only=True):
+    read_bytes: Counter = 0
+    read_requests: Counter = 0
+    write_bytes: Counter = 0
+    write_requests: Counter = 0
+
+
+Nics = Annotated[dict[Word, NicCounters], Meta(max_length=256)]  # by tap
+
+
+class Diagnostics(msgspec.Struct, frozen=True, kw_only=True):
+    driver: Word
+    hypervisor: Word
+    memory_mb: Count
+    memory_used_mb: Count
+    cpu_times_ns: Annotated[list[Counter], Meta(max_length=4096)] = []
+    disks: Annotated[dict[Word, DiskCounters], Meta(max_length=256)] = {}  # by device, as vda
+    nics: Nics = {}
+    uptime_s: Count = 0
