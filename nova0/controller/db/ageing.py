@@ -20,6 +20,7 @@ from nova0.controller.db.compute_tables import (
     FaultRow,
     FlavorRow,
     InstanceRow,
+    MigrationRow,
     PastInstanceRow,
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
@@ -69,6 +70,7 @@ class Purge:
             ("events", ActionEventRow, ActionEventRow.action_id.in_(actions)),
             ("actions", ActionRow, ActionRow.instance_uuid.in_(uuids)),
             ("faults", FaultRow, FaultRow.instance_uuid.in_(uuids)),
+            ("migrations", MigrationRow, MigrationRow.instance_uuid.in_(uuids)),
             ("operations", OperationRow, OperationRow.subject.in_(uuids)),
         ):
             if self._rows(name, table, table.select(table.id).where(which).limit(ROWS)):
@@ -118,6 +120,7 @@ def count(cutoff: float) -> dict[str, int]:
         "actions": actions.count(),
         "events": ActionEventRow.select().where(ActionEventRow.action_id.in_(actions)).count(),
         "faults": faults.count(),
+        "migrations": MigrationRow.select().where(MigrationRow.instance_uuid.in_(uuids)).count(),
         "operations": operations.count(),
         "images": _aged(ImageRow, cutoff).count(),
         "flavors": _aged(FlavorRow, cutoff).count(),

@@ -63,7 +63,7 @@ class InstanceRow(Table):
     - what SQL searches, sorts, joins or sums: `name`, `hostname`, `project_id`, `metadata`, `tags`, `reservation_id`,
       and values of the spec, repeated. Who changes the spec writes `spec_columns`.
     - what becomes of the server: its generation, states, host, zone, lock, progress and times.
-    - what is erased before its row: `user_data` and `admin_password`.
+    - what is erased before its row: `user_data` and its passwords.
     """
 
     id = AutoField()  # the number in instance-%08x
@@ -107,6 +107,10 @@ class InstanceRow(Table):
     tags = JoinedField(default=list, owner="uuid")
     spec: ServerSpec = StructField(ServerSpec)  # type: ignore[assignment]
     user_data = TextField(null=True)
+    rests_since = FloatField(null=True)  # rescued, resized, shelved or soft-deleted, by the store's steady clock
+    shelved_image_id = CharField(null=True)
+    encrypted_password = TextField(null=True)  # base64
+    bandwidth = JsonField(null=True, of=dict)  # see `notifications/usage.py`
 
     class Meta:
         table_name = "instance"
@@ -167,6 +171,50 @@ class StartPermissionRow(Table):
     class Meta:
         table_name = "start_permission"
         primary_key = CompositeKey("instance_uuid", "host")
+
+
+class MigrationRow(Table):
+    """One move of a server, with what its revert needs: see `compute/migrations.py`."""
+
+    id = AutoField()
+    uuid = CharField(unique=True, default=new_id)
+    instance_uuid = CharField(index=True)
+    project_id = CharField(index=True)  # the server's
+    user_id = CharField()  # who asked
+    migration_type = CharField()  # resize | migration
+    status = CharField()
+    source_compute = CharField()
+    dest_compute = CharField(null=True)
+    dest_host = CharField(null=True)  # its address
+    old_flavor: Flavor = StructField(Flavor)  # type: ignore[assignment]
+    old_instance_type_id = IntegerField(null=True)
+    new_instance_type_id = IntegerField(null=True)
+    old_disk = CharField()
+    old_vm_state = CharField()
+    more_vcpus = IntegerField(default=0)  # of the quota, until the server has the flavor that it is about to have
+    more_memory_mb = IntegerField(default=0)
+    created_at = FloatField(default=now)
+    updated_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "migration"
+
+
+class BackupPlanRow(Table):
+    """A server, or all of a project with a tag, backed up regularly: see `backup_plans.py`."""
+
+    id = CharField(primary_key=True, default=new_id)
+    project_id = CharField(index=True)
+    user_id = CharField()
+    server_id = CharField(null=True)
+    tag = CharField(null=True)
+    period = CharField()  # daily | weekly
+    rotation = IntegerField()
+    runs = JsonField(default=dict)  # server -> its last backup
+    created_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "backup_plan"
 
 
 class PastInstanceRow(Table):

@@ -40,6 +40,7 @@ class OperationRow(Table):
     undo = JsonField(default=list)  # steps that were done and have a way back, the latest last
     cancel = TextField(null=True)  # why it is to turn back
     past_return = BooleanField(default=False)  # its final step has begun: nothing is undone any more
+    taken_at = FloatField(null=True)  # when it was first taken up, by the steady clock
 
     class Meta:
         table_name = "operation"
@@ -58,18 +59,20 @@ class DebtRow(Table):
     method = CharField()  # of ComputeAPI; asked again and again, so it must come to the same end
     arguments = JsonField(default=list)
     created_at = FloatField(default=now)
+    subject = CharField(default="", index=True)  # the server
 
     class Meta:
         table_name = "debt"
 
 
 class OutboxRow(Table):
-    """A notification that must not be lost, kept until it was sent."""
+    """A notification: see `notifications/outbox.py`. `payload` is the whole message."""
 
     id = AutoField()
     event_type = CharField()
     payload = JsonField()
     created_at = FloatField(default=now)
+    project_id = CharField(default="")
 
     class Meta:
         table_name = "outbox"

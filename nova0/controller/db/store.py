@@ -74,6 +74,8 @@ class Topic(Enum):
 
     WORK = "work"  # an operation is there, or can go on
     HOSTS = "hosts"  # a host's row or aggregates changed; with its name, or None for any
+    NOTIFICATIONS = "notifications"  # the outbox has more
+    IMAGES = "images"  # one was deleted, and its bytes are still there
 
 
 _running: ContextVar[tuple[Store, Job]] = ContextVar("closure")

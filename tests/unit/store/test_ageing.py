@@ -87,6 +87,7 @@ def test_only_what_was_deleted_long_ago_goes_and_with_it_its_history(store):
 
     store.write(fill)
     expected = store.read(lambda: ageing.count(time.time() - 90 * DAY_S))
+    assert expected.pop("migrations") == 0
     assert aged(store) == expected
     assert len(expected) == 7 and set(expected.values()) == {1}
     left = counts(store)

@@ -1,0 +1,14 @@
+ALTER TABLE "operation" ADD COLUMN "taken_at" REAL;
+ALTER TABLE "debt" ADD COLUMN "subject" VARCHAR(255) NOT NULL DEFAULT '';
+CREATE INDEX "debt_subject" ON "debt" ("subject");
+ALTER TABLE "outbox" ADD COLUMN "project_id" VARCHAR(255) NOT NULL DEFAULT '';
+ALTER TABLE "instance" ADD COLUMN "rests_since" REAL;
+ALTER TABLE "instance" ADD COLUMN "shelved_image_id" VARCHAR(255);
+ALTER TABLE "instance" ADD COLUMN "encrypted_password" TEXT;
+ALTER TABLE "instance" ADD COLUMN "bandwidth" TEXT;
+CREATE TABLE "backup_plan" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255), "tag" VARCHAR(255), "period" VARCHAR(255) NOT NULL, "rotation" INTEGER NOT NULL, "runs" TEXT NOT NULL, "created_at" REAL NOT NULL);
+CREATE INDEX "backup_plan_project_id" ON "backup_plan" ("project_id");
+CREATE TABLE "migration" ("id" INTEGER NOT NULL PRIMARY KEY, "uuid" VARCHAR(255) NOT NULL, "instance_uuid" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "migration_type" VARCHAR(255) NOT NULL, "status" VARCHAR(255) NOT NULL, "source_compute" VARCHAR(255) NOT NULL, "dest_compute" VARCHAR(255), "dest_host" VARCHAR(255), "old_flavor" TEXT NOT NULL, "old_instance_type_id" INTEGER, "new_instance_type_id" INTEGER, "old_disk" VARCHAR(255) NOT NULL, "old_vm_state" VARCHAR(255) NOT NULL, "more_vcpus" INTEGER NOT NULL, "more_memory_mb" INTEGER NOT NULL, "created_at" REAL NOT NULL, "updated_at" REAL NOT NULL);
+CREATE UNIQUE INDEX "migration_uuid" ON "migration" ("uuid");
+CREATE INDEX "migration_instance_uuid" ON "migration" ("instance_uuid");
+CREATE INDEX "migration_project_id" ON "migration" ("project_id");
