@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 class Filter(ABC):
     """Made once per scheduler, with no arguments; options are read from `nova0.config.CONF`."""
 
+    run_on_rebuild = False  # it judges the image: asked also when a server is to boot another one where it is
+
     @abstractmethod
     def host_passes(self, host: HostView, request: Request) -> bool:
         """True where the request may go to this host. No side effects; order of filters is the operator's."""

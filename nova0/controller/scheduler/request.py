@@ -11,6 +11,7 @@ from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, ServerGrou
 from nova0.controller.numbers import whole
 from nova0.controller.scheduler.hosts.host_view import PCI, Taken
 from nova0.controller.scheduler.values.hints import as_list
+from nova0.objects import numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.server_spec import ServerSpec
 
@@ -51,10 +52,6 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
             group=group_of(row.uuid, row.spec.hints),
         )
 
-    @property
-    def image_properties(self) -> dict[str, str]:
-        return self.image.properties if self.image else {}
-
     @cached_property
     def takes(self) -> Taken:
         """What the server will hold on its host: the flavor's numbers, or what its `resources:` say instead."""
@@ -85,6 +82,9 @@ def taken_by(flavor: Flavor, image_properties: dict[str, str] | None = None) -> 
                 custom[resource] = number
     for alias, count in pci_devices(flavor).items():
         custom[PCI + alias] = custom.get(PCI + alias, 0) + count
+    wanted = numa.wanted(flavor, image_properties or {})
+    custom |= {numa.PCPU: flavor.vcpus} if wanted.dedicated else {}
+    custom |= {numa.HUGE_PAGES_MB: flavor.memory_mb} if wanted.huge_pages else {}
     return Taken(**numbers, resources=custom, flavor_id=flavor.flavor_id, image=dict(image_properties or {}))
 
 

@@ -129,6 +129,17 @@ class Scheduler:
             raise
         return placed
 
+    def check_image(self, host: str, request: Request) -> None:
+        """Raises NoValidHost where a filter keeps that image off this host."""
+        self.views()  # as of now
+        for name, one in getattr(self.driver, "filters", ()):
+            if (
+                one.run_on_rebuild
+                and one.applies(request)
+                and not one.host_passes(self.host_states.view(host), request)
+            ):
+                raise NoValidHost(f"No valid host was found. {name} keeps that image off {host}: name another image")
+
     def explain(self, request: Request) -> Trace:
         """How a choice would come about. Raises NotSupported for a policy without filters."""
         explain = getattr(self.driver, "explain", None)

@@ -11,6 +11,8 @@ from nova0.controller.scheduler.request import Request
 
 
 class AggregateImagePropertiesIsolation(Filter):
+    run_on_rebuild = True
+
     def host_passes(self, host: HostView, request: Request) -> bool:
         options = CONF.scheduler
         space = options.aggregate_image_properties_isolation_namespace

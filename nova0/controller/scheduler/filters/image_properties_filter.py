@@ -11,6 +11,8 @@ _NAMES = ("hw_architecture", "img_hv_type", "hw_vm_mode", "img_hv_requested_vers
 
 
 class ImagePropertiesFilter(Filter):
+    run_on_rebuild = True
+
     def host_passes(self, host: HostView, request: Request) -> bool:
         architecture, kind, mode, version = self.key(request)
         if version and not satisfies(host.state.hypervisor_version, version):

@@ -11,6 +11,8 @@ from nova0.controller.scheduler.request import Request
 
 
 class IsolatedHostsFilter(Filter):
+    run_on_rebuild = True
+
     def host_passes(self, host: HostView, request: Request) -> bool:
         options = CONF.scheduler
         isolated_image = request.image is not None and request.image.id in options.isolated_images

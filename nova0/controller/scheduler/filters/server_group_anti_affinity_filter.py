@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from nova0.controller.scheduler.filter import Filter
-from nova0.controller.scheduler.hosts.host_view import HostView
+from nova0.controller.scheduler.hosts.host_view import HostView, with_moves
 from nova0.controller.scheduler.request import Request
 
 if TYPE_CHECKING:
@@ -17,11 +17,11 @@ class ServerGroupAntiAffinityFilter(Filter):
         group = request.group
         if group is None or group.policy != "anti-affinity":
             return True
-        return len(host.servers.keys() & group.others(request.uuid)) < group.most_per_host
+        return len(host.servers.keys() & with_moves(group.others(request.uuid))) < group.most_per_host
 
     def applies(self, request: Request) -> bool:
         return request.group is not None and request.group.policy == "anti-affinity"
 
     def mask(self, hosts: HostColumns, request: Request) -> Any:
         assert request.group is not None
-        return hosts.members(request.group.others(request.uuid)) < request.group.most_per_host
+        return hosts.members(with_moves(request.group.others(request.uuid))) < request.group.most_per_host

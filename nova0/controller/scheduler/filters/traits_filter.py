@@ -10,6 +10,8 @@ from nova0.controller.scheduler.request import Request
 
 
 class TraitsFilter(Filter):
+    run_on_rebuild = True
+
     def host_passes(self, host: HostView, request: Request) -> bool:
         required, forbidden = request.traits
         traits = set(host.state.traits)

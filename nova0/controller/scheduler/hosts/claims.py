@@ -11,7 +11,7 @@ from peewee import JOIN, fn
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
-from nova0.controller.scheduler.hosts.host_view import Taken
+from nova0.controller.scheduler.hosts.host_view import MOVE, Taken
 from nova0.controller.scheduler.request import Request
 
 _TAKE = """
@@ -88,6 +88,12 @@ def free(uuid: str, host: str | None = None, purpose: str | None = None) -> None
     for held in list(ClaimRow.select().where(ClaimRow.instance_uuid == uuid)):
         if host in (None, held.host) and purpose in (None, held.purpose):
             _free(held)
+
+
+def swap(uuid: str) -> None:
+    """A server has moved: it runs on what was held for the move, and what it ran on is held for the way back."""
+    for old, new in ((MOVE, "swapped"), ("run", MOVE), ("swapped", "run")):
+        ClaimRow.change({"instance_uuid": uuid, "purpose": old}, purpose=new)
 
 
 def _free(held: ClaimRow) -> None:

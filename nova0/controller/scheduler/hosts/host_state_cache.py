@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 LOG = logging.getLogger(__name__)
 ALIVE_S = 0.5  # who is alive is asked again after so long, or when the mesh says that something changed
 AT_ONCE = 500  # hosts read in one query
+FAILED_S = 900.0  # so long the faults of a host weigh against it
 FEW = 100  # hosts: what these report is read before the next choice
 REPORTS_S = 0.5  # what one of more reports is read with that of others, not later than this
 
@@ -61,6 +62,7 @@ class HostStateCache:
         self._place: dict[str, str] = {}  # server -> host
         self._placed: dict[str, tuple[str, Taken]] = {}  # chosen here, not yet seen in the store
         self._failed: Counter[str] = Counter()
+        self._failed_at: dict[str, float] = {}  # the oldest first
         self._noted: deque[str | None] = deque([None])  # what changed, as told by any thread
         self._reports: deque[str] = deque()  # who described itself again
         self._reports_at = -1e9
@@ -117,7 +119,9 @@ class HostStateCache:
             self._read_again(view.host)
 
     def failed(self, host: str) -> None:
-        """A build failed there. Remembered until one ends well, or this controller restarts."""
+        """A build failed there. Remembered until one ends well, or for FAILED_S after the last."""
+        self._failed_at.pop(host, None)
+        self._failed_at[host] = time.monotonic()
         self._failed[host] += 1
         view = self._views.get(host)
         if view is not None:
@@ -159,6 +163,9 @@ class HostStateCache:
     # reading
 
     def _sync(self) -> None:
+        while self._failed_at and time.monotonic() - self._failed_at[host := next(iter(self._failed_at))] > FAILED_S:
+            del self._failed_at[host], self._failed[host]
+            self._lost.append(host)
         if self._reports and (len(self._views) < FEW or time.monotonic() - self._reports_at >= REPORTS_S):
             self._reports_at = time.monotonic()
             self._noted.extend({self._reports.popleft() for _ in range(len(self._reports))})
@@ -209,7 +216,8 @@ class HostStateCache:
         """A host as the store has it, and what was placed there since."""
         known = self._views.get(view.host)
         for uuid in known.servers if known else ():
-            self._place.pop(uuid, None)
+            if self._place.get(uuid) == view.host:  # else it has moved, and its new host was read first
+                del self._place[uuid]
         for uuid in view.servers:
             self._place[uuid] = view.host
             self._placed.pop(uuid, None)

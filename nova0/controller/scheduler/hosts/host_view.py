@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
 from nova0.objects.host import HostState
 
 PCI = "CUSTOM_PCI_"  # hosts count devices as a custom resource class, one for each alias
+
+MOVE = "move"  # the purpose of a claim on the host that a server is about to be on, or may go back to
+
+
+def with_moves(uuids: Iterable[str]) -> set[str]:
+    """The names under which these servers may be among `HostView.servers`."""
+    return {name for uuid in uuids for name in (uuid, f"{uuid} {MOVE}")}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
