@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
 import msgspec
 
+from nova0.config import CONF
+from nova0.controller import backup_plans, timeouts
 from nova0.controller.assembly import Controller
 from nova0.controller.conductor import departure, reports, start_permission
-from nova0.controller.conductor.instance_view import page_for
+from nova0.controller.conductor.instance_view import instance_of, page_for
 from nova0.controller.conductor.reports import Reported
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
@@ -19,20 +22,26 @@ from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.hosts import fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
+from nova0.controller.notifications import usage
+from nova0.controller.operations import shelve, soft_delete  # noqa: F401  (they declare what is read here)
 from nova0.controller.scheduler.hosts import claims
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
-from nova0.objects.errors import ControllerUnavailable
+from nova0.native import let_others
+from nova0.objects.diagnostics import Nics
+from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
+from nova0.objects.fields import checked
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkPieces
-from nova0.objects.states import PowerState
+from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
-from nova0.rpcapi.conductor import ConductorAPI
+from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 MOST_REPORT_BYTES = 256 << 10  # as JSON, of what a host says of itself
+OFF = "off"  # the result of a periodic task whose option says so
 LATELY_S = 300.0  # longer than any report is on its way
 READ, WRITTEN = 1000, 100  # guests read, or changed, in one transaction: nobody else is served meanwhile
 
@@ -59,6 +68,34 @@ class ConductorAgent(ConductorAPI):
             self.controller.scheduler.stale(host)
         elif reported is Reported.CHANGED:
             self.controller.scheduler.reported(host)
+
+    def instance(self, uuid: str) -> Instance:
+        host = self._host()
+
+        def closure() -> Instance:
+            row = _placed(uuid, host)
+            ports = tuple(networks.ports_of_each([uuid], rules=False)[uuid])
+            return checked(instance_of(row, self.controller.cluster_id, ports))
+
+        return self.store.read(closure)
+
+    def password_posted(self, uuid: str, encrypted: str) -> str:
+        host = self._host()
+        if len(encrypted) > MOST_PASSWORD:
+            raise BadArguments(f"encrypted: at most {MOST_PASSWORD} characters", field="encrypted")
+
+        def closure() -> str:
+            kept = _placed(uuid, host).encrypted_password
+            if not kept:
+                InstanceRow.change({"uuid": uuid}, encrypted_password=encrypted)
+            return kept or encrypted
+
+        return self.store.write(closure)
+
+    def report_bandwidth(self, uuid: str, nics: Nics) -> None:
+        host = self._host()
+        with suppress(InstanceNotFound):  # it has just left
+            self.store.write(lambda: usage.count_bandwidth(_placed(uuid, host), nics))
 
     def instances_after(self, number: int) -> list[Instance]:
         host, cluster_id = self._host(), self.controller.cluster_id
@@ -136,15 +173,60 @@ class ConductorAgent(ConductorAPI):
 
         def meant() -> InstanceRow | None:
             row = InstanceRow.one("uuid", uuid)
-            return row if row is not None and row.host == host and row.generation == generation else None
+            return row if row is not None and row.host == host and generation <= row.generation else None
 
         def closure() -> None:
-            if (row := meant()) is not None:
+            if (row := meant()) is not None and current():
                 reports.power_reported(row, power_state, reason)
 
         # A host may say it of any server, as often as it likes. What an operation causes is no news when that ends.
         if (found := self.store.read(meant)) is not None and found.task_state is None:
+            current = self._current(host, {uuid: power_state})
             self.store.write(closure)
+
+    @every(60)
+    def check_instance_build_time(self) -> str:
+        """Builds that take too long end in ERROR."""
+        seconds = CONF.instance_build_timeout
+        return timeouts.end_long_builds(self.store, seconds) if seconds else OFF
+
+    @every(60)
+    def poll_rebooting_instances(self) -> str:
+        """Soft reboots that take too long become hard ones."""
+        return timeouts.harden_long_reboots(self.store, CONF.reboot_timeout) if CONF.reboot_timeout else OFF
+
+    @every(60)
+    def poll_rescued_instances(self) -> str:
+        return self._after(CONF.rescue_timeout or None, VmState.RESCUED, "unrescue")
+
+    @every(60)
+    def poll_unconfirmed_resizes(self) -> str:
+        return self._after(CONF.resize_confirm_window or None, VmState.RESIZED, "confirmResize")
+
+    @every(3600)
+    def poll_shelved_instances(self) -> str:
+        seconds = CONF.shelved_offload_time
+        return self._after(seconds if seconds >= 0 else None, VmState.SHELVED, "shelveOffload")
+
+    @every(60)
+    def reclaim_queued_deletes(self) -> str:
+        return self._after(CONF.reclaim_instance_interval or None, VmState.SOFT_DELETED, "forceDelete")
+
+    @every(60)
+    def instance_usage_audit(self) -> str:
+        """Notify `instance.exists` for the period that ended last."""
+        if not CONF.instance_usage_audit:
+            return OFF
+        while self.store.write(lambda: usage.audit_some(now())):
+            let_others()
+        return "done"
+
+    @every(60)
+    def run_backup_plans(self) -> str:
+        return backup_plans.run_due(self.store)
+
+    def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
+        return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)
 
     @every(300)
     def audit_claims(self) -> None:
@@ -177,6 +259,13 @@ class ConductorAgent(ConductorAPI):
 
     def _host(self) -> str:
         return self.controller.bus.caller().host
+
+
+def _placed(uuid: str, host: str) -> InstanceRow:
+    row = InstanceRow.one("uuid", uuid)
+    if row is None or row.host != host or row.deleted_at is not None:
+        raise InstanceNotFound(f"{host}: server {uuid} is not placed there")
+    return row
 
 
 def _reconcile(host: str, guests: list[GuestInfo], current: Callable[[], list[str]]) -> list[UnassignedGuest]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 
 from nova0.controller.assembly import Controller
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import ClaimRow, InstanceRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import catalogue as images
 from nova0.mesh.errors import NotAllowed
 from nova0.mesh.streams.contents import Contents
@@ -21,7 +22,7 @@ TICKET_S = 60.0
 
 
 class ImagesAgent(ImagesAPI):
-    """A host reads only images of servers placed on it."""
+    """A host reads only images that servers placed on it are made of, or are about to be."""
 
     def __init__(self, controller: Controller) -> None:
         self.controller, self.store = controller, controller.store
@@ -73,6 +74,10 @@ class ImagesAgent(ImagesAPI):
         def closure() -> bool:
             here = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null())
             if here.where(InstanceRow.image_id == image_id).exists():
+                return True
+            claimed = ClaimRow.select(ClaimRow.instance_uuid).where(ClaimRow.host == host)
+            coming = OperationRow.select().where(OperationRow.state == "running", OperationRow.subject.in_(claimed))
+            if any(image_id in row.data.get("images", ()) for row in coming):
                 return True
             # A property may name any id: only what became a part of the server's image counts.
             named = here.where((InstanceRow.kernel_id == image_id) | (InstanceRow.ramdisk_id == image_id))

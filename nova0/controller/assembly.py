@@ -21,6 +21,7 @@ from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import storage
+from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.controller.services import Services
@@ -30,6 +31,7 @@ from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
 from nova0.objects import fields
+from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.instance import Instance
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.network import NetworkAPI
@@ -55,9 +57,11 @@ class Controller:
             scheduler=self.scheduler,
             liveness=self.liveness,
             cluster_id=cluster_id,
+            state_dir=state_dir,
             networks_changed=self.networks.changed,
         )
         self.engine = Engine(self.context, owner)
+        self.publisher = Publisher(store, bus)
         self.removals = Removals(self.context)
         self.upkeep = Upkeep(store, state_dir)
         self.services = Services(
@@ -78,6 +82,7 @@ class Controller:
         self.scheduler.stale()
         self.bus.on_member(self._member_changed)
         self.networks.start()
+        self.publisher.start()
         self.engine.start()
         self.upkeep.start()
 
@@ -86,6 +91,7 @@ class Controller:
         self.upkeep.stop()
         self.removals.stop()
         self.engine.stop(timeout_s)
+        self.publisher.stop()
         self.networks.stop()
 
     def _member_changed(self, member: Member, before: Status) -> None:
@@ -148,6 +154,10 @@ class Guests:
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes:
         """Raises the host's errors, or Unreachable / CallTimeout."""
         return self._controller.bus.stub(ComputeAPI, host).console_log(instance_uuid, most_bytes)
+
+    def diagnostics(self, host: str, instance_uuid: str) -> Diagnostics:
+        """Raises as `console_log`."""
+        return self._controller.bus.stub(ComputeAPI, host).diagnostics(instance_uuid)
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """In the background, one after the other; a host that misses it gets it with its next comparison."""

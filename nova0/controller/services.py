@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from nova0.controller.db.store import Store
+from nova0.objects.diagnostics import Diagnostics
 from nova0.relay import End
 
 if TYPE_CHECKING:
@@ -41,6 +42,8 @@ class Guests(Protocol):
     """What only the host of a server can answer at once. Errors are those of mesh.errors/objects.errors."""
 
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes: ...
+
+    def diagnostics(self, host: str, instance_uuid: str) -> Diagnostics: ...
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """Push name and properties to the host's metadata service; best effort, in the background."""

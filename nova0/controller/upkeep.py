@@ -6,14 +6,17 @@ import logging
 from pathlib import Path
 
 import gevent
+from gevent.event import Event
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.db import ageing
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.sql import leases
-from nova0.controller.db.store import Store
+from nova0.controller.db.store import Store, Topic
 from nova0.controller.image import catalogue
+from nova0.controller.notifications import outbox
+from nova0.native import Mailbox
 
 log = logging.getLogger(__name__)
 DAY_S = 86_400.0
@@ -38,14 +41,19 @@ class Upkeep:
     def __init__(self, store: Store, state_dir: Path) -> None:
         self._store, self._state_dir = store, state_dir
         self._clock = SlowClock()
-        self._greenlet: gevent.Greenlet | None = None
+        self._greenlets: list[gevent.Greenlet] = []
+        self._deleted = Event()
+        self._mailbox = Mailbox(self._deleted.set)
 
     def start(self) -> None:
-        self._greenlet = gevent.spawn_later(FIRST_S, self._keep)
+        self._store.subscribe(Topic.IMAGES, lambda _: self._mailbox.post())
+        self._deleted.set()
+        self._greenlets = [gevent.spawn_later(FIRST_S, self._keep), gevent.spawn(self._remove_images)]
 
     def stop(self) -> None:
-        if self._greenlet is not None:
-            self._greenlet.kill()
+        for greenlet in self._greenlets:
+            greenlet.kill()
+        self._mailbox.close()
 
     def once(self) -> None:
         """Purge what is old enough, then give the file's free pages back."""
@@ -56,6 +64,8 @@ class Upkeep:
 
         catalogue.sweep(self._store, self._state_dir)
         believed = self._store.write(look)
+        while self._store.write(lambda: outbox.expire(believed)):
+            gevent.sleep(PAUSE_S)
         if CONF.deleted_rows_days:
             purge = ageing.Purge(believed - CONF.deleted_rows_days * DAY_S)
             removed = purge.run(self._store, lambda: gevent.sleep(PAUSE_S))
@@ -63,6 +73,14 @@ class Upkeep:
                 counts = ", ".join(f"{number} {name}" for name, number in removed.items() if number)
                 log.info("rows deleted over %s days ago have gone: %s", CONF.deleted_rows_days, counts)
         ageing.give_back(self._store, lambda: gevent.sleep(PAUSE_S))
+
+    def _remove_images(self) -> None:
+        while self._deleted.wait():
+            self._deleted.clear()
+            try:
+                catalogue.remove_deleted(self._store, self._state_dir)
+            except Exception:
+                log.exception("the bytes of deleted images stay; tried again within an hour")
 
     def _is_due(self) -> bool:
         """In a transaction: no controller on this store has begun it within the hour."""

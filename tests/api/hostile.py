@@ -88,7 +88,10 @@ class Client:
         told: list[Any] = []
         store_begun = self.store.read(time.thread_time)
         begun = time.thread_time()
-        answer = b"".join(self.app(environ, lambda *words: told.extend(words)))
+        pieces = self.app(environ, lambda *words: told.extend(words))
+        endless = "event-stream" in dict(told[1]).get("Content-Type", "")
+        answer = next(iter(pieces)) if endless else b"".join(pieces)
+        getattr(pieces, "close", lambda: None)()
         loop_s = (time.thread_time() - begun) / slowness()
         return Answered(
             status=int(told[0].split()[0]),

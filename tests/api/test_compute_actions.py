@@ -302,7 +302,6 @@ def test_what_a_server_does_not_have_is_an_empty_list(cloud, server):
     assert get(base + "/shares", version="2.97").json() == {"shares": []}
     assert get(base + "/topology", version="2.78").json() == {"nodes": [], "pagesize_kb": None}
     assert cloud.demo.post(base + "/remote-consoles", {}, version="2.6").status_code == 501
-    assert cloud.demo.post(base + "/os-interface", {}).status_code == 501
 
 
 def test_host_status_follows_the_mesh_within_one_answer(cloud, compute, server):

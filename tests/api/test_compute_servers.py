@@ -93,7 +93,7 @@ def _with(**fields):
         (_with(metadata={"k": 1}), 400, "metadata"),
         (_with(metadata={"k" * 256: "v"}), 400, "metadata"),
         (_with(accessIPv4="300.1.1.1"), 400, "accessIPv4"),
-        (_with(personality=[{"path": "/x", "contents": "eA=="}]), 400, "personality"),
+        (_with(personality=[{"path": "/x", "contents": "%"}]), 400, "personality"),
         (
             _with(block_device_mapping_v2=[{"boot_index": 0, "uuid": "x", "source_type": "volume"}]),
             400,

@@ -157,6 +157,7 @@ def test_a_power_state_that_is_none_is_not_taken(lab):
     conductor = lab.machines[lab.settled(server)["OS-EXT-SRV-ATTR:host"]].bus.stub(ConductorAPI)
     for power_state in (99, -1, 2**63 - 1, "on", None):
         conductor.power_changed(server, 1, power_state)
+    lab.machines[lab.settled(server)["OS-EXT-SRV-ATTR:host"]].guests_here[server] = PowerState.SHUTDOWN
     conductor.power_changed(server, 1, int(PowerState.SHUTDOWN))  # this one is
     with gevent.Timeout(20):
         while lab.cloud.admin.get(f"/v2.1/servers/{server}").json()["server"]["status"] != "SHUTOFF":

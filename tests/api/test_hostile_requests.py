@@ -13,6 +13,7 @@ from hostile import CPU_MOST_S, Client, of_route, routes
 from network_requests import make_network
 
 from nova0.controller.api.application import make_app
+from nova0.controller.api.compute import server_actions
 from nova0.controller.conductor import engine
 from nova0.controller.identity import attempts
 
@@ -37,6 +38,7 @@ def target(cloud, compute):
     }  # fmt: skip
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(engine, "AT_ONCE", 0)  # what they begin is not done: its time is not theirs
+        patch.setattr(server_actions, "AWAIT_S", 0.01)
         patch.setattr(attempts, "FIRST_WAIT_S", 0.0)  # what guesses wait is tried by test_guessing
         yield Client(make_app(cloud.services), cloud.services, cloud.admin.token), ids
 

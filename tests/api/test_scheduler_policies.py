@@ -559,8 +559,9 @@ def test_among_many_hosts_a_server_goes_where_explain_says(cloud):
     lab.settled(first)
     for asked in (
         {}, {"specs": {"trait:CUSTOM_SSD": "forbidden"}}, {"specs": {"trait:CUSTOM_SSD": "required"}, "vcpus": 4},
-        {"specs": {"capabilities:vcpus": "<= 5", "resources:CUSTOM_GPU": "1"}}, {"specs": {"hw:numa_nodes": "2"}},
-        {"specs": {"hw:numa_nodes": "2"}, "vcpus": 10}, {"specs": {"hw:numa_nodes": "2"}, "memory_mb": 8000},
+        {"specs": {"capabilities:vcpus": "<= 5", "resources:CUSTOM_GPU": "1"}},
+        {"specs": {"hw:numa_nodes": "2"}, "vcpus": 2}, {"specs": {"hw:numa_nodes": "2"}, "vcpus": 10},
+        {"specs": {"hw:numa_nodes": "2"}, "vcpus": 2, "memory_mb": 8000},
         {"memory_mb": 8900},
     ):  # fmt: skip
         flavor = lab.flavor(**asked)

@@ -62,7 +62,19 @@ def test_every_route_that_takes_a_body_has_a_schema_or_leaves_it_unread():
         for schema in route.body.values()
         if schema == {}
     }
-    actions = {"os-start", "os-stop", "pause", "unpause", "lock", "unlock", "forceDelete"}
+    actions = {
+        "os-start",
+        "os-stop",
+        "pause",
+        "unpause",
+        "lock",
+        "unlock",
+        "forceDelete",
+        "suspend",
+        "resume",
+        "restore",
+    }
+    actions |= {"shelve", "shelveOffload", "unrescue", "confirmResize", "revertResize", "injectNetworkInfo"}
     assert empty == {f"POST /servers/<server_id>/action {name}" for name in actions}
 
 

@@ -152,7 +152,7 @@ MADE = {  # what is made by POST and shown at its own address
     f"{mount}{route.path}": (mount, route)
     for mount, route in routes()
     if mount in (NETWORK, COMPUTE, IDENTITY) and route.method == "POST" and "<" not in route.path
-    and route.action is None and route.path not in ("/auth/tokens", "/os-volumes_boot")
+    and route.action is None and route.path not in ("/auth/tokens", "/os-volumes_boot", "/os-server-external-events")
     and body_schema(mount, route) is not None
 }  # fmt: skip
 

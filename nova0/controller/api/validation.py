@@ -56,6 +56,10 @@ def obj(properties: dict[str, Any], required: list[str] | None = None, *, extra:
     }
 
 
+def or_null(schema: dict[str, Any]) -> dict[str, Any]:
+    return {**schema, "type": [schema["type"], "null"]}
+
+
 def mapping(values: dict[str, Any], keys: dict[str, Any] = KEY, most: int = MOST_PROPERTIES) -> dict[str, Any]:
     """A schema for an object whose names are the user's: at most `most`, each as `keys`, each value as `values`."""
     return {"type": "object", "maxProperties": most, "propertyNames": keys, "additionalProperties": values}

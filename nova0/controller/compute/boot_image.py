@@ -31,8 +31,8 @@ def ref(image_id: str, context: RequestContext) -> ImageRef:
 
 def disk_bytes(image_id: str) -> int:
     """How large a disk the image needs: what a guest sees of it, or its bytes where that is not known."""
-    row = ImageRow.get_by_id(image_id)
-    return max(row.size or 0, row.virtual_size or 0)
+    row = ImageRow.one("id", image_id)
+    return (row.virtual_size or row.size or 0) if row else 0
 
 
 def find(image_id: str, context: RequestContext) -> ImageRow | None:

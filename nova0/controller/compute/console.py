@@ -1,14 +1,16 @@
-"""The end of a server's serial log, asked of its host; not in a transaction: it waits for the host."""
+"""What only a server's host knows: its serial log, its counters. Not in a transaction: these wait for the host."""
 
 from __future__ import annotations
 
 from nova0.controller.compute import instances, preconditions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.errors import NotFound, Refused, Unimplemented
+from nova0.controller.errors import Conflict, NotFound, Refused, Unimplemented
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
+from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import InstanceNotFound, NotSupported
+from nova0.objects.states import PowerState
 
 MOST_BYTES = 100 * 1024  # as much as Nova answers at once
 
@@ -43,3 +45,16 @@ def output(services: Services, uuid: str, context: RequestContext, lines: int | 
     if lines is None or lines < 0:
         return text
     return "\n".join(text.split("\n")[-lines:]) if lines else ""
+
+
+def diagnostics(services: Services, uuid: str, context: RequestContext) -> tuple[InstanceRow, Diagnostics]:
+    """Raises as `output`."""
+    row = services.store.read(lambda: instances.get(uuid, context))
+    if not row.host or row.power_state != PowerState.RUNNING:
+        raise Conflict(f"Cannot 'get_diagnostics' instance {uuid} while it does not run")
+    try:
+        return row, services.guests.diagnostics(row.host, uuid)
+    except NotSupported as error:
+        raise Unimplemented(error.message) from None
+    except MeshError as error:
+        raise HostDoesNotAnswer(f"{row.host} has no diagnostics now: {error.message}") from None

@@ -5,6 +5,7 @@ Either rows, claims on quota and the boot operations are all there when it retur
 
 from __future__ import annotations
 
+import base64
 import ipaddress
 import re
 import secrets
@@ -14,7 +15,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
+from oslo_config import cfg
 
+from nova0.config import declare
 from nova0.controller.compute import boot_image, server_groups
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
@@ -26,11 +29,14 @@ from nova0.controller.flavors import flavors
 from nova0.controller.hosts import zones
 from nova0.controller.network import requested
 from nova0.controller.quota import check
-from nova0.objects import fields
+from nova0.objects import fields, numa
+from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Keypair
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
+
+declare([cfg.BoolOpt("enable_instance_password", default=True, help="Tell adminPass in the answer to a boot.")])
 
 HOSTNAME_MOST = 63
 PASSWORD_LENGTH = 12
@@ -57,6 +63,7 @@ class Wanted:
     metadata: dict[str, str] = field(default_factory=dict)
     tags: tuple[str, ...] = ()
     user_data: str | None = None
+    personality: list[dict[str, str]] = field(default_factory=list)
     admin_password: str | None = None
 
 
@@ -66,24 +73,15 @@ def new_password() -> str:
 
 def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     """In a transaction of `Store.write`. Raises BadRequest, Forbidden naming the field."""
-    flavor_row = flavors.find(wanted.flavor_id, context)
-    if flavor_row is None or flavor_row.disabled:
-        raise BadRequest(f"Flavor {wanted.flavor_id} could not be found.")
-    flavor = flavors.as_object(flavor_row)
+    flavor = flavor_for(context, wanted.flavor_id)
     image = boot_image.ref(wanted.image_id, context)
-    if not flavor.root_gb and not context.is_admin:
-        raise Forbidden("Only volume-backed servers are allowed for flavors with zero disk.")
-    flavors.check_image_fits(
-        flavor,
-        min_ram_mb=image.min_ram_mb,
-        min_disk_gb=image.min_disk_gb,
-        size_bytes=boot_image.disk_bytes(image.id),
-    )
-    spec = _checked(
+    check_fit(flavor, image)
+    spec = checked(
         wanted.spec(
             flavor=flavor,
             image=image,
-            keypair=_keypair(context, wanted),
+            keypair=keypair(context, wanted.key_name),
+            files=files(context.project_id, wanted.personality),
             requested_networks=requested.validate_request(context, wanted.networks, wanted.at_most),
             security_groups=_security_groups(context, wanted.security_groups),
             disk_config=_disk_config(wanted, image),
@@ -128,6 +126,48 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     return rows
 
 
+def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:
+    """One that the caller may give a server. Raises BadRequest, Forbidden."""
+    row = flavors.find(flavor_id, context)
+    if row is None or row.disabled:
+        raise BadRequest(f"Flavor {flavor_id} could not be found.")
+    if not row.root_gb and not context.is_admin:
+        raise Forbidden("Only volume-backed servers are allowed for flavors with zero disk.")
+    return flavors.as_object(row)
+
+
+def check_fit(flavor: Flavor, image: ImageRef) -> None:
+    """Raises BadRequest."""
+    size = boot_image.disk_bytes(image.id)
+    flavors.check_image_fits(flavor, min_ram_mb=image.min_ram_mb, min_disk_gb=image.min_disk_gb, size_bytes=size)
+    cells = numa.wanted(flavor, image.properties).cells
+    if cells and (flavor.vcpus % cells or flavor.memory_mb % cells):
+        raise BadRequest(f"hw:numa_nodes: processors and memory of flavor {flavor.name} can't be divided by {cells}.")
+
+
+def decoded(text: str, refusal: str) -> bytes:
+    """Of base64. Raises BadRequest."""
+    try:
+        return base64.b64decode("".join(text.split()), validate=True)
+    except ValueError:
+        raise BadRequest(refusal) from None
+
+
+def user_data(text: str | None) -> str | None:
+    """Base64 as sent; BadRequest when it is not."""
+    decoded(text or "", "Userdata content cannot be decoded: user_data must be base64.")
+    return text
+
+
+def files(project_id: str, personality: list[dict[str, str]]) -> dict[str, str]:
+    """For GuestSpec. Raises BadRequest, Forbidden."""
+    refusal = "personality: contents must be base64."
+    contents = {one["path"]: decoded(one["contents"], refusal) for one in personality}
+    if contents:
+        check.injected_files(project_id, contents)
+    return {path: base64.b64encode(content).decode() for path, content in contents.items()}
+
+
 def canonical(address: str | None) -> str | None:
     """An address in its shortest form; None for none."""
     return str(ipaddress.ip_address(address)) if address else None
@@ -155,16 +195,17 @@ def _disk_config(wanted: Wanted, image: ImageRef) -> str:
     return wanted.disk_config or "MANUAL"
 
 
-def _keypair(context: RequestContext, wanted: Wanted) -> Keypair | None:
-    if wanted.key_name is None:
+def keypair(context: RequestContext, name: str | None) -> Keypair | None:
+    """The caller's. Raises BadRequest."""
+    if name is None:
         return None
-    row = KeypairRow.get_or_none(KeypairRow.user_id == context.user_id, KeypairRow.name == wanted.key_name)
+    row = KeypairRow.get_or_none(KeypairRow.user_id == context.user_id, KeypairRow.name == name)
     if row is None:
-        raise BadRequest(f"Invalid key_name provided: key pair {wanted.key_name} not found for this user.")
+        raise BadRequest(f"Invalid key_name provided: key pair {name} not found for this user.")
     return Keypair(name=fields.name(row.name), public_key=row.public_key, type=row.type)
 
 
-def _checked(spec: ServerSpec) -> ServerSpec:
+def checked(spec: ServerSpec) -> ServerSpec:
     """What it was made of may be older than today's types, and a spec that does not fit could not be read again."""
     try:
         return fields.checked(spec)

@@ -9,27 +9,66 @@ from typing import Any
 
 from nova0.controller.compute import instances, preconditions
 from nova0.controller.conductor import instance_actions, kinds
+from nova0.controller.conductor.kinds import ANY, Kind, Task
 from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import now
+from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.errors import Forbidden
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import Conflict, Forbidden
+from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
 from nova0.objects.states import VmState
 
+MOST_QUEUED = 64  # operations on one server
 
-def begin(name: str, uuid: str, context: RequestContext, body: Any = None) -> None:
-    """The server action `name` with its checked body. Raises NotFound, Conflict, Forbidden (quota)."""
+
+def begin(name: str, uuid: str, context: RequestContext, body: Any = None) -> OperationRow | None:
+    """The server action `name` with its checked body: see `begin_task`."""
     kind, action = kinds.server_actions()[name]
-    task = action.task_of(body)
+    kept = {name: body[name] for name in action.keeps if name in body}
+    return begin_task(kind, action.task_of(body), uuid, context, body, kept)
+
+
+def begin_task(
+    kind: str, task: Task, uuid: str, context: RequestContext, body: Any = None, data: dict[str, Any] | None = None
+) -> OperationRow | None:
+    """Record an operation; None where it is under way already. Raises NotFound, Conflict, BadRequest, Forbidden."""
     row = instances.get(uuid, context)
     preconditions.check(task.name, task.allowed, row, context)
     if task.again and row.task_state == task.state and row.vm_state != VmState.ERROR:
-        return
+        return None
+    if row.vm_state == VmState.ERROR and task.allowed.vm_states is not ANY and (state := held_state(row)):
+        raise Conflict(
+            f"Instance {uuid} is {state} under its error: `openstack server set --state active` shows it so."
+        )
+    if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
+        raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting: ask again when they are done.")
     if task.quota:
         quota.more(row.project_id, task.quota)
+    accepted = kinds.known()[kind].accept(row, context, body)
     _touch(row, task_state=task.state)
-    data = task.data | {name: body[name] for name in action.keeps if name in body}
-    instance_actions.begin(kind, uuid, context, data, supersedes=task.supersedes)
+    data = task.data | accepted | (data or {}) | {"task_state": task.state}
+    return instance_actions.begin(kind, uuid, context, data, supersedes=task.supersedes)
+
+
+def unfinished(uuid: str) -> list[OperationRow]:
+    return list(OperationRow.select().where(OperationRow.subject == uuid, OperationRow.state.in_(UNFINISHED)))
+
+
+def held_state(row: InstanceRow) -> VmState | None:
+    """The state that a server is in by what it has (a rescue disk, a shelved image, a way back), whatever its power.
+    Only the operation that ends that state leads out of it."""
+    if row.shelved_image_id:
+        return VmState.SHELVED if row.host else VmState.SHELVED_OFFLOADED
+    if row.shown_spec.rescue and row.host:
+        return VmState.RESCUED
+    return VmState.RESIZED if migrations.unconfirmed(row.uuid) else None
+
+
+def system_context(row: InstanceRow) -> RequestContext:
+    """For what the cloud does by itself: no lock stops that."""
+    roles = frozenset({"admin"})
+    return RequestContext(request_id=f"req-{new_id()}", user_id=row.user_id, project_id=row.project_id, roles=roles)
 
 
 def lock(uuid: str, context: RequestContext, reason: str | None) -> None:
@@ -52,8 +91,16 @@ def unlock(uuid: str, context: RequestContext) -> None:
 
 
 def reset_state(uuid: str, context: RequestContext, vm_state: VmState) -> None:
-    """An admin's word for where a server rests."""
+    """An admin's word for where a server rests; "active" is its `held_state` where it has one. Raises Conflict in
+    the middle of what changes its disks or its place, which ends by itself."""
     row = instances.get(uuid, context)
+    for operation in unfinished(uuid):
+        if kinds.known().get(operation.kind, Kind).undo:
+            raise Conflict(
+                f"Cannot reset the state of instance {uuid} during its {operation.kind}: wait, or delete it."
+            )
+    if vm_state == VmState.ACTIVE:
+        vm_state = held_state(row) or vm_state
     _touch(row, vm_state=vm_state, task_state=None)
     instance_actions.record_action("resetState", uuid, context, finished=True)
 

@@ -12,6 +12,7 @@ from nova0.controller.conductor import instance_actions, kinds, signals
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict, NotFound
+from nova0.controller.notifications import outbox
 
 
 def cancel(uuid: str, reason: str) -> None:
@@ -29,14 +30,20 @@ def cancel(uuid: str, reason: str) -> None:
     turn_back(row, reason)
 
 
-def supersede(subject: str, by: str, before: int | None = None, states: tuple[str, ...] = UNFINISHED) -> list[str]:
+def supersede(
+    subject: str, by: str, before: int | None = None, states: tuple[str, ...] = UNFINISHED, spared: tuple[str, ...] = ()
+) -> list[str]:
     """End all other operations on a subject that are in one of `states` (only those recorded before the row of that
-    number); returns their uuids. One that has begun and has a way back is cancelled, and so is not over yet. The others
-    fail at once, with the actions their users see: their owners find their fence lost."""
+    number; none of the `spared` kinds); returns their uuids. One that has begun and has a way back is cancelled, and so
+    is not over yet. The others fail at once, with the actions their users see: their owners find their fence lost."""
     others = OperationRow.select().where(
         OperationRow.subject == subject, OperationRow.uuid != by, OperationRow.state.in_(states)
     )
-    uuids = [row.uuid for row in (others if before is None else others.where(OperationRow.id < before))]
+    uuids = [
+        row.uuid
+        for row in (others if before is None else others.where(OperationRow.id < before))
+        if row.kind not in spared
+    ]
     reason = f"superseded by {by}"
     for uuid in uuids:
         row = OperationRow.known("uuid", uuid)  # the end of the one before may have woken it
@@ -48,7 +55,19 @@ def supersede(subject: str, by: str, before: int | None = None, states: tuple[st
             instance_actions.action_finished(row.data["action_id"], reason)
         cancel_children(uuid, reason)
         signals.ended(uuid, "failed", reason)
+        wind_up(row, reason)
     return uuids
+
+
+def wind_up(row: OperationRow, error: str | None) -> None:
+    """An operation ends, in whatever way: it is notified, and its secrets go."""
+    if error is not None and (kind := kinds.known().get(row.kind)):
+        kind.abandoned(row)
+    if "secret" in row.data:
+        OperationRow.change({"uuid": row.uuid}, data={key: row.data[key] for key in row.data if key != "secret"})
+    if row.taken_at is None:
+        outbox.of_operation(row, "start")
+    outbox.of_operation(row, "end" if error is None else "error", error)
 
 
 def turn_back(row: OperationRow, reason: str) -> None:

@@ -11,12 +11,16 @@ from collections.abc import Collection
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
+from nova0.controller.compute import server_actions
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.cancellation import supersede
-from nova0.controller.conductor.operation import OperationContext, record_fault, set_instance
-from nova0.controller.db.compute_tables import AggregateRow, HostRow, InstanceRow
+from nova0.controller.conductor.operation import OperationContext, raise_generation, record_fault, set_instance
+from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
+from nova0.controller.hosts import migrations, zones
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import PowerState, VmState
@@ -29,10 +33,11 @@ def leave(context: OperationContext, host: str) -> list[str]:
     where it was. The caller sees to it that the host runs nothing new meanwhile."""
     context.store.write(lambda: _close(host))
     settled: list[str] = []
-    while some := context.store.write(lambda: _settle(host)):
-        for uuid, network_ids in some:
-            settled.append(uuid)
-            context.scheduler.release(uuid)
+    while some := context.store.write(lambda: _settle(context, host)):
+        for uuid, network_ids, lost in some:
+            if lost:
+                settled.append(uuid)
+                context.scheduler.release(uuid)
             context.networks_changed(network_ids)
     context.store.write(lambda: _forget(host))
     return settled
@@ -60,37 +65,72 @@ def _close(host: str) -> None:
         notify(Topic.HOSTS, host)
 
 
-def _settle(host: str) -> list[tuple[str, list[str]]]:
-    """In a transaction: some of its servers, each with the networks that are to hear of it."""
+def _settle(context: OperationContext, host: str) -> list[tuple[str, list[str], bool]]:
+    """In a transaction: some of its servers, each with the networks that are to hear of it, and `_end`'s answer."""
     deleting = OperationRow.select(OperationRow.subject).where(
         OperationRow.kind == "delete", OperationRow.state.in_(UNFINISHED)
     )
     here: Any = InstanceRow.select(InstanceRow.uuid).where(
         InstanceRow.host == host, InstanceRow.deleted_at.is_null(), InstanceRow.uuid.not_in(deleting)
     )
-    return [(uuid, _end(uuid, host)) for (uuid,) in list(here.limit(AT_ONCE).tuples())]
+    return [
+        (uuid, networks.affected_networks(uuid), _end(context, uuid, host))
+        for (uuid,) in list(here.limit(AT_ONCE).tuples())
+    ]
 
 
-def _end(uuid: str, host: str) -> list[str]:
+def _end(context: OperationContext, uuid: str, host: str) -> bool:
+    """Whether the server is on no host now."""
     date = datetime.datetime.now(datetime.UTC).date().isoformat()
     message = f"host {host} left the cluster on {date}, its guests were removed"
-    affected_networks = networks.affected_networks(uuid)
     supersede(uuid, by=f"{host}, which left the cluster")
+    raise_generation(uuid)
+    start_permission.withdraw(uuid)
+    record_fault(uuid, message, host)
+    row = InstanceRow.known("uuid", uuid)
+    if _revert(row, host):
+        return False
+    migrations.leave_other_hosts(uuid, context.scheduler)
     claims.free(uuid)
     networks.bind(uuid, None)
-    start_permission.withdraw(uuid)
-    InstanceRow.update(generation=InstanceRow.generation + 1).where(InstanceRow.uuid == uuid).execute()
+    shelved = row.shelved_image_id  # then its disk is an image, and nothing is lost
     set_instance(
         uuid,
-        vm_state=VmState.ERROR,
+        vm_state=VmState.SHELVED_OFFLOADED if shelved else VmState.ERROR,
         task_state=None,
         power_state=PowerState.NOSTATE,
         host=None,
         node=None,
         admin_password=None,
     )
-    record_fault(uuid, message, host)
-    return affected_networks
+    if row.vm_state == VmState.SOFT_DELETED and not shelved:  # nothing is left to restore
+        server_actions.begin("forceDelete", uuid, server_actions.system_context(row))
+    return True
+
+
+def _revert(row: InstanceRow, host: str) -> bool:
+    """Where it came from another host and that is not confirmed, it is that one's again, stopped."""
+    uuid, migration = row.uuid, migrations.unconfirmed(row.uuid)
+    held = ClaimRow.get_or_none(instance_uuid=uuid, purpose=claims.MOVE)
+    if migration is None or held is None or held.host == host:
+        return False
+    claims.swap(uuid)
+    claims.free(uuid, host)
+    networks.activate_binding(uuid, held.host)
+    networks.drop_binding(uuid, host)
+    networks.activate(uuid)
+    migrations.set_status(migration.uuid, "reverted")
+    set_instance(
+        uuid,
+        vm_state=row.vm_state if row.vm_state == VmState.SOFT_DELETED else VmState.STOPPED,
+        task_state=None,
+        power_state=PowerState.SHUTDOWN,
+        host=held.host,
+        node=held.host,
+        availability_zone=zones.zones_of_hosts().get(held.host, zones.default_zone()),
+        **spec_columns(replace(row.spec, flavor=migration.old_flavor, disk=migration.old_disk)),
+    )
+    return True
 
 
 def _forget(host: str) -> None:
@@ -99,6 +139,9 @@ def _forget(host: str) -> None:
         if host in aggregate.hosts:
             aggregate.hosts = [other for other in aggregate.hosts if other != host]
             aggregate.save()
+    for claim in list(ClaimRow.select().where(ClaimRow.host == host, ClaimRow.purpose == claims.MOVE)):
+        claims.free(claim.instance_uuid, host)
+        networks.drop_binding(claim.instance_uuid, host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
     notify(Topic.HOSTS)

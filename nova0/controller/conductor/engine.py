@@ -22,6 +22,7 @@ from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_
 from nova0.controller.conductor.operation import AT_ONCE, FenceLost, Operation, OperationContext
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable, Topic
+from nova0.controller.notifications import outbox
 from nova0.log import request as log_request
 from nova0.native import Mailbox
 
@@ -139,7 +140,8 @@ class Engine:
         for row in due:
             if row.supersedes or row.subject not in first:
                 first[row.subject] = row
-        return list(first.values())
+        # One that supersedes may have to wait for one that was left at work.
+        return [*first.values(), *(row for row in due if row.state in AT_WORK and first[row.subject] is not row)]
 
     def _take(self, due: OperationRow) -> OperationRow | None:
         """The row as it is once it is ours: a signal or a cancel may have changed it since it was read. An operation
@@ -157,10 +159,13 @@ class Engine:
                     waits = {"state": "waiting", "waits_for": uuid, "not_before": NEVER, "owner": None}
                     OperationRow.change({"uuid": row.uuid}, data={**row.data, "then": None}, **waits)
                     return None, ended
+            if row.taken_at is None:
+                row.taken_at = moment
+                outbox.of_operation(row, "start")
             row.fence, row.owner = row.fence + 1, self.owner
             row.state = "undoing" if row.state == "undoing" else "running"
             ours = {"owner": row.owner, "fence": row.fence, "state": row.state, "lease_until": moment + LEASE_S}
-            OperationRow.change({"uuid": row.uuid}, waits_for=None, **ours)
+            OperationRow.change({"uuid": row.uuid}, waits_for=None, taken_at=row.taken_at, **ours)
             return row, ended
 
         try:

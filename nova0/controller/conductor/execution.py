@@ -15,7 +15,7 @@ from typing import Any
 import peewee
 
 from nova0.controller.conductor import instance_actions, signals
-from nova0.controller.conductor.cancellation import cancel_children, turn_back
+from nova0.controller.conductor.cancellation import cancel_children, turn_back, wind_up
 from nova0.controller.conductor.operation import (
     MOST_DETAILS,
     Done,
@@ -34,7 +34,9 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.errors import ApiError
 from nova0.crashpoints import crash_point
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import VmState
@@ -46,6 +48,10 @@ ENOUGH_S = 2.0  # until a host for which many operations wait is asked for one m
 UNDO_TRIES = 5  # of one way back, before the next one is gone
 UNDO_PAUSE_S = 1.0
 NEVER = 2.0**53  # of `not_before`: it waits for its signal alone
+_AND_LATER = (
+    "SELECT cancel, data FROM operation "
+    "WHERE subject = ? AND id >= ? AND (id = ? OR step IS NULL AND finished_at IS NULL) ORDER BY id"
+)
 
 
 class Execution:
@@ -98,7 +104,7 @@ class Execution:
         except (FenceLost, StoreUnavailable):
             raise
         except Exception as error:  # noqa: BLE001 - every failure of a step has its recorded end
-            if not isinstance(error, MeshError | Interrupted):
+            if not isinstance(error, MeshError | ApiError | Interrupted):
                 log.error("%s of %s failed\n%s", name, row.subject, traceback.format_exc())
             return self._turn_back(error)
         crash_point(f"{name}.done")
@@ -137,13 +143,19 @@ class Execution:
         if moved and step in operation.undo and step not in row.undo:
             columns["undo"] = [*row.undo, step]
 
+        no_return = isinstance(outcome, Done) and outcome.no_return
+
         def also() -> None:
+            if no_return and not OperationRow.change({"uuid": row.uuid, "cancel": None}, past_return=True):
+                raise Interrupted
             if outcome.commit is not None:
                 outcome.commit()
             if moved:
                 self._step_finished(step)
                 if following:
                     self._step_started(following)
+            if following is None:
+                wind_up(row, None)
             if following is None and (row.parent or operation.undo):  # else nobody can be waiting for it
                 signals.ended(row.uuid, "done", None)
             if operation.undo and not isinstance(outcome, Done):
@@ -153,7 +165,7 @@ class Execution:
 
         self._write(also, step=following, attempt=0 if moved else row.attempt, **columns)
         row.step, row.attempt = following, 0 if moved else row.attempt
-        row.undo = columns.get("undo", row.undo)
+        row.undo, row.past_return = columns.get("undo", row.undo), row.past_return or no_return
         return isinstance(outcome, Done) and following is not None
 
     def _turn_back(self, error: Exception) -> bool:
@@ -165,7 +177,7 @@ class Execution:
         row.cancel = stored.cancel
         if row.cancel is not None:
             error = Failed(row.cancel)
-        message = self._message(error)
+        message = self.operation.failure(error)[:MOST_DETAILS]
         log.warning("%s of %s failed at %s: %s", row.kind, row.subject, step, message)
         back = [*row.undo, step] if step in self.operation.undo and step not in row.undo else row.undo
         if not back or row.past_return:
@@ -222,10 +234,12 @@ class Execution:
         def also() -> None:
             first()
             commit()
-            self._step_finished(operation.step, message)
+            if row.state != "undoing":  # else the step that failed has said so
+                self._step_finished(operation.step, message)
             finish_action(operation, message)
             cancel_children(row.uuid, message)
             signals.ended(row.uuid, state, message)
+            wind_up(row, message)
 
         self._write(also, state=state, error=message, undo=[], finished_at=now())
 
@@ -237,10 +251,6 @@ class Execution:
         if "action_id" in self.operation.data:
             event, since = self.operation.event(step), self.row.created_at
             instance_actions.event_finished(self.operation.action_id, event, error, since=since)
-
-    @staticmethod
-    def _message(error: Exception) -> str:
-        return (getattr(error, "message", None) or f"{type(error).__name__}: {error}")[:MOST_DETAILS]
 
     def _acknowledge(self) -> None:
         """What the answers said is in the store: hosts need not keep them any longer."""
@@ -258,7 +268,11 @@ class Execution:
             if OperationRow.change(ours, **{**always, **columns}) != 1:
                 raise FenceLost
             also()
-            return OperationRow.known("uuid", row.uuid).cancel if operation.undo else None
+            (cancel, _), *later = DATABASE.rows(_AND_LATER, (row.subject, row.id, row.id))
+            for _, data in later:  # what was asked meanwhile stays what the server shows, and what refuses others
+                if task := OperationRow.data.python_value(data).get("task_state"):
+                    InstanceRow.change({"uuid": row.subject}, task_state=task)
+            return cancel
 
         row.cancel = operation.context.store.write(closure)
 
@@ -277,3 +291,4 @@ def end_in_fault(row: OperationRow, message: str) -> None:
     if row.subject_kind == "server" and InstanceRow.one("uuid", row.subject) is not None:
         set_instance(row.subject, vm_state=VmState.ERROR, task_state=None)
         record_fault(row.subject, message, None)
+    wind_up(OperationRow.known("uuid", row.uuid), message)

@@ -85,3 +85,11 @@ def action_finished(action_id: int, error: str | None = None) -> None:
     moment = now()
     message = "Error" if error else None
     ActionRow.change({"id": action_id}, finish_time=moment, updated_at=moment, message=message)
+
+
+def happened_on(instance_uuid: str, host: str | None) -> None:
+    """A server leaves that host: its events so far, which name none, were there."""
+    actions = ActionRow.select(ActionRow.id).where(ActionRow.instance_uuid == instance_uuid)
+    ActionEventRow.update(host=host).where(
+        ActionEventRow.action_id.in_(actions), ActionEventRow.host.is_null()
+    ).execute()

@@ -19,6 +19,8 @@ def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | Non
     """The server as its host must know it, with its ports and compiled rules (`ports`, where they are
     known already); without its password, which only the making of its guest needs (`plan`)."""
     return Instance(
+        encrypted_password=row.encrypted_password or "",
+        device_tags=_device_tags(row),
         **row.spec.for_host(),
         uuid=row.uuid,
         generation=row.generation,
@@ -36,6 +38,12 @@ def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | Non
         number=row.id,
         cluster_id=cluster_id,
     )
+
+
+def _device_tags(row: InstanceRow) -> dict[str, str]:
+    tags = row.spec.tags_by_position()
+    ports = networks.rows_of(row.uuid) if tags else []
+    return {port.mac_address: tags[port.position] for port in ports if port.position in tags}
 
 
 PAGE = 200  # servers told to a host at once

@@ -4,16 +4,20 @@ comparison with hosts its rules. A file in `controller/operations` is all that a
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, ClassVar
 
 from nova0.controller import discovery
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.objects.states import PowerState, TaskState, VmState
 
 ANY = None  # in place of a set of states: all
 IDLE: frozenset[str | None] = frozenset({None})
+Payload = tuple[str, str, dict[str, Any]]  # of a notification: its name and version, and what it has beside the server
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -27,17 +31,30 @@ class Rule:
     must_have_host: bool = False
 
 
+def on_a_host(*vm_states: VmState, lock_blocks: bool = True) -> Rule:
+    """The usual rule: it is idle in one of these states."""
+    return Rule(vm_states=frozenset(vm_states), must_have_host=True, lock_blocks=lock_blocks)
+
+
 @dataclass(frozen=True, kw_only=True)
 class Task:
     """What an action has done to a server."""
 
     name: str  # as a refusal calls it: Cannot 'pause' instance ...
     allowed: Rule
-    state: TaskState  # of the server while it is done
+    state: TaskState | None  # of the server while it is done; None: more may be asked meanwhile, and waits its turn
     data: dict[str, Any] = field(default_factory=dict)  # what the operation is told
     supersedes: bool = False  # it does not wait for what is under way, but ends it
     again: bool = False  # asked again while it is under way it changes nothing, and is not refused
     quota: dict[str, int] = field(default_factory=dict)  # what more it takes of the project's quota: cores, ram (MiB)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Awaited:
+    """The request is answered when its operation has ended, or has `until` in its data; with `status` if it failed."""
+
+    status: int
+    until: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,6 +69,9 @@ class ServerAction:
     needs: str = "member"  # the role
     since: str = "2.1"  # microversions in which it exists
     until: str = "2.999"
+    success: int = 202
+    awaited: Awaited | None = None
+    answer: Callable[[Any, OperationRow], Any] | None = None  # of the API's request and the operation as recorded
 
     def task_of(self, body: Any) -> Task:
         """What is to be done for a checked body."""
@@ -67,10 +87,25 @@ class Kind:
 
     kind: ClassVar[str] = ""  # its name in the store
     shown_as: ClassVar[str] = ""  # in os-instance-actions, where it is another
+    notified_as: ClassVar[str] = ""  # in instance.NAME.start, .end and .error, where it is another
     actions: ClassVar[tuple[ServerAction, ...]] = ()  # that begin it
     undo: ClassVar[dict[str, str]] = {}  # step -> the method that is its way back; without any it can't be cancelled
     starts_guest: ClassVar[bool] = False  # a host may start the server's guest while it is under way
     rests: ClassVar[tuple[VmState, PowerState] | None] = None  # how it leaves a server, and how the host then finds it
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        """In the request's transaction: look up what it names, and return more `data`. What is under "secret" there is
+        erased when the operation ends. Raises ApiError: then nothing has changed."""
+        return {}
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        """In the transaction in which it fails or is superseded, begun or not: give up the rows that `accept` made."""
+
+    @classmethod
+    def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
+        return "InstanceActionPayload", "1.8", {}
 
 
 @cache

@@ -8,8 +8,9 @@ import logging
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, ClassVar
 
 import gevent
@@ -18,8 +19,9 @@ from nova0.controller.conductor import cancellation, instance_actions, signals
 from nova0.controller.conductor.kinds import Kind
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
-from nova0.controller.db.operation_tables import DebtRow, OperationRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import Store, StoreUnavailable
+from nova0.controller.hosts import debts
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.mesh.bus import Bus
@@ -50,6 +52,7 @@ class OperationContext:
     scheduler: Scheduler
     liveness: HostLiveness
     cluster_id: str
+    state_dir: Path
     networks_changed: Callable[[list[str]], None]
     asked: Counter[str] = field(default_factory=Counter)  # host -> operations that wait for its answer
 
@@ -62,6 +65,7 @@ class Done:
     commit: Commit | None = None
     next: str | None = None
     then: Callable[[], None] | None = None  # after the commit, in the loop; may be lost
+    no_return: bool = False  # this commit is the point of no return: it is not made where a cancel came first
 
 
 @dataclass(kw_only=True)
@@ -138,7 +142,7 @@ class Operation(Kind, ABC):
     _progress_at: float = field(init=False, default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
-        self.data = dict(self.row.data)
+        self.data = self.row.data
 
     @classmethod
     def end_others(cls, row: OperationRow) -> list[str]:
@@ -209,6 +213,10 @@ class Operation(Kind, ABC):
         at = self.steps.index(step) + 1
         return self.steps[at] if at < len(self.steps) else None
 
+    def failure(self, error: Exception) -> str:
+        """What its user reads of an error of the step under way."""
+        return message_of(error)
+
     @abstractmethod
     def gave_up(self, error: Exception) -> Commit:
         """What to write when a step raised for good; the operation is recorded as failed with it."""
@@ -276,8 +284,22 @@ class Operation(Kind, ABC):
             self.ask(host, method, *args, timeout_s=UNDO_TIMEOUT_S)
         except (HostSilent, HostHasEnough) as error:
             log.warning("%s of %s: %s is to %s later: %s", self.kind, self.uuid, host, method, error)
-            return Done(commit=lambda: DebtRow.create(host=host, method=method, arguments=list(args)))
+            return Done(commit=lambda: debts.owe(host, method, *args))
         return Done()
+
+    def pay_debts(self) -> None:
+        """Have hosts do what they owe for this server, as far as they answer."""
+        context, silent = self.context, set()
+        for debt in context.store.read(lambda: debts.of_server(self.uuid)):
+            if debt.host in silent or context.liveness.is_down(debt.host):
+                silent.add(debt.host)
+                continue
+            try:
+                with self._asking(debt.host):
+                    debts.pay(context.store, context.bus, debt, HOST_TIMEOUT_S)
+            except (*debts.NOT_NOW, HostHasEnough) as error:
+                log.warning("%s of %s: %s is to %s later: %s", self.kind, self.uuid, debt.host, debt.method, error)
+                silent.add(debt.host)
 
     def next_round(self) -> None:
         """Steps run from here on are new requests, not the same asked again. Recorded with the step."""
@@ -306,12 +328,17 @@ class Operation(Kind, ABC):
         Raises HostSilent when it is down or stays silent; an outcome that was lost in a crash of the
         host is asked under a new id (every method here is idempotent on the host), NEW_ID_TRIES times. Other
         errors are the host's own. HostHasEnough and Interrupted are the engine's to catch."""
+        with self._asking(host):
+            return self._ask(host, method, args, on_progress=on_progress, timeout_s=timeout_s)
+
+    @contextlib.contextmanager
+    def _asking(self, host: str) -> Iterator[None]:
         asked = self.context.asked
         if asked[host] >= AT_ONCE - asked.total():
             raise HostHasEnough(host)
         asked[host] += 1
         try:
-            return self._ask(host, method, args, on_progress=on_progress, timeout_s=timeout_s)
+            yield
         finally:
             asked[host] -= 1
             if not asked[host]:
@@ -329,11 +356,11 @@ class Operation(Kind, ABC):
         deadline = time.monotonic() + timeout_s
         pause, retries = ASK_AGAIN_S, 0
         while True:
-            self._raise_if_interrupted()
+            self.raise_if_interrupted()
             try:
                 return getattr(self.host(host, method, on_progress), method)(*args)
             except (OutcomeUnknown, Cancelled, BadArguments) as error:
-                self._raise_if_interrupted()
+                self.raise_if_interrupted()
                 if isinstance(error, BadArguments) and not error.data.get("used"):
                     raise
                 # "used": asked before a restart, or before the disk was full; what is to be told has changed since.
@@ -357,7 +384,7 @@ class Operation(Kind, ABC):
                 gevent.sleep(pause)
                 pause = min(pause * 2, ASK_AGAIN_MOST_S)
 
-    def _raise_if_interrupted(self) -> None:
+    def raise_if_interrupted(self) -> None:
         if self._interrupted and self._in_step:
             raise Interrupted
 
@@ -380,6 +407,17 @@ class Operation(Kind, ABC):
     def _record_attempt(self) -> None:
         row = self.row
         self.write(lambda: OperationRow.change({"uuid": row.uuid}, attempt=row.attempt))
+
+
+def message_of(error: Exception) -> str:
+    return getattr(error, "message", None) or f"{type(error).__name__}: {error}"
+
+
+def raise_generation(uuid: str) -> int:
+    """In a transaction: calls that are still on their way to a host are Stale once it has seen the number returned."""
+    generation = InstanceRow.known("uuid", uuid).generation + 1
+    InstanceRow.change({"uuid": uuid}, generation=generation)
+    return generation
 
 
 def record_fault(uuid: str, message: str, host: str | None, details: str = "", code: int = 500) -> None:

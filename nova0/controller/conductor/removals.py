@@ -17,12 +17,12 @@ from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.reports import still_unassigned
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import DebtRow
-from nova0.mesh.errors import Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, StoreMismatch, Unreachable
+from nova0.controller.hosts.debts import NOT_NOW, pay
+from nova0.mesh.errors import MeshError
 from nova0.objects.host import UnassignedGuest
 from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
-NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMismatch)  # what is owed stays owed
 AT_ONCE = 50  # hosts asked at once; the others are asked after their next comparison
 
 
@@ -48,7 +48,7 @@ class Removals:
         removed = 0
         try:
             for debt in owed:
-                self._pay(debt)
+                pay(self._context.store, self._context.bus, debt)
             for uuid in uuids:
                 removed += self._remove(host, uuid)
         except NOT_NOW as error:
@@ -57,18 +57,6 @@ class Removals:
             self._hosts.discard(host)
             if removed:
                 log.info("%s removed %d guests of servers that were deleted or moved while it was away", host, removed)
-
-    def _pay(self, debt: DebtRow) -> None:
-        """Raises what a host raises that does not answer."""
-        asked = new_id()
-        try:
-            getattr(self._context.bus.stub(ComputeAPI, debt.host, request_id=asked), debt.method)(*debt.arguments)
-        except NOT_NOW:
-            raise
-        except MeshError as error:
-            log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
-        self._context.store.write(debt.delete_instance)
-        self._context.bus.acknowledge([asked])
 
     def _remove(self, host: str, uuid: str) -> bool:
         """Raises what a host raises that does not answer."""

@@ -9,19 +9,24 @@ from typing import Any
 import msgspec
 from peewee import fn
 
+from nova0.controller.compute.server_actions import system_context
 from nova0.controller.conductor import instance_actions, kinds
-from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import new_id, now
+from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ActionRow, ClaimRow, HostRow, InstanceRow, PastInstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
-from nova0.controller.db.store import after_commit
+from nova0.controller.db.store import Topic, after_commit, notify
+from nova0.controller.hosts import debts, migrations
+from nova0.controller.network import facade as networks
+from nova0.controller.scheduler.hosts import claims
+from nova0.objects.fields import EPOCH
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
-from nova0.objects.states import PowerState, TaskState, VmState
+from nova0.objects.states import AT_ITS_HOST, PowerState, TaskState, VmState
 
 log = logging.getLogger(__name__)
 
 MOST_NAMED = 8  # guests in one line of the log
 KEPT_S = 3600.0
+HIGHEST_ADOPTED = 1 << 30  # a generation that a host names must leave room to count on
 
 
 class Reported(Enum):
@@ -56,9 +61,10 @@ def differing(host: str, guests: list[GuestInfo]) -> list[GuestInfo]:
     """In a transaction: those of a host's guests that are not where and as the store has them: for `reconcile_guests`.
     Every host tells of all its guests each minute, and nearly always there are none."""
     columns: Any = InstanceRow.select(
-        InstanceRow.uuid, InstanceRow.host, InstanceRow.vm_state, InstanceRow.power_state
+        InstanceRow.uuid, InstanceRow.host, InstanceRow.vm_state, InstanceRow.power_state, InstanceRow.generation
     ).where(InstanceRow.uuid.in_([guest.uuid for guest in guests]))
-    known = {uuid: (where, vm_state, power) for uuid, where, vm_state, power in columns.tuples()}
+    reported = {guest.uuid: guest.generation for guest in guests}
+    known = {uuid: tuple(state) for uuid, *state, generation in columns.tuples() if generation >= reported[uuid]}
     here = {(host, *kind.rests) for kind in kinds.known().values() if kind.rests}
     return [guest for guest in guests if known.get(guest.uuid) not in here or known[guest.uuid][2] != guest.power_state]
 
@@ -103,9 +109,16 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
             unknown.append(guest.uuid)
             continue
         if isinstance(row, PastInstanceRow) or row.host != host:
-            if not _busy(guest.uuid) and not _holds_room(row, host):
+            if _busy(guest.uuid) or _holds_room(row, host):
+                continue
+            if isinstance(row, InstanceRow) and row.deleted_at is None and guest.disk not in ("", row.shown_spec.disk):
+                # A move cleans up by debts. Without one, it has moved there since the backup that this store is from.
+                unknown += [] if debts.of_server(guest.uuid) else [guest.uuid]
+            else:
                 unassigned.append(_unassigned(row))
             continue
+        if row.generation < guest.generation <= HIGHEST_ADOPTED and not _busy(guest.uuid):
+            _catch_up(row, guest)
         power_reported(row, guest.power_state, guest.reason, guest.by_person)
     if unknown:
         _log(
@@ -114,6 +127,21 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
             *(host, len(unknown), ", ".join(unknown[:MOST_NAMED]), ", ..." if len(unknown) > MOST_NAMED else ""),
         )
     return unassigned
+
+
+def _catch_up(row: InstanceRow, guest: GuestInfo) -> None:
+    """Its own host is ahead, so this store is from a backup, and all its calls would be stale."""
+    _log(logging.WARNING, "server %s was changed on %s after what this store knows", row.uuid, row.host)
+    if guest.generation // EPOCH > row.generation // EPOCH:
+        if migration := migrations.unconfirmed(row.uuid):  # whose old disk may be the only one by now
+            migrations.set_status(migration.uuid, "error")
+            claims.free(row.uuid, migration.source_compute, claims.MOVE)
+            notify(Topic.HOSTS, migration.source_compute)
+            if migration.source_compute != row.host:
+                networks.drop_binding(row.uuid, migration.source_compute)
+            InstanceRow.change({"uuid": row.uuid, "vm_state": VmState.RESIZED}, vm_state=migration.old_vm_state)
+        InstanceRow.change({"uuid": row.uuid}, spec=msgspec.structs.replace(row.spec, disk=guest.disk))
+    InstanceRow.change({"uuid": row.uuid}, generation=guest.generation)
 
 
 def still_unassigned(host: str, uuid: str) -> UnassignedGuest | None:
@@ -149,10 +177,12 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         return  # as nearly always
     if row.task_state is not None or row.deleted_at is not None or _busy(row.uuid):
         return
+    if any(debt.host == row.host and debt.method in ("start", "stop") for debt in debts.of_server(row.uuid)):
+        return
     if row.power_state != power_state:
         InstanceRow.update(power_state=power_state).where(InstanceRow.uuid == row.uuid).execute()
     gone = power_state in (PowerState.SHUTDOWN, PowerState.CRASHED)
-    if row.vm_state in (VmState.ACTIVE, VmState.PAUSED) and gone:
+    if row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.SUSPENDED) and gone:
         _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "by itself")
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         _happened("stop", row, reason or f"it stopped by itself on {row.host}")
@@ -163,10 +193,18 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         _log(logging.WARNING, "server %s runs on %s though it should be stopped: stopping it", row.uuid, row.host)
         InstanceRow.update(task_state=TaskState.POWERING_OFF).where(InstanceRow.uuid == row.uuid).execute()
         instance_actions.begin("stop", row.uuid, system_context(row), {"shutdown_timeout_s": 0})
-    elif row.vm_state == VmState.PAUSED and power_state == PowerState.RUNNING:
+    elif row.vm_state in (VmState.SOFT_DELETED, VmState.SHELVED) and power_state in (
+        PowerState.RUNNING,
+        PowerState.PAUSED,
+    ):
+        debts.owe(str(row.host), "stop", row.uuid, row.generation, 0.0)
+    elif row.vm_state in (VmState.ACTIVE, VmState.PAUSED) and power_state == PowerState.SUSPENDED:
+        InstanceRow.change({"uuid": row.uuid}, vm_state=VmState.SUSPENDED, updated_at=now())
+        _happened("suspend", row, f"it is suspended on {row.host}: resume it")
+    elif row.vm_state in (VmState.PAUSED, VmState.SUSPENDED) and power_state == PowerState.RUNNING:
         InstanceRow.update(vm_state=VmState.ACTIVE, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
-        _happened("unpause", row, f"it runs again on {row.host}")
-    elif row.vm_state == VmState.ACTIVE and power_state == PowerState.PAUSED:
+        _happened("unpause" if row.vm_state == VmState.PAUSED else "resume", row, f"it runs again on {row.host}")
+    elif row.vm_state in (VmState.ACTIVE, VmState.SUSPENDED) and power_state == PowerState.PAUSED:
         reason = reason or f"it is paused on {row.host} though nobody asked for it: unpause it"
         _log(logging.WARNING, "server %s: %s", row.uuid, reason)
         InstanceRow.update(vm_state=VmState.PAUSED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
@@ -178,13 +216,8 @@ def _happened(action: str, row: InstanceRow, message: str) -> None:
     ActionRow.change({"id": recorded.id}, message=message[:255])
 
 
-def system_context(row: InstanceRow) -> RequestContext:
-    """The context of what the cloud does by itself, on behalf of the server's owner."""
-    return RequestContext(request_id=f"req-{new_id()}", user_id=row.user_id, project_id=row.project_id)
-
-
 def _missing(row: InstanceRow) -> None:
-    if row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED) and row.power_state != PowerState.NOSTATE:
+    if row.vm_state in AT_ITS_HOST and row.power_state != PowerState.NOSTATE:
         _log(logging.WARNING, "server %s should be on %s, but that host has no such guest", row.uuid, row.host)
         InstanceRow.update(power_state=PowerState.NOSTATE).where(InstanceRow.uuid == row.uuid).execute()
 

@@ -19,6 +19,7 @@ from nova0.objects.states import VmState
 
 LEASE_MS = 20_000  # from before the host asked; a guest must be started within it
 
+_MAY_RUN = (VmState.ACTIVE, VmState.RESCUED, VmState.RESIZED)
 _OF_SERVER = "SELECT * FROM start_permission WHERE instance_uuid = ?"
 _UNDER_WAY = "SELECT kind FROM operation WHERE subject = ? AND state IN ('ready', 'running', 'undoing')"  # UNDER_WAY
 
@@ -43,7 +44,7 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         under_way = [kind for (kind,) in OperationRow.raw(_UNDER_WAY, uuid).tuples()]
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
         # A host that was rebooted may start again what should be running, where it is set to.
-        if not wanted and not (row.vm_state == VmState.ACTIVE and row.task_state is None):
+        if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):
             raise StartRefused(f"{host}: nobody asked to start server {uuid}")
         until = now() + LEASE_MS / 1000
         if not StartPermissionRow.change({"instance_uuid": uuid, "host": host}, until=until):

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 from nova0.config import CONF
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import AggregateRow, HostRow, InstanceRow
+from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow
+from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import zones
@@ -122,6 +123,10 @@ def remove(row: HostRow, hosts: Hosts) -> None:
             f"Unable to delete compute service that is hosting instances: {row.host} has {servers}. "
             "Migrate or delete the instances first."
         )
+    if ClaimRow.select().where(ClaimRow.host == row.host).exists():
+        raise Conflict(
+            f"Unable to delete compute service that has in-progress migrations: confirm those of {row.host}."
+        )
     if hosts.status_of(row.host).alive:
         raise Conflict(f"The compute service on {row.host} is up: stop its agents first, or it would come back.")
     for aggregate in AggregateRow.select():
@@ -129,4 +134,5 @@ def remove(row: HostRow, hosts: Hosts) -> None:
             aggregate.hosts = [host for host in aggregate.hosts if host != row.host]
             aggregate.save()
     row.delete_instance()
+    DebtRow.delete().where(DebtRow.host == row.host).execute()
     notify(Topic.HOSTS)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.db.compute_tables import InstanceRow, KeypairRow, QuotaRow, ServerGroupRow
+from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow, KeypairRow, QuotaRow, ServerGroupRow
 from nova0.controller.db.identity_tables import ApplicationCredentialRow, AssignmentRow, ProjectRow, UserRow
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
@@ -41,7 +41,7 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
     groups = SecurityGroupRow.select(SecurityGroupRow.id).where(SecurityGroupRow.project_id == project_id)
     rules = SecurityGroupRuleRow
     rules.delete().where(rules.security_group_id.in_(groups) | rules.remote_group_id.in_(groups)).execute()
-    for table in (SecurityGroupRow, ServerGroupRow, QuotaRow):
+    for table in (SecurityGroupRow, ServerGroupRow, QuotaRow, BackupPlanRow):
         table.delete().where(table.project_id == project_id).execute()
     ImageMemberRow.delete().where(ImageMemberRow.member_id == project_id).execute()
     assignments("project", project_id)

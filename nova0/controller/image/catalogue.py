@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import Any
 
 from nova0.controller.db.base_table import new_id, now
-from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
 from nova0.controller.image.storage import path
 from nova0.native import offload
 from nova0.objects import fields
 from nova0.objects.image import ImageRef
 
-__all__ = ["activate", "path", "ref", "register_file", "requeue", "sweep", "turn"]
+__all__ = ["activate", "delete", "path", "ref", "register_file", "remove_deleted", "requeue", "sweep", "turn"]
 
 
 def ref(image_id: str) -> ImageRef | None:
@@ -70,16 +70,32 @@ def requeue() -> None:
 def sweep(store: Store, state_dir: Path) -> None:
     """What a request left undone when its worker died or the store went away: an image whose upload is over is queued
     again, and the bytes of deleted ones go."""
-    left: Any = ImageRow.select(ImageRow.id, ImageRow.status).where(ImageRow.status.in_(("saving", "deleted")))
-    for image_id, status in store.read(lambda: list(left.tuples())):
+    remove_deleted(store, state_dir)
+    left: Any = ImageRow.select(ImageRow.id).where(ImageRow.status == "saving")
+    for (image_id,) in store.read(lambda: list(left.tuples())):
         if not storage.names_a_file(image_id):
-            continue
-        if status == "deleted":
-            offload(storage.remove, state_dir, image_id)
             continue
         with storage.abandoned(state_dir, image_id) as is_over:
             if is_over:
                 store.write(partial(turn, image_id, "saving", "queued"))
+
+
+def delete(image_id: str) -> None:
+    """Inside a store closure; `remove_deleted` follows."""
+    at = now()
+    ImageRow.change(
+        {"id": image_id, "deleted_at": None}, status="deleted", deleted_at=at, updated_at=at, properties={}, tags=[]
+    )
+    ImageMemberRow.delete().where(ImageMemberRow.image_id == image_id).execute()
+    notify(Topic.IMAGES)
+
+
+def remove_deleted(store: Store, state_dir: Path) -> None:
+    """The bytes of deleted images go."""
+    there = offload(lambda: {file.name.partition(".")[0] for file in storage.folder(state_dir).glob("*")})
+    deleted: Any = ImageRow.select(ImageRow.id).where(ImageRow.status == "deleted")
+    for image_id in store.read(lambda: [id for (id,) in deleted.tuples() if id and id in there]):
+        offload(storage.remove, state_dir, image_id)
 
 
 def activate(image_id: str, received: storage.Received) -> bool:

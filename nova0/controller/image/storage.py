@@ -16,6 +16,8 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import gevent
+
 from nova0 import atomic_file
 from nova0.controller.db.store import CommitUnknown
 from nova0.disk_image import inspection
@@ -79,6 +81,17 @@ def remove(state_dir: Path, image_id: str) -> None:
     """Remove an image's bytes. Idempotent."""
     for left in (path(state_dir, image_id), _part(state_dir, image_id)):
         left.unlink(missing_ok=True)
+    remove_fetched(state_dir, image_id)
+
+
+def fetched(state_dir: Path, image_id: str) -> Path:
+    """Where a snapshot lies that came from its host and is not yet taken in."""
+    return path(state_dir, f"{image_id}.fetched")
+
+
+def remove_fetched(state_dir: Path, image_id: str) -> None:
+    for left in (fetched(state_dir, image_id), _part(state_dir, f"{image_id}.fetched")):
+        left.unlink(missing_ok=True)
 
 
 def send(state_dir: Path, image_id: str, start: int, stop: int) -> Iterator[bytes]:
@@ -119,7 +132,7 @@ def receive(
     sender stopped), `saving` or `done` raise.
     """
     make_folder(state_dir)
-    _check_room(state_dir, length)
+    check_room(state_dir, length)
     part = _part(state_dir, image_id)
     descriptor = os.open(part, os.O_CREAT | os.O_RDWR, 0o600)
     try:
@@ -135,7 +148,7 @@ def receive(
                 received = _receive(state_dir, image_id, descriptor, pieces, declared)
                 try:
                     done(received)
-                except CommitUnknown:
+                except (CommitUnknown, gevent.GreenletExit):
                     raise  # the image may be active: its bytes stay
                 except BaseException:
                     path(state_dir, image_id).unlink(missing_ok=True)
@@ -208,7 +221,7 @@ class _Sink:
         atomic_file.write_all(self._descriptor, block)
 
 
-def _check_room(state_dir: Path, length: int | None) -> None:
+def check_room(state_dir: Path, length: int | None) -> None:
     free = shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES
     if free < (length or 1):
         raise _full(state_dir, too_large=free > 0)

@@ -11,6 +11,7 @@ from nova0.controller.network.requested import validate_request
 from nova0.controller.network.revision import touch
 from nova0.controller.network.server_ports import (
     activate,
+    add_port,
     affected_networks,
     allocate,
     group_names,
@@ -29,6 +30,7 @@ from nova0.controller.network.views import (
 __all__ = [
     "activate",
     "activate_binding",
+    "add_port",
     "affected_networks",
     "allocate",
     "bind",

@@ -50,6 +50,21 @@ def allocate(instance: InstanceRow, requested: Any) -> list[PortRow]:
     return made
 
 
+def add_port(instance: InstanceRow, entry: dict[str, Any], position: int) -> PortRow:
+    """One more, of an entry that validate_request has passed. One that is made has the groups of its first port."""
+    owner = f"compute:{instance.availability_zone or 'nova'}"
+    if entry.get("port"):
+        row = _adopt(entry["port"], instance, owner, position)
+    else:
+        like = [
+            one for one in rows_of(instance.uuid) if one.port_security_enabled and one.project_id == instance.project_id
+        ]
+        groups = list(like[0].security_groups) if like else ids_of(["default"], instance.project_id)
+        row = _make(entry, instance, owner, position, groups, {})
+    ports_changed([row])
+    return row
+
+
 def _adopt(port_id: str, instance: InstanceRow, owner: str, position: int) -> PortRow:
     row = PortRow.one("id", port_id)
     if row is None:
@@ -115,9 +130,9 @@ def activate(instance_uuid: str) -> None:
     DATABASE.execute_sql(_WIRED, (now(), instance_uuid))
 
 
-def release(instance_uuid: str) -> None:
-    """The server is gone: ports made for it are deleted, a user's own set free."""
-    rows = rows_of(instance_uuid)
+def release(instance_uuid: str, port_id: str | None = None) -> None:
+    """The server is gone, or has lost that port: ports made for it are deleted, a user's own set free."""
+    rows = [row for row in rows_of(instance_uuid) if port_id in (None, row.id)]
     ports_changed(rows)
     ours = [row.id for row in rows if row.made_by_us]
     addresses.give_back(ours)

@@ -9,14 +9,16 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass
 from functools import partial
-from typing import ClassVar
+from typing import Any, ClassVar
 
+import msgspec
 from gevent.event import Event
 
 from nova0.config import CONF
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.instance_view import plan
+from nova0.controller.conductor.kinds import Payload
 from nova0.controller.conductor.operation import (
     MOST_DETAILS,
     Commit,
@@ -28,6 +30,7 @@ from nova0.controller.conductor.operation import (
     RetryAfter,
     StepAgain,
     finish_action,
+    message_of,
     record_fault,
     set_instance,
 )
@@ -36,10 +39,11 @@ from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.store import after_commit
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.network import facade as networks
+from nova0.controller.notifications import payloads
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import ControllerUnavailable, NoValidHost
+from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece
 from nova0.objects.states import PowerState, TaskState, VmState
@@ -54,12 +58,23 @@ SETTLE_LOOK_S = 2.0  # how often a silent host that may have started a guest is 
 @dataclass
 class Boot(Operation):
     kind = "boot"
-    shown_as = "create"
+    shown_as = notified_as = "create"
     starts_guest = True
     steps = ("schedule", "address", "prepare", "start", "finish")
     _decides: bool = False
     _unclaimed: tuple[str, list[tuple[str, str]]] | None = None  # chosen, and not in the store: see `claims_lost`
     _deciding: ClassVar[dict[str, Event]] = {}  # batches being decided in this process
+
+    @classmethod
+    def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
+        key = row.shown_spec.keypair
+        keys = [{**msgspec.structs.asdict(key), "user_id": row.user_id, "fingerprint": None}] if key else []
+        return "InstanceCreatePayload", "1.12", {
+            "keypairs": [payloads.versioned("KeypairPayload", "1.0", **one) for one in keys],
+            "tags": list(row.tags),
+            "trusted_image_certificates": None,
+            "instance_name": f"instance-{row.id:08x}",
+        }  # fmt: skip
 
     def schedule(self) -> Done | RetryAfter:
         """Choose a host and claim it, in one transaction: for all servers asked for together, or for this one."""
@@ -184,7 +199,7 @@ class Boot(Operation):
 
     def gave_up(self, error: Exception) -> Commit:
         row = self.instance()
-        message = getattr(error, "message", None) or f"{type(error).__name__}: {error}"
+        message = message_of(error)
         details = str(getattr(error, "data", {}).get("trace", message))
         if isinstance(error, NoValidHost) and self.data.get("reasons"):  # hosts that were chosen know why
             refused = "; ".join(self.data["reasons"])
@@ -266,7 +281,8 @@ class Boot(Operation):
         tried = [*self.data.get("tried", []), row.host]
         self.data |= {"reasons": reasons, "tried": tried}
         log.warning("%s of %s on %s: %s", self.kind, self.uuid, row.host, error.message)
-        self.context.scheduler.failed(str(row.host))
+        if not isinstance(error, ImageUnusable):
+            self.context.scheduler.failed(str(row.host))
         if len(tried) >= CONF.scheduler.max_attempts or row.spec.forced_host:
             raise Failed("; ".join(reasons))
         # Raised first and committed: a start that is still on its way to that host is Stale from here on.

@@ -6,6 +6,8 @@ operation waits, until the host answers or is fenced: a guest that may still run
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import (
@@ -15,11 +17,14 @@ from nova0.controller.conductor.operation import (
     Operation,
     RetryAfter,
     finish_action,
+    message_of,
     record_fault,
     set_instance,
 )
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow
+from nova0.controller.hosts import migrations
+from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.mesh.errors import MeshError
@@ -39,7 +44,7 @@ DELETE = Task(
 
 class Delete(Operation):
     kind = "delete"
-    actions = (ServerAction(name="forceDelete", task=DELETE),)  # every delete here is at once
+    actions = (ServerAction(name="forceDelete", task=DELETE),)
     steps = ("supersede", "unhost", "release")
 
     def supersede(self) -> Done:
@@ -50,11 +55,13 @@ class Delete(Operation):
             InstanceRow.update(
                 generation=InstanceRow.generation + 1, task_state=TaskState.DELETING, admin_password=None
             ).where(InstanceRow.uuid == self.uuid).execute()
+            migrations.leave_other_hosts(self.uuid, self.context.scheduler)
 
         return Done(commit=commit)
 
     def unhost(self) -> Done | RetryAfter:
         """Guest, disks, taps and metadata gone from its host."""
+        self.pay_debts()
         row = self.instance()
         if not row.host:
             return Done()
@@ -98,7 +105,7 @@ class Delete(Operation):
 
     def gave_up(self, error: Exception) -> Commit:
         row = self.instance()
-        message = getattr(error, "message", None) or f"{type(error).__name__}: {error}"
+        message = message_of(error)
 
         def commit() -> None:
             set_instance(self.uuid, vm_state=VmState.ERROR, task_state=None)
@@ -115,6 +122,10 @@ class Delete(Operation):
         for group in ServerGroupRow.select().where(ServerGroupRow.members.has(self.uuid)):
             group.members = [member for member in group.members if member != self.uuid]
             group.save()
+        if row.shelved_image_id:
+            catalogue.delete(row.shelved_image_id)
+        if row.shown_spec.files:
+            set_instance(self.uuid, spec=replace(row.spec, files={}))
         set_instance(
             self.uuid,
             vm_state=VmState.DELETED,
@@ -123,6 +134,7 @@ class Delete(Operation):
             deleted_at=now(),
             terminated_at=now(),
             admin_password=None,
+            encrypted_password=None,
             user_data=None,
         )
         finish_action(self)

@@ -59,8 +59,10 @@ class Reboot(PowerOperation):
 
     @classmethod
     def end_others(cls, row: OperationRow) -> list[str]:
-        """Only a hard one does. What waits, as a resize for its confirmation, goes on waiting."""
-        ended = supersede(row.subject, by=row.uuid, before=row.id, states=UNDER_WAY)
+        """Only a hard one does. What waits goes on waiting, and a change of its interfaces is waited for."""
+        ended = supersede(
+            row.subject, by=row.uuid, before=row.id, states=UNDER_WAY, spared=("attach_interface", "detach_interface")
+        )
         if ended:
             raised = InstanceRow.update(generation=InstanceRow.generation + 1)
             raised.where(InstanceRow.uuid == row.subject).execute()

@@ -10,6 +10,7 @@ from nova0.objects.states import PowerState, TaskState, VmState
 
 class Start(PowerOperation):
     kind = "start"
+    notified_as = "power_on"
     rests = (VmState.ACTIVE, PowerState.RUNNING)
     starts_guest = True
     actions = (

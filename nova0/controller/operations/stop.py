@@ -12,6 +12,7 @@ SHUTDOWN_TIMEOUT_S = 60.0  # Nova's shutdown_timeout
 
 class Stop(PowerOperation):
     kind = "stop"
+    notified_as = "power_off"
     rests = (VmState.STOPPED, PowerState.SHUTDOWN)
     actions = (
         ServerAction(

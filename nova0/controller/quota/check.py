@@ -59,6 +59,17 @@ def metadata_items(project_id: str, count: int) -> None:
         raise Forbidden(f"Quota exceeded for metadata_items: Maximum number of metadata items exceeds {limit}")
 
 
+def injected_files(project_id: str, files: dict[str, bytes]) -> None:
+    quota = limits.limits_of(project_id)
+    for name, count in (
+        ("injected_files", len(files)),
+        ("injected_file_path_bytes", max((len(path.encode()) for path in files), default=0)),
+        ("injected_file_content_bytes", max(map(len, files.values()), default=0)),
+    ):
+        if not limits.fits(quota[name], 0, count):
+            raise Forbidden(f"Quota exceeded for {name}: personality has {count}, the limit is {quota[name]}")
+
+
 def key_pairs(user_id: str, project_id: str) -> None:
     if not limits.fits(limits.limits_of(project_id)["key_pairs"], limits.keypairs_of(user_id), 1):
         raise Forbidden("Quota exceeded, too many key pairs.")

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from oslo_config import cfg
-from peewee import fn
 
 from nova0.config import CONF, declare
-from nova0.controller.db.compute_tables import InstanceRow, KeypairRow, QuotaRow, ServerGroupRow
+from nova0.controller.db.compute_tables import KeypairRow, QuotaRow
+from nova0.controller.db.sql.connection import DATABASE
 
 UNLIMITED = -1
 CLASS = "default"  # project_id of rows that replace the configured defaults
@@ -33,6 +33,16 @@ declare(
     ],
     group="quota",
 )
+
+_USED = """
+    SELECT * FROM
+    (SELECT count(*), coalesce(sum(vcpus), 0) AS cores, coalesce(sum(memory_mb), 0) AS ram FROM instance
+        WHERE project_id = ? AND deleted_at IS NULL
+        AND (vm_state != 'soft-delete' OR task_state = 'restoring')) AS used,
+    (SELECT coalesce(sum(more_vcpus), 0) AS cores, coalesce(sum(more_memory_mb), 0) AS ram FROM migration
+        WHERE project_id = ?) AS resizes,
+    (SELECT count(*) FROM server_group WHERE project_id = ?) AS server_groups
+"""
 
 RESOURCES = (
     "instances",
@@ -101,19 +111,10 @@ def forget_limits(project_id: str) -> None:
 
 
 def used_by(project_id: str) -> Used:
-    """Counted from the rows that exist; deleted servers free their share when they are gone."""
-    query: Any = (
-        InstanceRow.select(
-            fn.COUNT(InstanceRow.id),
-            fn.COALESCE(fn.SUM(InstanceRow.vcpus), 0),
-            fn.COALESCE(fn.SUM(InstanceRow.memory_mb), 0),
-        )
-        .where(InstanceRow.project_id == project_id, InstanceRow.deleted_at.is_null())
-        .tuples()
-    )
-    count, cores, ram = query.get()
-    groups = ServerGroupRow.select().where(ServerGroupRow.project_id == project_id).count()
-    return Used(instances=int(count), cores=int(cores), ram=int(ram), server_groups=groups)
+    """Counted from the rows that exist; deleted servers free their share when they are gone or soft-deleted. One that
+    is being resized counts with the larger of its flavors."""
+    [(count, cores, ram, more_cores, more_ram, groups)] = DATABASE.rows(_USED, (project_id,) * 3)
+    return Used(instances=int(count), cores=int(cores + more_cores), ram=int(ram + more_ram), server_groups=int(groups))
 
 
 def keypairs_of(user_id: str) -> int:

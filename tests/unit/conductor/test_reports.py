@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gevent
 import msgspec
 import pytest
 
@@ -72,8 +73,10 @@ def test_a_host_says_nothing_of_a_server_that_is_anothers(cloud):
     off = GuestInfo(uuid=uuid, generation=1, power_state=PowerState.SHUTDOWN)
     evil.bus.stub(ConductorAPI).power_changed(uuid, 1, PowerState.SHUTDOWN)
     assert [one.reason for one in evil.bus.stub(ConductorAPI).reconcile_guests([off])] == ["moved"]
+    running, host.guests_here[uuid] = host.guests(), PowerState.SHUTDOWN  # it says so again when it is asked
     host.bus.stub(ConductorAPI).power_changed(uuid, 2, PowerState.SHUTDOWN)  # nor its own of another generation
-    host.bus.stub(ConductorAPI).reconcile_guests(host.guests())  # answered after the casts were heard
+    gevent.sleep(0.2)  # for that question
+    host.bus.stub(ConductorAPI).reconcile_guests(running)  # answered after the casts were heard
     assert cloud.row(uuid).vm_state == VmState.ACTIVE
     assert evil.bus.stub(ConductorAPI).instances_after(0) == []
 

@@ -1,4 +1,4 @@
-"""Images through compute, to 2.35 (their properties to 2.38): read only, for old clients."""
+"""Images through compute, to 2.35 (their properties to 2.38): read and deleted, for old clients."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.links import pair
-from nova0.controller.api.image import search
+from nova0.controller.api.image import images, search
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import boot_image
@@ -51,7 +51,12 @@ def metadata_item(request: Request, image_id: str, key: str) -> dict[str, Any]:
     return {"meta": {key: texts[key]}}
 
 
-@route("DELETE", "/images/<image_id>", needs="member", until="2.35")
+@route("DELETE", "/images/<image_id>", needs="member", until="2.35", success=204)
+def delete(request: Request, image_id: str) -> None:
+    _image(request, image_id)
+    images.delete(request, image_id)
+
+
 @route("POST", "/images/<image_id>/metadata", needs="member", until="2.38")
 @route("PUT", "/images/<image_id>/metadata", needs="member", until="2.38")
 @route("PUT", "/images/<image_id>/metadata/<key>", needs="member", until="2.38")

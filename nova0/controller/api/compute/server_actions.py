@@ -5,18 +5,26 @@ Those of Nova that it does not do yet are in `server_actions_unimplemented.py`.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from nova0.controller.api import validation as v
+from nova0.controller.api.http import connections
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import console, security_groups, server_actions
+from nova0.controller.compute import console, instances, security_groups, server_actions
 from nova0.controller.conductor import kinds
-from nova0.controller.conductor.kinds import ServerAction
+from nova0.controller.conductor.kinds import Awaited, ServerAction
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.errors import ApiError
+from nova0.controller.network import facade as networks
 from nova0.objects.states import VmState
 
 PATH = "/servers/<server_id>/action"
+AWAIT_S = 45.0  # below the minute after which clients give up
 _ANYTHING: dict[str, Any] = {}  # Nova takes whatever stands there, and so it is not looked at
 _NULL = {"type": "null"}
 _LOCK_REASON = {
@@ -32,17 +40,33 @@ _LINES = {
 _GROUP = v.obj({"name": v.NAME}, ["name"])
 
 
-def _of_operation(action: ServerAction) -> Callable[[Request, str], None]:
+def _of_operation(action: ServerAction) -> Callable[[Request, str], Any]:
     """State and quota are checked and the task is written; the work is the conductor's."""
 
     @route(
-        "POST", PATH, action=action.name, needs=action.needs, success=202, body=action.body, since=action.since,
-        until=action.until,
+        "POST", PATH, action=action.name, needs=action.needs, success=action.success, body=action.body,
+        since=action.since, until=action.until,
     )  # fmt: skip
-    def act(request: Request, server_id: str) -> None:
-        request.store.write(lambda: server_actions.begin(action.name, server_id, request.context, request.body))
+    def act(request: Request, server_id: str) -> Any:
+        begun = request.store.write(lambda: server_actions.begin(action.name, server_id, request.context, request.body))
+        if begun and action.awaited:
+            wait_for(request, begun, action.awaited)
+        return action.answer(request, begun) if begun and action.answer else None
 
     return act
+
+
+def wait_for(request: Request, operation: OperationRow, awaited: Awaited) -> None:
+    """Raises ApiError where it fails. What takes longer than AWAIT_S, or can't be looked at, goes on unwatched."""
+    until, pause = time.monotonic() + AWAIT_S, 0.005
+    with suppress(StoreUnavailable, connections.GaveWay):
+        while time.monotonic() < until:
+            connections.of(request.environ).wait(None, pause := min(0.5, pause * 1.5))
+            row = request.store.read(lambda: OperationRow.known("uuid", operation.uuid))
+            if row.state == "done" or awaited.until in row.data:
+                return
+            if row.state not in UNFINISHED:
+                raise ApiError(awaited.status, str(row.error))
 
 
 for _name, (_kind, _action) in kinds.server_actions().items():
@@ -87,5 +111,13 @@ def add_security_group(request: Request, server_id: str) -> None:
 @route("POST", PATH, action="removeSecurityGroup", needs="member", success=202, body=_GROUP)
 def remove_security_group(request: Request, server_id: str) -> None:
     changed = request.store.write(lambda: security_groups.remove(server_id, request.context, request.body["name"]))
+    request.services.guests.networks_changed(changed)
+    request.services.guests.update_metadata(server_id)
+
+
+@route("POST", PATH, action="injectNetworkInfo", needs="admin", success=202, body=_ANYTHING)
+def inject_network_info(request: Request, server_id: str) -> None:
+    """Its host gets its ports again, for DHCP and the metadata service."""
+    changed = request.store.read(lambda: networks.affected_networks(instances.get(server_id, request.context).uuid))
     request.services.guests.networks_changed(changed)
     request.services.guests.update_metadata(server_id)

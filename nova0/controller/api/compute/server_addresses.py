@@ -1,17 +1,23 @@
-"""Where a server is on its networks: addresses, interfaces, security groups. Read only, but for what is refused."""
+"""Where a server is on its networks: addresses, interfaces, security groups."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.api.compute.server_actions import wait_for
 from nova0.controller.api.compute.views.server import addresses_by_network
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, security_groups
+from nova0.controller.compute import instances, security_groups, server_actions
 from nova0.controller.compute.instances import Address
+from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
-from nova0.controller.errors import NotFound, Unimplemented
+from nova0.controller.errors import NotFound
+from nova0.controller.operations.attach_interface import ATTACH
+from nova0.controller.operations.detach_interface import DETACH
 
 
 @route("GET", "/servers/<server_id>/ips", needs="reader")
@@ -40,11 +46,34 @@ def interface(request: Request, server_id: str, port_id: str) -> dict[str, Any]:
     raise NotFound(f"Instance {server_id} does not have port {port_id}.")
 
 
-@route("POST", "/servers/<server_id>/os-interface", needs="member")
-@route("DELETE", "/servers/<server_id>/os-interface/<port_id>", needs="member")
-def change_interfaces(request: Request, server_id: str, port_id: str = "") -> None:
-    _server(request, server_id)
-    raise Unimplemented("nova0 does not attach or detach interfaces of a server that exists yet.")
+_ATTACHMENT = {
+    "net_id": v.UUID,
+    "port_id": v.UUID,
+    "fixed_ips": {"type": "array", "minItems": 1, "maxItems": 1, "items": v.obj({"ip_address": v.IP}, ["ip_address"])},
+}
+_ATTACH = {
+    "2.1": v.obj({"interfaceAttachment": v.obj(_ATTACHMENT)}),
+    "2.49": v.obj({"interfaceAttachment": v.obj(_ATTACHMENT | {"tag": schemas.TAG})}),
+}
+
+
+@route("POST", "/servers/<server_id>/os-interface", needs="member", body=_ATTACH)
+def attach(request: Request, server_id: str) -> dict[str, Any]:
+    """Answered when the guest has it."""
+    wanted = request.body.get("interfaceAttachment", {})
+    begun = request.store.write(
+        lambda: server_actions.begin_task(ATTACH.name, ATTACH, server_id, request.context, wanted)
+    )
+    assert begun is not None
+    wait_for(request, begun, Awaited(status=409))
+    return interface(request, server_id, begun.data["port_id"])
+
+
+@route("DELETE", "/servers/<server_id>/os-interface/<port_id>", needs="member", success=202)
+def detach(request: Request, server_id: str, port_id: str) -> None:
+    request.store.write(
+        lambda: server_actions.begin_task(DETACH.name, DETACH, server_id, request.context, {"port_id": port_id})
+    )
 
 
 @route("GET", "/servers/<server_id>/os-security-groups", needs="reader")
@@ -73,10 +102,6 @@ def groups(request: Request, server_id: str) -> dict[str, Any]:
     }
 
 
-def _server(request: Request, server_id: str) -> InstanceRow:
-    return request.store.read(lambda: instances.get(server_id, request.context))
-
-
 def _addresses(request: Request, server_id: str) -> list[Address]:
     def closure() -> list[Address]:
         instances.get(server_id, request.context)
@@ -103,9 +128,7 @@ def _interface(request: Request, row: InstanceRow, port: PortRow, several: list[
         "fixed_ips": [{"subnet_id": address.subnet_id, "ip_address": address.ip} for address in several],
     }
     if request.at_least("2.70"):
-        networks = row.shown_spec.requested_networks
-        asked = networks if isinstance(networks, list) else []
-        view["tag"] = asked[port.position].get("tag") if port.position < len(asked) else None
+        view["tag"] = row.shown_spec.tags_by_position().get(port.position)
     return view
 
 

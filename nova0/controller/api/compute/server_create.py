@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 from functools import partial
 from typing import Any
 
-from oslo_config import cfg
-
-from nova0.config import CONF, declare
+from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views.links import pair
@@ -19,8 +15,6 @@ from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
 from nova0.controller.errors import BadRequest, Forbidden, Unimplemented
 from nova0.objects.server_spec import ServerSpec
-
-declare([cfg.BoolOpt("enable_instance_password", default=True, help="Tell adminPass in the answer to a boot.")])
 
 ITEMS_MOST = 5000  # tags and items of metadata of all servers of one request: each is a row
 SERVERS_MOST = 250  # of one request, in one transaction; a project's quota mostly says less
@@ -52,8 +46,6 @@ def _wanted(request: Request) -> Wanted:
     body = request.body["server"]
     at_least, at_most = _counts(body)
     zone, forced_host, wanted_host = _place(request, body)
-    if body.get("personality"):
-        raise BadRequest("personality: nova0 puts no files into guests; use user_data or a config drive instead.")
     if body.get("trusted_image_certificates"):
         raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
     image_id, devices = block_devices.normalised(
@@ -84,7 +76,8 @@ def _wanted(request: Request) -> Wanted:
         security_groups=tuple(group["name"] for group in body.get("security_groups") or []),
         metadata=body.get("metadata") or {},
         tags=tuple(body.get("tags") or []),
-        user_data=_user_data(body.get("user_data")),
+        user_data=create.user_data(body.get("user_data")),
+        personality=body.get("personality") or [],
         disk_config=body.get("OS-DCF:diskConfig"),
         admin_password=body.get("adminPass") or create.new_password(),
         spec=partial(
@@ -145,14 +138,3 @@ def _networks(request: Request, networks: Any) -> Any:
     if networks is None or networks == []:
         return None if not request.at_least("2.37") else networks
     return networks
-
-
-def _user_data(text: str | None) -> str | None:
-    """Base64 as sent; BadRequest when it is not."""
-    if text is None:
-        return None
-    try:
-        base64.b64decode("".join(text.split()), validate=True)
-    except (binascii.Error, ValueError):
-        raise BadRequest("Userdata content cannot be decoded: user_data must be base64.") from None
-    return text

@@ -8,11 +8,14 @@ from typing import Any
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import NotFound, Unimplemented
+from nova0.objects import numa
+from nova0.objects.metadata import MOST_VCPUS
 
 
-def _server(request: Request, server_id: str) -> None:
-    request.store.read(lambda: instances.get(server_id, request.context))
+def _server(request: Request, server_id: str) -> InstanceRow:
+    return request.store.read(lambda: instances.get(server_id, request.context))
 
 
 @route("GET", "/servers/<server_id>/os-volume_attachments", needs="reader")
@@ -37,21 +40,28 @@ def attach_volume(request: Request, server_id: str) -> None:
 
 @route("GET", "/servers/<server_id>/os-server-password", needs="reader")
 def password(request: Request, server_id: str) -> dict[str, Any]:
-    """No guest can leave one: the metadata service does not take it."""
-    _server(request, server_id)
-    return {"password": ""}
+    """What its guest left, or changePassword set: encrypted for its key pair."""
+    return {"password": _server(request, server_id).encrypted_password or ""}
 
 
 @route("DELETE", "/servers/<server_id>/os-server-password", needs="member", success=204)
 def clear_password(request: Request, server_id: str) -> None:
     _server(request, server_id)
+    request.store.write(lambda: InstanceRow.change({"uuid": server_id}, encrypted_password=None))
+    request.services.guests.update_metadata(server_id)
 
 
 @route("GET", "/servers/<server_id>/topology", needs="reader", since="2.78")
 def topology(request: Request, server_id: str) -> dict[str, Any]:
-    """No server is given a NUMA topology."""
-    _server(request, server_id)
-    return {"nodes": [], "pagesize_kb": None}
+    """The guest's cells. Which of the machine's they are on only its host knows."""
+    spec = _server(request, server_id).shown_spec
+    wanted = numa.wanted(spec.flavor, spec.image_properties)
+    nodes = []
+    for cell in range(wanted.cells):
+        vcpus = min(spec.flavor.vcpus, MOST_VCPUS) // wanted.cells
+        own = list(range(cell * vcpus, (cell + 1) * vcpus))
+        nodes.append({"memory_mb": spec.flavor.memory_mb // wanted.cells, "vcpu_set": own, "siblings": []})
+    return {"nodes": nodes, "pagesize_kb": wanted.page_kib or None}
 
 
 @route("GET", "/servers/<server_id>/migrations", needs="manager", since="2.23")
@@ -91,9 +101,3 @@ def attach_share(request: Request, server_id: str) -> None:
 def remote_console(request: Request, server_id: str) -> None:
     _server(request, server_id)
     raise Unimplemented("nova0 has no remote consoles yet; `openstack console log show` tells what the guest writes.")
-
-
-@route("GET", "/servers/<server_id>/diagnostics", needs="admin")
-def diagnostics(request: Request, server_id: str) -> None:
-    _server(request, server_id)
-    raise Unimplemented("nova0 does not read a guest's counters yet.")

@@ -104,7 +104,7 @@ def _event(request: Request, row: ActionEventRow, server: InstanceRow) -> dict[s
     if admin:
         view["traceback"] = row.traceback
     if request.at_least("2.62"):
-        host = row.host or server.host  # a server stays on its host
+        host = row.host or server.host  # written when the server leaves it
         view["hostId"] = host_id(server.project_id, host)
         if admin and host:
             view["host"] = host

@@ -17,7 +17,7 @@ from nova0.controller.db.compute_tables import InstanceRow as I
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.numbers import signed
-from nova0.objects.states import AT_ITS_HOST, TaskState, VmState
+from nova0.objects.states import AT_ITS_HOST, STATUS_OF_TASK, TaskState, VmState
 
 _STATES: dict[str, tuple[Any, Any]] = {  # status -> (vm_state, task_states or None)
     "BUILD": (VmState.BUILDING, None),
@@ -37,7 +37,7 @@ _STATES: dict[str, tuple[Any, Any]] = {  # status -> (vm_state, task_states or N
         VmState.ACTIVE,
         (TaskState.REBOOTING_HARD, TaskState.REBOOT_PENDING_HARD, TaskState.REBOOT_STARTED_HARD),
     ),
-    # Nova's, but no server of ours is ever in them: they find nothing. UNKNOWN is of the host: see `_status`.
+    # Of a task alone, or of the host: see `_status`.
     "PASSWORD": (None, None),
     "REBUILD": (None, None),
     "MIGRATING": (None, None),
@@ -169,6 +169,8 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
         for status in several:
             if status == "UNKNOWN" and evicted:
                 either = ~elsewhere if either is None else either | ~elsewhere
+            if of_task := [task for task, shown in STATUS_OF_TASK.items() if shown == status]:
+                either = I.task_state.in_(of_task) if either is None else either | I.task_state.in_(of_task)
             vm_state, tasks = _STATES.get(status, (None, None))
             if vm_state is None:
                 continue
@@ -176,7 +178,7 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
                 if not request.context.is_admin:
                     raise Forbidden("Only administrators may list deleted instances")
                 deleted = None if deleted is False else deleted
-            one = I.vm_state == vm_state
+            one = (I.vm_state == vm_state) & (I.task_state.is_null() | I.task_state.not_in(list(STATUS_OF_TASK)))
             if evicted:  # those are shown as UNKNOWN
                 one = one & elsewhere
             if tasks:
@@ -185,8 +187,11 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
         if either is None:
             return False
         conditions.append(either)
-    if deleted is not None:
-        conditions.append(I.deleted_at.is_null(not deleted))
+    soft = I.vm_state == VmState.SOFT_DELETED
+    if deleted:
+        conditions.append(I.deleted_at.is_null(False) | soft)
+    elif deleted is not None:
+        conditions += [I.deleted_at.is_null()] if "SOFT_DELETED" in several else [I.deleted_at.is_null(), ~soft]
     return True
 
 

@@ -15,11 +15,12 @@ from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import server as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, preconditions, server_actions, server_filters
+from nova0.controller.compute import instances, preconditions, server_filters
 from nova0.controller.compute.create import canonical
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.sql.pages import Position
+from nova0.controller.operations import soft_delete
 
 PIECE = 250  # servers read from the store and shown at once
 
@@ -88,7 +89,7 @@ def update(request: Request, server_id: str) -> dict[str, Any]:
 
 @route("DELETE", "/servers/<server_id>", needs="member", success=204)
 def delete(request: Request, server_id: str) -> None:
-    request.store.write(lambda: server_actions.begin("forceDelete", server_id, request.context))
+    request.store.write(lambda: soft_delete.delete(server_id, request.context))
 
 
 def _page(

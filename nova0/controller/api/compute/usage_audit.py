@@ -1,5 +1,4 @@
-"""os-instance_usage_audit_log: the state of a periodic audit. nova0 runs none (usage is counted when asked), and
-says of every host that it has not run."""
+"""os-instance_usage_audit_log: whether `instance.exists` was notified for a period, and for how many servers."""
 
 from __future__ import annotations
 
@@ -9,39 +8,43 @@ from typing import Any
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.notifications import usage
 
 
 @route("GET", "/os-instance_usage_audit_log", needs="admin")
 def now_log(request: Request) -> dict[str, Any]:
-    return {"instance_usage_audit_logs": _log(request, datetime.datetime.now(datetime.UTC))}
+    return {"instance_usage_audit_logs": _log(request, usage.last_period(now()))}
 
 
 @route("GET", "/os-instance_usage_audit_log/<before>", needs="admin")
 def log_before(request: Request, before: str) -> dict[str, Any]:
     try:
-        moment = datetime.datetime.fromtimestamp(times.parse(before), datetime.UTC)
-    except ValueError:
+        period = usage.last_period(times.parse(before))
+    except (ValueError, OverflowError):
         raise BadRequest(f"Invalid timestamp for date {before}") from None
-    return {"instance_usage_audit_log": _log(request, moment)}
+    return {"instance_usage_audit_log": _log(request, period)}
 
 
-def _log(request: Request, before: datetime.datetime) -> dict[str, Any]:
-    """The month that ended last before the time, Nova's default period."""
-    end = before.replace(day=1, hour=0, minute=0, second=0, microsecond=0)
-    begin = (end - datetime.timedelta(days=1)).replace(day=1)
+def _log(request: Request, period: tuple[float, float]) -> dict[str, Any]:
+    """The controller audits for all hosts at once."""
+    begin, end = (f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%d %H:%M:%S}" for at in period)
     hosts = request.store.read(lambda: [row.host for row in HostRow.select(HostRow.host).order_by(HostRow.host)])
+    audit = next((one for one in request.store.read(usage.audits) if one["end"] == period[1]), {})
+    counts, not_run, done = audit.get("hosts", {}), [] if audit else hosts, len(hosts) if audit.get("done") else 0
+    entry = {"state": "DONE" if done else "RUNNING", "errors": 0, "message": "Audited by the controller."}
     return {
-        "period_beginning": f"{begin:%Y-%m-%d %H:%M:%S}",
-        "period_ending": f"{end:%Y-%m-%d %H:%M:%S}",
+        "period_beginning": begin,
+        "period_ending": end,
         "num_hosts": len(hosts),
-        "num_hosts_done": 0,
-        "num_hosts_running": 0,
-        "num_hosts_not_run": len(hosts),
-        "hosts_not_run": hosts,
-        "total_instances": 0,
+        "num_hosts_done": done,
+        "num_hosts_running": len(hosts) - len(not_run) - done,
+        "num_hosts_not_run": len(not_run),
+        "hosts_not_run": not_run,
+        "total_instances": sum(counts.values()),
         "total_errors": 0,
-        "overall_status": f"0 of {len(hosts)} hosts done. 0 errors.",
-        "log": {},
+        "overall_status": f"{'ALL' if done else f'0 of {len(hosts)}'} hosts done. 0 errors.",
+        "log": {host: entry | {"instances": counts.get(host, 0)} for host in hosts if audit},
     }

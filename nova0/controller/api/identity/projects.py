@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 import uuid
+from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
 
@@ -10,15 +12,20 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
+from nova0.controller.api.http import connections
 from nova0.controller.api.identity import attributes, domains
 from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, TEXT, collection, filters, matching, narrowed
 from nova0.controller.api.identity.rows import found
 from nova0.controller.api.network import resources
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.identity import removal
+from nova0.objects.states import TaskState
+
+SERVERS_GONE_S = 10.0
 
 _FIELDS = {
     "name": {"type": "string", "minLength": 1, "maxLength": 64, "pattern": v.VISIBLE},
@@ -157,6 +164,14 @@ def delete(request: Request, project_id: str) -> None:
         except removal.StillUsed as left:
             raise errors.Conflict(str(left)) from None
 
+    # Clients delete a project right after its servers.
+    going = InstanceRow.select().where(
+        InstanceRow.project_id == project_id, InstanceRow.task_state == TaskState.DELETING
+    )
+    until = time.monotonic() + SERVERS_GONE_S
+    with suppress(connections.GaveWay):
+        while request.store.read(going.exists) and time.monotonic() < until:
+            connections.of(request.environ).wait(None, 0.2)
     request.store.write(closure)
 
 

@@ -10,9 +10,9 @@ from nova0.controller.api.image import fields, search, views
 from nova0.controller.api.image.limited import limited
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.base_table import now
-from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.image import storage
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.image import catalogue, storage
 from nova0.controller.quota import images
 from nova0.native import offload
 
@@ -72,10 +72,20 @@ def delete(request: Request, image_id: str) -> None:
         row = views.own(request, image_id)
         if row.protected:
             raise errors.Forbidden(f"Image {image_id} is protected and cannot be deleted.")
-        row.status, row.deleted_at, row.updated_at = "deleted", now(), now()
-        row.properties, row.tags = {}, []
-        row.save()
-        ImageMemberRow.delete().where(ImageMemberRow.image_id == image_id).execute()
+        boots = (InstanceRow.kernel_id == image_id) | (InstanceRow.ramdisk_id == image_id)
+        shelved = InstanceRow.shelved_image_id.is_null(False) | InstanceRow.task_state.startswith("shelving")
+        if InstanceRow.select().where(boots, shelved, InstanceRow.deleted_at.is_null()).exists():
+            raise errors.Conflict(
+                f"Image {image_id} is what a shelved server boots with: unshelve or delete that first."
+            )
+        catalogue.delete(image_id)
 
     request.store.write(closure)
     offload(storage.remove, request.services.state_dir, image_id)
+
+
+@route("GET", "/images/<image_id>/tasks", needs="reader")
+def tasks(request: Request, image_id: str) -> dict[str, Any]:
+    """Only an import would be one. Clients look here after a snapshot."""
+    request.store.read(lambda: views.get(request, image_id))
+    return {"tasks": []}

@@ -266,7 +266,7 @@ def delete(request: Request, id: str) -> None:
         if_match.check(request, row)
         if row.device_id and row.device_owner.startswith("compute:"):
             raise errors.Conflict(
-                f"Port {id} is in use by server {row.device_id}: delete the server, and the port goes or is free.",
+                f"Port {id} is in use by server {row.device_id}: detach it first (`openstack server remove port`).",
                 "PortInUse",
             )
         affected = revision.ports_changed([row])

@@ -81,7 +81,7 @@ _DEVICE = {
 _PERSONALITY = {
     "type": "array",
     "maxItems": MOST_PARTS,
-    "items": v.obj({"path": v.TEXT, "contents": {"type": "string", "maxLength": 65535}}),
+    "items": v.obj({"path": v.NAME, "contents": {"type": "string", "maxLength": 65535}}, ["path", "contents"]),
 }
 
 
@@ -176,6 +176,22 @@ def _update(version: int) -> dict[str, Any]:
 
 
 UPDATE = {f"2.{version}": _update(version) for version in (1, 19, 90, 94)}
+
+
+def _rebuild(version: int) -> dict[str, Any]:
+    of_create = _create(version)["properties"]["server"]["properties"]
+    names = ("name", "adminPass", "metadata", "OS-DCF:diskConfig", "accessIPv4", "accessIPv6", "personality",
+             "description", "trusted_image_certificates", "hostname")  # fmt: skip
+    fields = {name: of_create[name] for name in names if name in of_create}
+    if version >= 54:
+        fields["key_name"] = {**of_create["key_name"], "type": ["string", "null"]}
+    if version >= 57:
+        fields["user_data"] = of_create["user_data"]
+    return v.obj({**fields, "imageRef": v.NAME, "preserve_ephemeral": v.BOOLEAN}, ["imageRef"])
+
+
+REBUILD = {f"2.{version}": _rebuild(version) for version in (1, 19, 54, 57, 63, 90, 94)}
+FLAVOR_REF = CREATE["2.1"]["properties"]["server"]["properties"]["flavorRef"]
 
 _QUERY_NAMES = [
     "user_id",

@@ -1,0 +1,90 @@
+"""Notifications as server-sent events: see docs/notifications.md."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+
+from nova0.controller.api import authentication
+from nova0.controller.api import validation as v
+from nova0.controller.api.http import connections
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.api.resource import route
+from nova0.controller.db.operation_tables import OutboxRow
+from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.errors import ApiError, BadRequest, Forbidden
+from nova0.controller.notifications import outbox, payloads
+from nova0.controller.numbers import whole
+
+LOOK_S = 0.25  # between two looks at the store, which all listeners of a process share
+KEEPALIVE_S = 15.0
+
+
+@route(
+    "GET",
+    "/events",
+    needs="reader",
+    query={"after": v.TEXT, "all_projects": v.BOOLEAN, "follow": v.BOOLEAN},
+    query_strict="2.1",
+)
+def stream(request: Request) -> Answer:
+    """What follows Last-Event-ID or `after`: without either what is new, for 0 all that is kept. 410 where some of it
+    is gone."""
+    everyone = v.truth(request.query.get("all_projects"))
+    if everyone and not request.context.is_admin:
+        raise Forbidden("all_projects: only an administrator reads the events of all projects.")
+    project_id = None if everyone else request.project_id
+    oldest, newest = request.store.read(outbox.kept)
+    text = request.header("Last-Event-ID") or request.query.get("after")
+    last = newest if text is None else whole(text)
+    if last is None:
+        raise BadRequest(f"after, Last-Event-ID: {text!s:.40} is no id of an event.")
+    if last and not oldest <= last <= newest:
+        raise ApiError(410, f"What follows event {last} is not kept: list the servers, and go on with after=0.")
+    headers = {"Content-Type": "text/event-stream", "Cache-Control": "no-store"}
+    return Answer(_events(request, project_id, last or oldest, newest), headers=headers)
+
+
+def _events(request: Request, project_id: str | None, last: int, newest: int) -> Iterator[bytes]:
+    """Until its token is good no more, the store is away, or it has fallen behind what is kept: the client's next
+    request learns which. An id without data moves its place on, past events of other projects."""
+    services, follow = request.services, v.truth(request.query.get("follow", "true"))
+    yield b"id: %d\n\n" % last
+    with suppress(ApiError, StoreUnavailable):
+        while follow or last < newest:
+            until = time.monotonic() + KEEPALIVE_S
+            while last >= newest and time.monotonic() < until:
+                connections.of(request.environ).wait(None, LOOK_S)
+                newest = _newest(request)
+            if (
+                authentication.identify(request.environ, services.extras["tokens"], services.public_url).roles
+                != request.who.roles
+            ):
+                return
+            rows, reached = request.store.read(partial(outbox.after, last, project_id))
+            if not last <= reached <= last + outbox.PIECE:
+                return
+            last = reached
+            yield b"".join(_event(request, row) for row in rows) + b"id: %d\n\n" % last
+
+
+def _newest(request: Request) -> int:
+    extras = request.services.extras
+    read_at, newest = extras.get("newest_event", (0.0, 0))
+    if time.monotonic() - read_at >= LOOK_S / 2:
+        extras["newest_event"] = time.monotonic(), newest  # the others do not read it, too
+        newest = request.store.read(outbox.kept)[1]
+        extras["newest_event"] = time.monotonic(), newest
+    return int(newest)
+
+
+def _event(request: Request, row: OutboxRow) -> bytes:
+    message = row.payload
+    if not request.context.is_admin and "payload" in message:  # hosts are an administrator's to know
+        message["publisher_id"] = "nova-compute"
+        message["payload"][payloads.DATA] |= {"host": None, "node": None}
+    return b"id: %d\nevent: %s\ndata: %s\n\n" % (row.id, row.event_type.encode(), msgspec.json.encode(message))

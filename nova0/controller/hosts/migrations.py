@@ -1,0 +1,61 @@
+"""Moves of servers as rows, with Nova's states. All functions run inside a transaction of the store.
+
+accepted, pre-migrating, migrating, post-migrating -> finished -> confirming -> confirmed
+             |                                           '------> reverting  -> reverted
+             '-> error
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, MigrationRow
+from nova0.controller.db.store import after_commit
+from nova0.controller.hosts import debts
+from nova0.controller.network import facade as networks
+from nova0.controller.quota import check as quota
+from nova0.controller.scheduler.hosts import claims
+from nova0.controller.scheduler.scheduler import Scheduler
+from nova0.objects.flavor import Flavor
+
+MOVING = ("accepted", "pre-migrating", "migrating", "post-migrating")
+UNCONFIRMED = ("finished", "confirming", "reverting")
+
+
+def unconfirmed(uuid: str) -> MigrationRow | None:
+    """The move that this server may still go back from."""
+    return MigrationRow.get_or_none(MigrationRow.instance_uuid == uuid, MigrationRow.status.in_(UNCONFIRMED))
+
+
+def set_status(migration_uuid: str, status: str, was: tuple[str, ...] = MOVING + UNCONFIRMED, **columns: Any) -> None:
+    """Unless it is in none of `was`. Where it comes to rest it holds no quota any more."""
+    free = {} if status in (*MOVING, "reverting") else {"more_vcpus": 0, "more_memory_mb": 0}
+    which = (MigrationRow.uuid == migration_uuid) & MigrationRow.status.in_(was)
+    MigrationRow.update(status=status, updated_at=now(), **free, **columns).where(which).execute()
+
+
+def reserve(row: InstanceRow, flavor: Flavor) -> dict[str, Any]:
+    """The columns by which a move holds what that flavor takes more of the quota. Raises Forbidden."""
+    vcpus, memory_mb = max(0, flavor.vcpus - row.vcpus), max(0, flavor.memory_mb - row.memory_mb)
+    quota.more(row.project_id, {"cores": vcpus, "ram": memory_mb})
+    return {"more_vcpus": vcpus, "more_memory_mb": memory_mb}
+
+
+def leave(uuid: str, host: str, scheduler: Scheduler) -> None:
+    """The server needs nothing any more of what it has on that host for a move."""
+    row = InstanceRow.known("uuid", uuid)
+    claims.free(uuid, host, claims.MOVE)
+    after_commit(partial(scheduler.refused, host, uuid))
+    if host != row.host:
+        networks.drop_binding(uuid, host)
+        debts.owe(host, "delete", uuid, row.generation)
+
+
+def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:
+    """The server ends: it will go back nowhere."""
+    for claim in list(ClaimRow.select().where(ClaimRow.instance_uuid == uuid, ClaimRow.purpose == claims.MOVE)):
+        leave(uuid, claim.host, scheduler)
+    if migration := unconfirmed(uuid):
+        set_status(migration.uuid, "confirmed")

@@ -1,0 +1,87 @@
+"""The outbox: a notification is a row, written in the transaction of what it is about. Inside a store closure.
+
+Its id is one more than the highest there is, and not a sequence's: so ids have no gaps and are in the order of their
+commits, and a reader that has seen one has seen all below it.
+"""
+
+from __future__ import annotations
+
+import datetime
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.conductor import kinds
+from nova0.controller.conductor.kinds import Kind, Payload
+from nova0.controller.db.base_table import new_id, now
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import OperationRow, OutboxRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import Topic, notify
+from nova0.controller.notifications import payloads
+
+declare([cfg.IntOpt("notification_days", default=7, min=1, help="Days for which notifications can be read again.")])
+
+PIECE = 50  # rows read or removed at once
+_ADD = (
+    "INSERT INTO outbox (id, event_type, project_id, payload, created_at) "
+    "VALUES ((SELECT coalesce(max(id), 0) + 1 FROM outbox), ?, ?, ?, ?)"
+)
+_RANGE = "SELECT (SELECT min(id) FROM outbox), (SELECT max(id) FROM outbox)"
+
+
+def of_operation(row: OperationRow, phase: str, error: str | None = None) -> None:
+    """`phase`: start, end or error."""
+    kind, server = kinds.known().get(row.kind, Kind), InstanceRow.one("uuid", row.subject)
+    if server is not None:
+        name, version, more = kind.payload(server, row.data)
+        fault = None if error is None else payloads.fault(error, row.step or "", row.kind)
+        asked = {
+            "request_id": row.request_id,
+            "action_initiator_user": row.user_id,
+            "action_initiator_project": row.project_id,
+        }
+        add(
+            f"instance.{kind.notified_as or row.kind}.{phase}",
+            server,
+            (name, version, {"fault": fault, **asked, **more}),
+        )
+
+
+def add(event_type: str, server: InstanceRow, payload: Payload) -> None:
+    name, version, more = payload
+    at = now()
+    message = {
+        "message_id": new_id(),
+        "publisher_id": f"nova-compute:{server.host or ''}",
+        "event_type": event_type,
+        "priority": "ERROR" if event_type.endswith(".error") else "INFO",
+        "timestamp": f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%d %H:%M:%S.%f}",
+        "payload": payloads.versioned(name, version, **payloads.instance(server), **more),
+    }
+    DATABASE.execute_sql(_ADD, (event_type, server.project_id, msgspec.json.encode(message).decode(), at))
+    notify(Topic.NOTIFICATIONS)
+
+
+def kept() -> tuple[int, int]:
+    """The lowest and highest id after which one can read on."""
+    [(oldest, newest)] = DATABASE.rows(_RANGE)
+    return (oldest or 1) - 1, newest or 0
+
+
+def after(last: int, project_id: str | None = None) -> tuple[list[OutboxRow], int]:
+    """Some that follow that id, and the id to go on after. None: of all projects."""
+    oldest, newest = kept()
+    until = min(max(last, oldest) + PIECE, newest)
+    rows = OutboxRow.select().where(OutboxRow.id > last, OutboxRow.id <= until).order_by(OutboxRow.id)
+    return list(rows if project_id is None else rows.where(OutboxRow.project_id == project_id)), until
+
+
+def expire(today: float) -> bool:
+    """Remove some of the oldest, but never the newest, whose id must not come again. False when none is that old."""
+    oldest, newest = kept()
+    cutoff = today - CONF.notification_days * 86_400
+    first = OutboxRow.select(OutboxRow.id).where(OutboxRow.id < min(oldest + 10 * PIECE, newest))
+    old = first.where(OutboxRow.created_at < cutoff).order_by(OutboxRow.id.desc()).first()
+    return old is not None and OutboxRow.delete().where(OutboxRow.id <= old.id).execute() > 0

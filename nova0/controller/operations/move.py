@@ -1,0 +1,138 @@
+"""What operations share that bring a server's disk to a host that the scheduler chooses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from msgspec.structs import replace
+
+from nova0.controller.conductor import instance_actions, start_permission
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain, set_instance
+from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.hosts import debts, migrations, zones
+from nova0.controller.network import facade as networks
+from nova0.controller.operations.boot import CLAIM_TRIES
+from nova0.controller.operations.replacement import Replacement
+from nova0.controller.operations.staged import TRANSFER_TIMEOUT_S
+from nova0.controller.scheduler.hosts import claims
+from nova0.controller.scheduler.request import Request
+from nova0.mesh.errors import FileIncomplete
+from nova0.objects.errors import DriverError, NetworkError, NoSpace, NoValidHost
+from nova0.objects.states import PowerState
+
+
+class Move(Replacement):
+    """In `data`: `host`, the one that was asked for; `avoid`, those that will not do."""
+
+    @staticmethod
+    def check_host(host: str | None) -> None:
+        """In a transaction. Raises BadRequest."""
+        if host is not None and HostRow.one("host", host) is None:
+            raise BadRequest(f"Compute host {host} could not be found.")
+
+    def schedule(self) -> Done | RetryAfter:
+        """Choose a host by the server's zone, group and hints; claim it beside what the server has."""
+        scheduler, wanted, avoid = self.context.scheduler, self.data.get("host"), tuple(self.data.get("avoid", ()))
+        self.data.pop("target", None)
+        if self.row.attempt > CLAIM_TRIES:
+            raise Failed("No valid host was found: every host chosen had lost its room before it could be claimed")
+
+        def asked() -> Request:
+            row = InstanceRow.known("uuid", self.uuid)
+            self.changes(row, self.data)
+            return replace(Request.of(row, tried=avoid), forced_host=None, wanted_host=wanted)
+
+        request = self.context.store.read(asked)
+        try:
+            fitting = [host for host in scheduler.select(request) if host not in avoid and wanted in (None, host)]
+            if not fitting:
+                raise NoValidHost(
+                    "No valid host was found. The scheduler's driver names none that the server may go to"
+                )
+        except NoValidHost:
+            if scheduler.still_gathering():
+                return RetryAfter(seconds=0.5, at_work=True)
+            raise
+        host = self.data["target"] = fitting[0]
+        limits = scheduler.limits(host)
+
+        def commit() -> None:
+            try:
+                claims.claim(self.uuid, host, request.takes, limits, claims.MOVE)
+                claims.hold_to_group(request, host)
+            except claims.ClaimLost as lost:
+                raise StepAgain from lost
+            networks.prepare_binding(self.uuid, host, InstanceRow.known("uuid", self.uuid).generation)
+            self.claimed()
+
+        return Done(commit=commit)
+
+    def step_ended(self) -> None:
+        """Its claims are the store's alone: the scheduler reads them there."""
+        for host in filter(None, (self.data.get("source"), self.data.get("target"))):
+            self.context.scheduler.refused(host, self.uuid)
+
+    def claimed(self) -> None:
+        """In the transaction of the claim."""
+
+    def transfer(self) -> Done | RetryAfter:
+        """The target fetches the copy by a stream, block by block, each checked."""
+        try:
+            offer = None if self.target == self.data["source"] else self.offered(self.target)
+            with self._weighing_against_target():
+                self.ask(
+                    self.target,
+                    "receive_disk",
+                    self.planned()[0],
+                    self.data["format"],
+                    offer,
+                    on_progress=self.progress,
+                    timeout_s=TRANSFER_TIMEOUT_S,
+                )
+        except (HostSilent, FileIncomplete) as error:
+            return self.again(error)
+        return Done(commit=self.transferred)
+
+    def transferred(self) -> None:
+        """In the transaction that ends `transfer`."""
+
+    def define(self) -> Done:
+        with self._weighing_against_target():
+            return super().define()
+
+    def start(self) -> Done:
+        with self._weighing_against_target():
+            return super().start()
+
+    def switched(self, old: InstanceRow) -> None:
+        """Claim, ports and the right to start are the target's."""
+        target = self.target
+        if not ClaimRow.get_or_none(instance_uuid=self.uuid, host=target, purpose=claims.MOVE):
+            raise Failed(f"{target} has left the cluster")
+        if HostRow.known("host", target).forced_down:
+            raise Failed(f"{target} is forced down: see `openstack compute service list`")
+        claims.swap(self.uuid)
+        if target != old.host:
+            start_permission.withdraw(self.uuid)
+            instance_actions.happened_on(self.uuid, old.host)
+            networks.activate_binding(self.uuid, target)
+            networks.activate(self.uuid)
+        zone = zones.zones_of_hosts().get(target, zones.default_zone())
+        set_instance(self.uuid, host=target, node=target, availability_zone=zone, power_state=PowerState.SHUTDOWN)
+
+    def give_back(self, row: InstanceRow) -> None:
+        super().give_back(row)
+        if "target" in self.data:
+            if self.target != row.host:
+                debts.owe(self.target, "drop_disk", self.uuid, row.generation, self.data["disk"])
+            migrations.leave(self.uuid, self.target, self.context.scheduler)
+
+    @contextmanager
+    def _weighing_against_target(self) -> Iterator[None]:
+        try:
+            yield
+        except (DriverError, NetworkError, NoSpace):
+            self.context.scheduler.failed(self.target)
+            raise

@@ -1,0 +1,122 @@
+"""What operations share that give a server another guest: of another disk, another flavor, or on another host.
+
+The new guest is made beside the old one, which is only stopped. One commit, `switch`, decides: before it there is a way
+back that loses nothing; after it the old guest is never started again.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from nova0.controller.compute import server_actions
+from nova0.controller.conductor.instance_view import plan
+from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
+from nova0.controller.db.compute_tables import InstanceRow, spec_columns
+from nova0.controller.operations.staged import StagedOperation
+from nova0.controller.scheduler.request import Request
+from nova0.objects.fields import EPOCH
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import Instance
+from nova0.objects.network import NetworkPiece
+from nova0.objects.server_spec import ServerSpec
+from nova0.objects.states import VmState
+
+
+class Replacement(StagedOperation):
+    """In `data`: `spec` and `columns`, what changes of the server (also both under `secret`, with a `password` for its
+    config drive); `target`, where that is another host; `images`, the ids of those that its host may fetch."""
+
+    starts_guest = True
+
+    @staticmethod
+    def ids_of(image: ImageRef | None) -> list[str]:
+        return [part.id for part in image.parts()] if image else []
+
+    @staticmethod
+    def changes(row: InstanceRow, data: dict[str, Any]) -> dict[str, Any]:
+        """The columns of the server that is to be. They are set in `row`, too, and not saved."""
+        secret = data.get("secret", {})
+        spec = msgspec.to_builtins(row.spec) | data.get("spec", {}) | secret.get("spec", {})
+        columns = spec_columns(msgspec.convert(spec, ServerSpec)) | data.get("columns", {}) | secret.get("columns", {})
+        for name, value in columns.items():
+            setattr(row, name, value)
+        return columns
+
+    @property
+    def target(self) -> str:
+        return str(self.data.get("target") or self.data["source"])
+
+    @property
+    def runs(self) -> bool:
+        """Whether the new guest is started."""
+        return bool(self.data.get("runs", self.data["ran"]))
+
+    def planned(self) -> tuple[Instance, list[NetworkPiece]]:
+        """The server that is to be, as its host must know it."""
+
+        def closure() -> tuple[Instance, list[NetworkPiece]]:
+            row = InstanceRow.known("uuid", self.uuid)
+            self.changes(row, self.data)
+            row.admin_password = self.data.get("secret", {}).get("password") if row.spec.config_drive else None
+            return plan(row, self.target, self.context.cluster_id)
+
+        return self.context.store.read(closure)
+
+    def fetch_image(self) -> Done:
+        """While the old guest still runs."""
+        instance = self.planned()[0]
+        image = instance.rescue.image if instance.rescue else instance.image
+        request = self.context.store.read(lambda: Request.of(InstanceRow.known("uuid", self.uuid)))
+        if image != request.image:
+            self.context.scheduler.check_image(self.target, msgspec.structs.replace(request, image=image))
+        self.ask(self.target, "cache_image", image, on_progress=self.progress)
+        return Done()
+
+    def define(self) -> Done:
+        self.ask(self.target, "redefine", *self.planned())
+        return Done()
+
+    def switch(self) -> Done:
+        """From here on the server is the new guest."""
+
+        def commit() -> None:
+            set_instance(self.uuid, generation=(InstanceRow.known("uuid", self.uuid).generation // EPOCH + 1) * EPOCH)
+            old = InstanceRow.known("uuid", self.uuid)
+            set_instance(self.uuid, **self.changes(InstanceRow.known("uuid", self.uuid), self.data))
+            self.switched(old)
+
+        return Done(commit=commit, no_return=True, then=self.tell_networks)
+
+    def switched(self, old: InstanceRow) -> None:
+        """In the transaction of `switch`. `old`: the server as it was, at its new generation."""
+
+    def start(self) -> Done:
+        if not self.runs:
+            return Done()
+        row, host = self.placed()
+        found = self.ask_to_start(host, "start", self.uuid, row.generation)
+        return Done(commit=lambda: set_instance(self.uuid, power_state=int(found.power_state)))
+
+    def finished(self) -> None:
+        row = InstanceRow.known("uuid", self.uuid)
+        self.rest(server_actions.held_state(row) or (VmState.ACTIVE if self.runs else VmState.STOPPED))
+
+    def gave_up(self, error: Exception) -> Commit:
+        """Past `switch` only the start can have failed."""
+        if not self.row.past_return:
+            return super().gave_up(error)
+        self.pay_debts()
+
+        def commit() -> None:
+            row = InstanceRow.known("uuid", self.uuid)
+            self.rest(server_actions.held_state(row) or VmState.ERROR)
+            message = f"{self.kind} is done but for the start, which a hard reboot tries again: {message_of(error)}"
+            record_fault(self.uuid, message, row.host)
+            self.did_not_start()
+
+        return commit
+
+    def did_not_start(self) -> None:
+        """In the last transaction."""

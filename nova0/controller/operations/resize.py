@@ -1,0 +1,119 @@
+"""Resize: the server is stopped, copied to a host with room for its new flavor, and started there.
+
+The operation ends at VERIFY_RESIZE. Until a confirm or a revert the source keeps the old disk and its claim, and
+nothing else is held.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.compute import create
+from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import Done, Failed, RetryAfter, set_instance
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import FlavorRow, HostRow, InstanceRow, MigrationRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.hosts import debts, migrations
+from nova0.controller.operations.move import Move
+from nova0.controller.operations.staged import new_disk_id
+from nova0.objects.flavor import Flavor
+from nova0.objects.states import TaskState, VmState
+
+declare([cfg.BoolOpt("allow_resize_to_same_host", default=True, help="A resize may choose the host the server is on.")])
+
+MOVABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED)
+HAS_A_HOST = Awaited(status=400, until="target")
+
+
+class Resize(Move):
+    kind = "resize"
+    steps = ("begin", "schedule", "power_off", "export", "transfer", "define", "switch", "start", "finish")
+    actions = (
+        ServerAction(
+            name="resize",
+            task=Task(name="resize", allowed=MOVABLE, state=TaskState.RESIZE_PREP),
+            body=v.obj({"flavorRef": schemas.FLAVOR_REF, "OS-DCF:diskConfig": schemas.DISK_CONFIG}, ["flavorRef"]),
+            awaited=HAS_A_HOST,
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        old, new = row.spec.flavor, create.flavor_for(context, str(body["flavorRef"]).rsplit("/", 1)[-1])
+        if new.flavor_id == old.flavor_id:
+            raise BadRequest("flavorRef: when resizing, instances must change flavor.")
+        if new.root_gb < old.root_gb:
+            raise BadRequest(
+                f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, {new.name} {new.root_gb}."
+            )
+        if row.spec.image:
+            create.check_fit(new, row.spec.image)
+        data = cls.recorded(row, context, "resize", new)
+        if "OS-DCF:diskConfig" in body:
+            data["spec"]["disk_config"] = body["OS-DCF:diskConfig"]
+        return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host]}
+
+    @classmethod
+    def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
+        """Write the migration's row; the operation's data. Raises Forbidden."""
+        migration = MigrationRow.create(
+            instance_uuid=row.uuid,
+            project_id=row.project_id,
+            user_id=context.user_id,
+            migration_type=migration_type,
+            status="accepted",
+            source_compute=row.host,
+            old_flavor=row.spec.flavor,
+            old_instance_type_id=_number(row.spec.flavor),
+            new_instance_type_id=_number(flavor),
+            old_disk=row.spec.disk,
+            old_vm_state=row.vm_state,
+            **migrations.reserve(row, flavor),
+        )
+        spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()}
+        return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.ids_of(row.spec.image)}
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        migrations.set_status(row.data.get("migration", ""), "error", was=migrations.MOVING)
+
+    def schedule(self) -> Done | RetryAfter:
+        if self.context.liveness.is_down(self.data["source"]):
+            raise Failed(f"{self.data['source']} is down, and has the server's disk: see `nova0 agents`")
+        return super().schedule()
+
+    def claimed(self) -> None:
+        address = HostRow.known("host", self.target).state.get("address")
+        migrations.set_status(self.data["migration"], "pre-migrating", dest_compute=self.target, dest_host=address)
+
+    def exported(self) -> None:
+        migrations.set_status(self.data["migration"], "migrating")
+        set_instance(self.uuid, task_state=TaskState.RESIZE_MIGRATING, progress=0)
+
+    def transferred(self) -> None:
+        migrations.set_status(self.data["migration"], "post-migrating")
+        set_instance(self.uuid, task_state=TaskState.RESIZE_FINISH)
+
+    def switched(self, old: InstanceRow) -> None:
+        super().switched(old)
+        migrations.set_status(self.data["migration"], "finished")
+        if self.target != old.host:
+            debts.owe(self.data["source"], "drop_disk", self.uuid, old.generation, self.data["disk"])
+
+    def did_not_start(self) -> None:
+        """Back, unless the target may be running it. Either way it is never confirmed but by a person."""
+        set_instance(self.uuid, rests_since=None)
+        self.follow_with("revertResize")
+
+
+def _number(flavor: Flavor) -> int | None:
+    newest = FlavorRow.select(FlavorRow.id).where(FlavorRow.flavor_id == flavor.flavor_id).order_by(FlavorRow.id.desc())
+    return newest.scalar()

@@ -1,0 +1,72 @@
+"""Shelve: the server is stopped and its disk becomes an image, so that its host can be given up."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.compute import server_actions
+from nova0.controller.conductor.kinds import Kind, Payload, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import set_instance
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import Conflict
+from nova0.controller.image import catalogue
+from nova0.controller.operations.snapshot import Snapshot
+from nova0.objects.states import TaskState, VmState
+
+declare(
+    [
+        cfg.IntOpt(
+            "shelved_offload_time",
+            default=0,
+            min=-1,
+            help="Seconds until a shelved server leaves its host. 0: at once; -1: only when asked.",
+        )
+    ]
+)
+
+SHELVE = Task(
+    name="shelve",
+    allowed=on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.SUSPENDED),
+    state=TaskState.SHELVING,
+)
+
+
+class Shelve(Snapshot):
+    kind = shown_as = "shelve"
+    steps = ("begin", "power_off", "export", "upload", "finish")
+    starts_guest = True  # on its way back
+    uploading = TaskState.SHELVING_IMAGE_UPLOADING
+    actions = (ServerAction(name="shelve", task=SHELVE),)
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        """The image is its project's, and protected: it may soon be the only copy."""
+        for part in filter(None, (row.kernel_id, row.ramdisk_id)):
+            if not catalogue.ref(part):
+                raise Conflict(
+                    f"Instance {row.uuid} boots with image {part}, which is gone: no other host could run it."
+                )
+        named = {"name": f"{row.name[:247]}-shelved"}
+        return cls.queued(row, server_actions.system_context(row), named, {}, protected=True)
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        if not row.past_return:
+            catalogue.delete(row.data.get("image_id", ""))
+
+    @classmethod
+    def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
+        return Kind.payload(row, data)
+
+    def uploaded(self) -> None:
+        set_instance(self.uuid, shelved_image_id=self.data["image_id"])
+
+    def finished(self) -> None:
+        self.rest(VmState.SHELVED)
+        if CONF.shelved_offload_time == 0:
+            self.follow_with("shelveOffload")

@@ -1,0 +1,185 @@
+"""Snapshot: the root disk, as it is at one moment, becomes an image. The server stays as it is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, ClassVar
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.api.image import fields
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation, set_instance
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.image import catalogue, storage
+from nova0.controller.operations.staged import StagedOperation, new_disk_id
+from nova0.controller.quota import check as quota
+from nova0.controller.quota import images as image_quota
+from nova0.disk_image.layout import BadFormat
+from nova0.mesh.errors import FileIncomplete
+from nova0.mesh.streams.files import Files
+from nova0.mesh.streams.offers import fetch_offered
+from nova0.native import offload
+from nova0.objects.states import TaskState, VmState
+
+HAS_A_DISK = on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.SUSPENDED, lock_blocks=False)
+_NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_", "cache_in_nova", "bittorrent")
+
+
+def image_answer(request: Request, operation: OperationRow) -> Answer:
+    image_id = operation.data["image_id"]
+    if request.at_least("2.45"):
+        return Answer({"image_id": image_id})
+    return Answer(headers={"Location": f"{request.services.public_url}/image/v2/images/{image_id}"})
+
+
+class Snapshot(StagedOperation):
+    kind = "snapshot"
+    shown_as = "createImage"
+    steps: ClassVar[tuple[str, ...]] = ("begin", "export", "upload", "finish")
+    uploading: ClassVar[TaskState] = TaskState.IMAGE_UPLOADING
+    actions = (
+        ServerAction(
+            name="createImage",
+            task=Task(name="createImage", allowed=HAS_A_DISK, state=TaskState.IMAGE_SNAPSHOT),
+            body=v.obj({"name": v.TITLE, "metadata": schemas.METADATA}, ["name"]),
+            answer=image_answer,
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        return cls.queued(row, context, body, {})
+
+    @staticmethod
+    def queued(
+        row: InstanceRow, context: RequestContext, body: Any, marks: dict[str, str], **columns: Any
+    ) -> dict[str, Any]:
+        """Write the image's row, with the properties of the server's own image; the operation's data."""
+        owner, spec, given = context.project_id or row.project_id, row.spec, body.get("metadata", {})
+        quota.metadata_items(owner, len(given))
+        for name in given:
+            if name in fields.READ_ONLY or name in fields.CHECKS or name.startswith(("os_glance", "locations")):
+                raise BadRequest(f"metadata: {name} is an attribute of every image, and can't be a property.")
+        properties = {name: text for name, text in spec.image_properties.items() if not name.startswith(_NOT_INHERITED)}
+        properties |= {"image_type": "snapshot"} | given
+        properties |= {"instance_uuid": row.uuid, "user_id": row.user_id, "base_image_ref": row.image_id or ""}
+        try:
+            image_quota.one_more(owner)
+            image_quota.bytes_more(owner, 1)
+            image_quota.properties(owner, {}, properties | marks)
+        except image_quota.OverLimit as error:
+            raise Forbidden(str(error)) from None
+        image = ImageRow.create(
+            name=body["name"].strip(),
+            owner=owner,
+            visibility="private",
+            container_format="bare",
+            min_disk=spec.flavor.root_gb,
+            min_ram=spec.image.min_ram_mb if spec.image else 0,
+            properties=properties | marks,
+            **columns,
+        )
+        return {"image_id": image.id, "disk": new_disk_id()}
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        """An image that is whole stays."""
+        if not catalogue.ref(row.data.get("image_id", "")):
+            catalogue.delete(row.data.get("image_id", ""))
+
+    @classmethod
+    def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
+        return "InstanceActionSnapshotPayload", "1.9", {"snapshot_image_id": data.get("image_id")}
+
+    def exported(self) -> None:
+        if self.data["format"] not in ("qcow2", "raw"):
+            raise Failed(f"{self.data['source']} made a copy in the unknown format {self.data['format']}")
+        set_instance(self.uuid, task_state=self.uploading, progress=0)
+
+    def upload(self) -> Done | RetryAfter:
+        """Fetch the copy by a stream that can be resumed, then take it in as any upload: hashed, and looked into."""
+        state_dir, image_id = self.context.state_dir, self.data["image_id"]
+        try:
+            if not self.data.get("uploaded"):
+                self._fetch(storage.fetched(state_dir, image_id))
+                self._take_in(storage.fetched(state_dir, image_id))
+        except (HostSilent, FileIncomplete) as error:
+            return self.again(error)
+        except (
+            OSError,
+            storage.ImageGone,
+            storage.UploadBusy,
+            storage.StorageFull,
+            image_quota.OverLimit,
+            BadFormat,
+        ) as error:
+            self.context.store.read(self._awaiting)
+            raise Failed(
+                f"image {image_id} can't be kept on {self.context.bus.host}: {str(error) or 'it is in use'}"
+            ) from error
+        offload(storage.remove_fetched, state_dir, image_id)
+
+        def commit() -> None:
+            raise_generation(self.uuid)  # an export that comes late would make the copy again
+            self.give_back(InstanceRow.known("uuid", self.uuid))
+            self.uploaded()
+
+        return Done(commit=commit, no_return=True)
+
+    def uploaded(self) -> None:
+        """In the transaction that ends `upload`."""
+
+    def roll_back(self) -> Done:
+        offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
+        return super().roll_back()
+
+    def _awaiting(self, size: int = 0) -> None:
+        """In a transaction. Raises Failed where the image awaits no bytes any more, OverLimit."""
+        row = ImageRow.known("id", self.data["image_id"])
+        if row.status not in ("queued", "saving"):
+            raise Failed(f"image {row.id} is {row.status}: somebody changed it meanwhile")
+        image_quota.bytes_more(row.owner or "", size)
+
+    def _fetch(self, path: Path) -> None:
+        def watch(done: int, size: int) -> None:
+            self.raise_if_interrupted()
+            self.progress({"percent": 100 * done / max(size, 1)})
+
+        if not path.exists():
+            offer = self.offered(self.context.bus.host)
+            offer.ticket.check_of(self.data["source"])
+            self.context.store.read(lambda: self._awaiting(offer.size))
+            storage.check_room(self.context.state_dir, offer.size)
+            fetch_offered(Files(self.context.bus), offer, path, watch)
+
+    def _take_in(self, path: Path) -> None:
+        state_dir, image_id, size = self.context.state_dir, self.data["image_id"], path.stat().st_size
+
+        def begin() -> None:
+            self._awaiting(size)
+            ImageRow.change({"id": image_id}, status="saving", disk_format=self.data["format"], container_format="bare")
+
+        @contextmanager
+        def saving() -> Iterator[str]:
+            self.write(begin)
+            yield self.data["format"]
+
+        def activate(received: storage.Received) -> None:
+            self._awaiting(size)
+            catalogue.activate(image_id, received)
+            OperationRow.change({"uuid": self.row.uuid}, data=self.data | {"uploaded": True})
+
+        with open(path, "rb") as file:
+            blocks = iter(lambda: offload(file.read, 1 << 20), b"")
+            storage.receive(
+                state_dir, image_id, blocks, size, saving=saving(), done=lambda got: self.write(partial(activate, got))
+            )

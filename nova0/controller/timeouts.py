@@ -1,0 +1,89 @@
+"""What the controller does to servers that have been in a state for too long. Nova's hosts do it; here only the
+controller knows. Times are by the store's steady clock."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import declare
+from nova0.controller.compute import server_actions
+from nova0.controller.conductor import cancellation
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
+from nova0.controller.db.store import Store
+from nova0.controller.errors import ApiError
+from nova0.objects.states import TaskState, VmState
+
+log = logging.getLogger(__name__)
+
+declare(
+    [
+        cfg.IntOpt("instance_build_timeout", default=0, min=0, help="Seconds until a build ends in ERROR. 0: never."),
+        cfg.IntOpt(
+            "reboot_timeout",
+            default=0,
+            min=0,
+            help="Seconds until a soft reboot becomes a hard one. 0: when the host gives up, after 120.",
+        ),
+        cfg.IntOpt("rescue_timeout", default=0, min=0, help="Seconds until a rescued server is unrescued. 0: never."),
+        cfg.IntOpt(
+            "resize_confirm_window", default=0, min=0, help="Seconds until a resize is confirmed by itself. 0: never."
+        ),
+    ]
+)
+
+
+def act_on_resting(store: Store, vm_state: VmState, seconds: int, action: str) -> str:
+    """Begin that server action on all that have rested so for that long. Returns what was done, for people."""
+    table = InstanceRow
+    due = (table.vm_state == vm_state) & table.task_state.is_null() & (table.rests_since < store.clock.now() - seconds)
+    return _each(
+        store, table, due, lambda row: server_actions.begin(action, row.uuid, server_actions.system_context(row))
+    )
+
+
+def end_long_builds(store: Store, seconds: int) -> str:
+    """But for those whose host may be starting them."""
+    due = _older(store, "boot", seconds) & (
+        OperationRow.step.is_null() | OperationRow.step.in_(("schedule", "address", "prepare"))
+    )
+    reason = f"The build took over {seconds} s (instance_build_timeout): see the log of its host"
+    return _each(store, OperationRow, due, lambda row: cancellation.turn_back(row, reason))
+
+
+def harden_long_reboots(store: Store, seconds: int) -> str:
+    slow = OperationRow.select(OperationRow.subject).where(_older(store, "reboot", seconds))
+    due = InstanceRow.uuid.in_(slow) & (InstanceRow.task_state == TaskState.REBOOTING)
+
+    def reboot(row: InstanceRow) -> None:
+        server_actions.begin("reboot", row.uuid, server_actions.system_context(row), {"type": "HARD"})
+
+    return _each(store, InstanceRow, due, reboot)
+
+
+def _older(store: Store, kind: str, seconds: int) -> Any:
+    table = OperationRow
+    return table.state.in_(UNDER_WAY) & (table.kind == kind) & (table.taken_at < store.clock.now() - seconds)
+
+
+def _each(store: Store, table: Any, due: Any, act: Callable[[Any], Any]) -> str:
+    """Each in a transaction of its own, if it is still due there; one that fails stops no other."""
+
+    def closure(uuid: str) -> None:
+        if row := table.get_or_none(due, table.uuid == uuid):
+            act(row)
+
+    uuids, refused = store.read(lambda: [row.uuid for row in table.select(table.uuid).where(due)]), 0
+    for uuid in uuids:
+        try:
+            store.write(partial(closure, uuid))
+        except (ApiError, msgspec.ValidationError) as error:
+            refused += 1
+            log.warning("%s is left as it is: %s", uuid, error)
+    return f"{len(uuids)} due" + (f", {refused} refused: see the log" if refused else "")
