@@ -23,13 +23,14 @@ COMPLETE = "--complete"  # what the shells' completion asks by: the words so far
 def names() -> list[tuple[str, ...]]:
     """("agent", "run") for every file in nova0/cli/commands."""
     files = [name for place in commands.__path__ for name in os.listdir(place)]
-    return sorted(tuple(name[:-3].split("_")) for name in files if name.endswith(".py") and name != "__init__.py")
+    names = [name[:-3] for name in files if name.endswith(".py") and name != "__init__.py"]
+    return sorted(tuple(name.replace("__", "-").split("_")) for name in names)
 
 
 def discover(verb: str | None = None) -> dict[tuple[str, ...], ModuleType]:
     """Command -> module; of all, or only those that begin with `verb`."""
     return {
-        words: importlib.import_module(f"{commands.__name__}.{'_'.join(words)}")
+        words: importlib.import_module(f"{commands.__name__}.{'_'.join(words).replace('-', '__')}")
         for words in names()
         if verb in (None, words[0])
     }

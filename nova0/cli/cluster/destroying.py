@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import time
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -160,7 +161,7 @@ def _delete_servers(args: argparse.Namespace, state_path: Path, facts: dict[str,
     refused: dict[str, str] = {}
     for server in servers:
         try:
-            admin.delete("compute", f"/servers/{server['id']}")
+            admin.post("compute", f"/servers/{server['id']}/action", {"forceDelete": None})
         except Failure as failure:
             refused[server["id"]] = failure.message
     deadline = time.monotonic() + SERVERS_GONE_WITHIN_S
@@ -186,4 +187,5 @@ def _fault(server: dict[str, Any]) -> str:
 
 
 def _all(admin: Cloud) -> list[dict[str, Any]]:
-    return list(admin.pages("compute", "/servers/detail", "servers", all_tenants="true"))
+    listed = partial(admin.pages, "compute", "/servers/detail", "servers", all_tenants="true")
+    return [*listed(), *listed(status="SOFT_DELETED")]

@@ -31,13 +31,13 @@ class Outcome:
 
 
 def start(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
-    """Have them run: those that are stopped, and those that are paused."""
+    """Have them run: those that are stopped, paused or suspended."""
 
     def begin(server: Server) -> str:
         if _rests(server, "ACTIVE"):
             return "runs already"
         _not_in_error(server)
-        _ask(cloud, server, "unpause" if server["status"] == "PAUSED" else "os-start")
+        _ask(cloud, server, {"PAUSED": "unpause", "SUSPENDED": "resume"}.get(server["status"], "os-start"))
         return ""
 
     return _each(cloud, names, begin, _until(cloud, "ACTIVE", "runs") if wait else _is("starts"))
@@ -88,6 +88,8 @@ def delete(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Ou
             now = cloud.get("compute", f"/servers/{server['id']}")["server"]
         except NotFound:
             return "is gone"
+        if _rests(now, "SOFT_DELETED"):
+            return f"is deleted; for a while `openstack server restore {server['id']}` brings it back"
         if now["status"] == "ERROR" and now.get("OS-EXT-STS:task_state") is None:
             raise Failure(f"it could not be deleted: {servers.reason(cloud, now) or 'no reason is given'}")
         return ""

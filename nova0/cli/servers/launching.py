@@ -49,7 +49,7 @@ def create(cloud: Cloud, args: argparse.Namespace) -> tuple[str, dict[str, Any]]
         "name": args.name,
         "imageRef": image["id"],
         "flavorRef": flavor["id"],
-        "networks": _networks(cloud, args.network),
+        "networks": choose_networks(cloud, args.network),
     }
     key = args.key or _seeded_key(cloud)
     if key and key != "none":
@@ -117,7 +117,7 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
     return min(fitting, key=lambda flavor: (flavor["ram"], flavor["disk"], flavor["vcpus"]))
 
 
-def _networks(cloud: Cloud, wanted: str | None) -> Any:
+def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
     if wanted == "none":
         return "none"
     if wanted:
@@ -137,8 +137,8 @@ def _seeded_key(cloud: Cloud) -> str | None:
     return seed.KEY if seed.KEY in names else None
 
 
-def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progress, timeout_s: float) -> dict[str, Any]:
-    """Show its stages until it is ready. Raises Failure with the server's fault, or when time is up."""
+def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float) -> dict[str, Any]:
+    """Show its stages until it is ACTIVE. Raises Failure with the server's fault, or when time is up."""
     deadline = time.monotonic() + timeout_s
     while True:
         server: dict[str, Any] = cloud.get("compute", f"/servers/{server_id}")["server"]
@@ -147,10 +147,16 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
                 f"{server['name']}: {fault(cloud, server)}; `nova0 rm {servers.typed(server['name'])}` removes it"
             )
         if server["status"] == "ACTIVE":
-            break
+            return server
         progress.stage(STAGE_OF_TASK.get(server.get("OS-EXT-STS:task_state"), "booting"))
         _check(deadline, server, timeout_s)
         time.sleep(servers.POLL_S)  # polling: the compute API has no notifications
+
+
+def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progress, timeout_s: float) -> dict[str, Any]:
+    """As `built`, and on until its guest is ready."""
+    deadline = time.monotonic() + timeout_s
+    server = built(cloud, server_id, progress, timeout_s)
     if servers.addresses(server):
         progress.stage("address", servers.addresses(server)[0])
     if image.get("os_distro") == FAKE_DISTRO:

@@ -12,6 +12,7 @@ import shlex
 import shutil
 import sys
 from pathlib import Path
+from typing import Any
 
 from nova0.cli.cloud import ssh_key
 from nova0.cli.cloud.cloud import Cloud, NotFound
@@ -20,6 +21,7 @@ from nova0.cli.machine import settings
 from nova0.cli.machine.person import caller
 from nova0.cli.servers import servers
 
+_RUNS = ("ACTIVE", "RESCUE", "VERIFY_RESIZE", "PASSWORD")
 _USER = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,63}")
 
 
@@ -30,31 +32,38 @@ def login(args: argparse.Namespace) -> int:
         raise Failure("there is no ssh here: install openssh-client")
     cloud = Cloud.named(state_path=state_path)
     server = servers.find(cloud, args.name)
-    if server["status"] == "ACTIVE" and servers.is_pretended(cloud, server["id"]):
+    if server["status"] in _RUNS and servers.is_pretended(cloud, server["id"]):
         raise Failure(f"{server['name']} is pretended (its host has the fake driver): nothing runs in it to log in to")
     if not servers.addresses(server):
         raise Failure(f"{server['name']} has no address: `nova0 log {servers.typed(server['name'])}` shows its console")
-    if server["status"] != "ACTIVE":
+    if server["status"] not in _RUNS:
         runs_again = f"start {servers.typed(server['name'])}` has it run"
-        remedy = runs_again if server["status"] in ("SHUTOFF", "PAUSED") else "ps` shows more"
+        remedy = runs_again if server["status"] in ("SHUTOFF", "PAUSED", "SUSPENDED") else "ps` shows more"
         raise Failure(f"{server['name']} is {server['status']}, not ACTIVE: `nova0 {remedy}")
     identity = Path(args.identity) if args.identity else ssh_key.path_of(caller(), state_path)
     if not identity.exists():
         raise Failure(f"no key {identity}: name yours with --identity")
-    command = [*options(identity, server["id"]), "-o", f"ProxyCommand={_proxy(args, server['id'])}"]
+    command = [*options(identity, _alias(cloud, server)), "-o", f"ProxyCommand={_proxy(args, server['id'])}"]
     user = args.user or _user(cloud, server)
     command += ["-l", user, server["id"], *args.remote]
     sys.stdout.flush()
     os.execvp("ssh", ["ssh", *command])  # noqa: S606 - no shell is wanted
 
 
-def options(identity: Path, server_id: str) -> list[str]:
+def options(identity: Path, alias: str) -> list[str]:
     """Host keys are kept by server id, since addresses are used again by later servers."""
     return [
-        "-i", str(identity), "-o", "IdentitiesOnly=yes", "-o", f"HostKeyAlias={server_id}",
+        "-i", str(identity), "-o", "IdentitiesOnly=yes", "-o", f"HostKeyAlias={alias}",
         "-o", "StrictHostKeyChecking=accept-new", "-o", f"UserKnownHostsFile={identity}.known_hosts",
         "-o", "LogLevel=ERROR", "-o", "ConnectTimeout=20", "-o", "ServerAliveInterval=60",
     ]  # fmt: skip
+
+
+def _alias(cloud: Cloud, server: dict[str, Any]) -> str:
+    """Its id, and the request that made the disk it boots from: each disk has a host key of its own."""
+    made_by = "rescue" if server["status"] == "RESCUE" else "rebuild"
+    actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
+    return "-".join([server["id"], *[one["request_id"] for one in actions if one["action"] == made_by][:1]])
 
 
 def _proxy(args: argparse.Namespace, server_id: str) -> str:

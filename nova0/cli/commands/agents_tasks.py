@@ -1,0 +1,57 @@
+"""Show the periodic tasks of every node: how often each runs, when it last did, how long that took, what came of it.
+
+Example:
+    $ nova0 agents tasks lab1/controller
+    NODE             TASK                      EVERY  LAST      TOOK    RESULT
+    lab1/controller  poll_unconfirmed_resizes  60 s   12 s ago  1.2 ms  1 due
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("node", nargs="?", metavar="NODE", help="a node or a host; default: all that are up")
+
+
+def run(args: argparse.Namespace) -> int:
+    import msgspec
+
+    from nova0.cli import terminal
+    from nova0.cli.failure import Failure
+    from nova0.cli.machine import mesh_door
+    from nova0.cli.output import show_json, show_table
+    from nova0.mesh.errors import MeshError
+    from nova0.mesh.mesh_api import TaskReport
+
+    tasks, code = [], 0
+    with mesh_door.local_node(args) as node:
+        wanted = [
+            one["node"]
+            for one in node.members()
+            if (args.node in (one["node"], one["host"]) if args.node else one["status"] == "up")
+        ]
+        if not wanted:
+            raise Failure(f"nobody here is called {args.node!r}: `nova0 agents` lists them")
+        for name in sorted(wanted):
+            try:
+                answer = msgspec.convert(node.call(name, "tasks", timeout_s=10), list[TaskReport])
+                tasks += [{"node": name, **msgspec.to_builtins(task)} for task in answer]
+            except (MeshError, msgspec.ValidationError) as error:  # one node must not hide the others
+                terminal.complain(f"{name}: {error}")
+                code = 1
+    if args.json:
+        show_json(tasks)
+        return code
+    rows = [
+        [one["node"], one["name"], f"{one['every_s']:g} s"]
+        + (
+            ["not yet", "-", "-"]
+            if one["ago_s"] is None
+            else [f"{one['ago_s']:.0f} s ago", f"{one['took_s'] * 1000:.1f} ms", one["result"]]
+        )
+        for one in tasks
+    ]
+    show_table(["NODE", "TASK", "EVERY", "LAST", "TOOK", "RESULT"], rows)
+    return code

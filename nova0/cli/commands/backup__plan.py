@@ -1,0 +1,48 @@
+"""List which servers are backed up regularly, and how their last backup went.
+
+Backups are images (`nova0 image list`): `nova0 rebuild SERVER IMAGE` puts one back.
+
+Example:
+    $ nova0 backup-plan
+    PLAN      OF        PERIOD  KEEP  LAST
+    3f2a9c1e  tag prod  daily   7     2026-12-25T03:00:12Z
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """It has no options of its own."""
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.output import show_json, show_table
+
+    cloud = Cloud.of(args)
+    plans = cloud.get("nova0", "/backup-plans")["backup_plans"]
+    if args.json:
+        show_json(plans)
+    elif not plans:
+        print("no server is backed up regularly: `nova0 backup-plan add SERVER`")
+    else:
+        names = {server["id"]: server["name"] for server in cloud.pages("compute", "/servers", "servers")}
+        rows = [
+            [
+                plan["id"][:8],
+                f"tag {plan['tag']}" if plan["tag"] else names.get(plan["server_id"], plan["server_id"]),
+                plan["period"],
+                plan["rotation"],
+                max((run["time"] for run in plan["last_runs"]), default="not yet"),
+                "; ".join(
+                    f"{names.get(run['server_id'], run['server_id'])}: {run['error']}"
+                    for run in plan["last_runs"]
+                    if run["error"]
+                ),
+            ]
+            for plan in plans
+        ]
+        show_table(["PLAN", "OF", "PERIOD", "KEEP", "LAST", "ERROR"], rows, below="ERROR")
+    return 0

@@ -1,0 +1,24 @@
+"""End a backup plan; the backups that it made stay.
+
+Example:
+    $ nova0 backup-plan rm 3f2a9c1e
+    plan 3f2a9c1e has ended; its backups stay: `nova0 image list`
+"""
+
+import argparse
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("plan", metavar="PLAN", help="as `nova0 backup-plan` shows it")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.servers import servers
+
+    cloud = Cloud.of(args)
+    plans = [plan | {"name": plan["id"][:8]} for plan in cloud.get("nova0", "/backup-plans")["backup_plans"]]
+    plan = servers.chosen(plans, args.plan, "backup plan")
+    cloud.delete("nova0", f"/backup-plans/{plan['id']}")
+    print(f"plan {plan['name']} has ended; its backups stay: `nova0 image list`")
+    return 0

@@ -1,0 +1,35 @@
+"""Give a server a new disk from an image; its name and addresses stay.
+
+Example:
+    $ nova0 rebuild web1 debian/12
+    Everything on the disk of web1 is lost. Rebuild it? [y/N] y
+    web1 is rebuilt
+"""
+
+import argparse
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    server_names.configure_one(parser)
+    parser.add_argument("image", nargs="?", metavar="IMAGE", help="default: the one it was made of")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli import asking
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.operations import following
+    from nova0.cli.servers import servers
+
+    cloud = Cloud.of(args)
+    server = servers.find(cloud, args.server)
+    image = (
+        servers.named_thing(cloud, "image", "/images", "images", args.image, "image") if args.image else server["image"]
+    )
+    asking.confirm(f"Everything on the disk of {server['name']} is lost. Rebuild it?", args.yes)
+    following.run(cloud, args, server, "rebuild", {"imageRef": image["id"]})
+    return following.tell(cloud, args, server, "is rebuilt")

@@ -1,0 +1,47 @@
+"""Give a server another flavor; it restarts, perhaps on another host.
+
+Until it is confirmed its old disk is kept, and it can go back to how it was before.
+
+Example:
+    $ nova0 resize web1 m1.small
+    web1 is resized: `nova0 resize --confirm web1` keeps it so, `--revert` goes back
+    $ nova0 resize web2 m1.small --confirm     # both at once
+"""
+
+import argparse
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    server_names.configure_one(parser)
+    parser.add_argument("flavor", nargs="?", metavar="FLAVOR", help="name or id; its disk may not be smaller")
+    then = parser.add_mutually_exclusive_group()
+    then.add_argument("--confirm", action="store_true", help="keep it so, and give up the old disk")
+    then.add_argument("--revert", action="store_true", help="go back; what was written since the resize is lost")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import following
+    from nova0.cli.servers import servers
+
+    if not (args.flavor or args.confirm or args.revert) or (args.flavor and args.revert):
+        raise Failure("name a flavor; or --confirm or --revert for a server that was resized", code=2)
+    if args.flavor and args.confirm and args.no_wait:
+        raise Failure("a resize is confirmed at its end: leave out --no-wait or --confirm", code=2)
+    cloud = Cloud.of(args)
+    server = servers.find(cloud, args.server)
+    if args.revert:
+        following.run(cloud, args, server, "revertResize")
+        return following.tell(cloud, args, server, "is as it was before its resize")
+    if args.flavor:
+        flavor = servers.named_thing(cloud, "compute", "/flavors", "flavors", args.flavor, "flavor")
+        following.run(cloud, args, server, "resize", {"flavorRef": flavor["id"]})
+    if args.confirm:
+        following.run(cloud, args, server, "confirmResize")
+    then = f": `nova0 resize --confirm {servers.typed(server['name'])}` keeps it so, `--revert` goes back"
+    return following.tell(cloud, args, server, "is resized" + ("" if args.confirm else then))

@@ -1,0 +1,29 @@
+"""Put a server away: its disk becomes an image, and its host has the room again.
+
+Example:
+    $ nova0 shelve web1
+    web1 is shelved: `nova0 unshelve web1` brings it back
+"""
+
+import argparse
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    server_names.configure_one(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.operations import following
+    from nova0.cli.servers import servers
+
+    cloud = Cloud.of(args)
+    server = servers.find(cloud, args.server)
+    following.run(cloud, args, server, "shelve")
+    return following.tell(
+        cloud, args, server, f"is shelved: `nova0 unshelve {servers.typed(server['name'])}` brings it back"
+    )

@@ -1,0 +1,31 @@
+"""Make an image of a server's disk; the server runs on.
+
+Example:
+    $ nova0 snapshot web1 before-upgrade
+    web1 has a snapshot: nova0 launch before-upgrade
+"""
+
+import argparse
+import time
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    server_names.configure_one(parser)
+    parser.add_argument("name", nargs="?", metavar="NAME", help="of the image (default: the server's, with the time)")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.operations import following
+    from nova0.cli.servers import adding_images, servers
+
+    cloud = Cloud.of(args)
+    server = servers.find(cloud, args.server)
+    name = args.name or f"{server['name'][:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
+    adding_images.refuse_taken(cloud, name)
+    made = following.run(cloud, args, server, "createImage", {"name": name})
+    return following.tell(cloud, args, server, f"has a snapshot: nova0 launch {servers.typed(name)}", **made)

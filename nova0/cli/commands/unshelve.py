@@ -1,0 +1,27 @@
+"""Bring a shelved server back, with its disk and addresses.
+
+Example:
+    $ nova0 unshelve web1
+    web1 runs again
+"""
+
+import argparse
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    server_names.configure_one(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.operations import following
+    from nova0.cli.servers import servers
+
+    cloud = Cloud.of(args)
+    server = servers.find(cloud, args.server)
+    following.run(cloud, args, server, "unshelve")
+    return following.tell(cloud, args, server, "runs again")

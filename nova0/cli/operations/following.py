@@ -1,0 +1,60 @@
+"""Asking for a server action, and showing its steps until it ends."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import Any
+
+from nova0.cli.cloud.cloud import Cloud
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress, show_json
+from nova0.cli.servers import servers
+
+_WITH_EVENTS = {"OpenStack-API-Version": "compute 2.84"}
+_ANSWERED_WITHIN_S = 60.0  # a move is answered when it has a host
+
+
+def run(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], action: str, body: Any = None) -> Any:
+    """The body of the API's answer, once nothing is under way any more (at once with `args.no_wait`). Raises Failure
+    with the host's reason, or when interrupted."""
+    path, progress = f"/servers/{server['id']}", Progress(quiet=args.json)
+    try:
+        answer = cloud.ask(
+            "POST",
+            "compute",
+            f"{path}/action",
+            json={action: body},
+            headers=dict(_WITH_EVENTS),
+            within_s=_ANSWERED_WITHIN_S,
+        )
+        history = f"{path}/os-instance-actions/{answer.headers['X-Compute-Request-Id']}"
+        while not args.no_wait:
+            now = cloud.get("compute", path)["server"]
+            asked = cloud.ask("GET", "compute", history, headers=dict(_WITH_EVENTS)).json()["instanceAction"]
+            if now.get("OS-EXT-STS:task_state") is None:
+                if asked["message"] == "Error":
+                    why = next((one["details"] for one in asked["events"] if one["details"]), "something else ended it")
+                    raise Failure(f"{server['name']} is {now['status']}: {why}")
+                break
+            for step in [one["event"] for one in asked["events"] if not one["finish_time"]][:1]:
+                percent = now.get("progress") or 0
+                progress.stage(step.replace("_", " "), f"{percent} %" if 0 < percent < 100 else "")
+            time.sleep(servers.POLL_S)  # polling: steps are not notified
+    except KeyboardInterrupt:
+        raise Failure("interrupted: what was begun goes on; `nova0 ps` shows it", code=130) from None
+    finally:
+        progress.end()
+    return answer.json() if answer.content else {}
+
+
+def tell(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], outcome: str, **more: Any) -> int:
+    """Say what came of it. The exit code."""
+    if args.json:
+        status = cloud.get("compute", f"/servers/{server['id']}")["server"]["status"]
+        show_json({"id": server["id"], "name": server["name"], "status": status, **more})
+    elif args.no_wait:
+        print(f"{server['name']} is at it: `nova0 ps`")
+    else:
+        print(server["name"], outcome)
+    return 0

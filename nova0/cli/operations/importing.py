@@ -1,0 +1,102 @@
+"""A disk or a libvirt domain that somebody has, as a file that can become an image. Neither is ever changed."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import tempfile
+import xml.etree.ElementTree as ET
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from nova0.cli.failure import Failure
+from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.guest_xml import NAMESPACE
+
+
+@dataclass(frozen=True, kw_only=True)
+class Found:
+    disk: Path
+    disk_format: str
+    size_gb: int
+    bases: list[str]  # files under it, which are copied with it
+    vcpus: int = 1
+    memory_mb: int = 512
+    properties: dict[str, str] = field(default_factory=dict)
+
+
+def find(source: str, uri: str) -> Found:
+    """The file of that name, else the domain. Raises Failure for what is in use, or would not boot."""
+    if Path(source).exists() or "/" in source:
+        return _disk(Path(source))
+    domain = ET.fromstring(_definition(source, uri))  # noqa: S314  libvirt's own answer
+    if domain.find(f"metadata/{{{NAMESPACE}}}guest") is not None:
+        raise Failure(f"{source} is a server of nova0 already: `nova0 snapshot` makes an image of one")
+    if domain.find("os[@firmware='efi']") is not None or domain.findtext("os/loader") or domain.findtext("os/kernel"):
+        raise Failure(f"{source} boots by UEFI or a kernel outside its disk; an imported server boots by BIOS")
+    disks = domain.findall("devices/disk[@device='disk']")
+    places = [
+        place for disk in disks for one in disk.iterfind("source") if (place := one.get("file") or one.get("dev"))
+    ]
+    if len(disks) != 1 or not places:
+        raise Failure(
+            f"{source} has {len(disks)} disks, and a server has one that is a file: import the file it boots from"
+        )
+    board = "q35" if "q35" in domain.findall("os/type")[0].get("machine", "") else "pc"
+    return _disk(
+        Path(places[0]),
+        next((driver.get("type", "raw") for driver in disks[0].iterfind("driver")), "raw"),
+        vcpus=int(domain.findtext("vcpu", "1")),
+        memory_mb=int(domain.findtext("memory", "0")) // 1024,
+        properties={"hw_machine_type": board},
+    )
+
+
+@contextmanager
+def copied(found: Found) -> Iterator[Path]:
+    """A qcow2 that stands alone, for as long as this holds. qemu-img locks the disk meanwhile."""
+    with tempfile.TemporaryDirectory(prefix="nova0-import-", dir=os.environ.get("TMPDIR", "/var/tmp")) as folder:  # noqa: S108 - a folder of its own; /tmp may be memory
+        copy = Path(folder) / "disk.qcow2"
+        _qemu_img("convert", "-f", found.disk_format, "-O", "qcow2", str(found.disk), str(copy))
+        yield copy
+
+
+def _definition(name: str, uri: str) -> str:
+    try:
+        libvirt.registerErrorHandler(lambda *ignored: None, None)
+    except ImportError:
+        raise Failure(f"there is no file {name}; for a domain, install nova0[libvirt]") from None
+    try:
+        with libvirt.openReadOnly(uri) as connection:
+            domain = connection.lookupByName(name)
+            if domain.isActive() or domain.hasManagedSaveImage():
+                raise Failure(f"{name} is not shut down, so a copy would not be whole: `virsh shutdown {name}` first")
+            return str(domain.XMLDesc())
+    except libvirt.libvirtError as error:
+        raise Failure(f"there is no file {name}, and no such domain at {uri} (--connect): {error}") from None
+
+
+def _disk(path: Path, disk_format: str = "", **more: Any) -> Found:
+    path = path.absolute()
+    chain = json.loads(
+        _qemu_img("info", "--backing-chain", "--output=json", *(["-f", disk_format] if disk_format else []), str(path))
+    )
+    for one in chain:
+        if one["format"] not in ("qcow2", "raw") or one.get("format-specific", {}).get("data", {}).get("data-file"):
+            raise Failure(f"{one['filename']} is no plain qcow2 or raw disk: `qemu-img convert -O qcow2` makes one")
+    size_gb, bases = -(-chain[0]["virtual-size"] // 1024**3), [one["filename"] for one in chain[1:]]
+    return Found(disk=path, disk_format=chain[0]["format"], size_gb=size_gb, bases=bases, **more)
+
+
+def _qemu_img(*words: str) -> str:
+    try:
+        done = subprocess.run(["qemu-img", *words], capture_output=True, text=True, check=False)
+    except FileNotFoundError:
+        raise Failure("no qemu-img here: install qemu-utils") from None
+    if done.returncode:
+        raise Failure(f"{' '.join(done.stderr.split())}: nothing was imported")
+    return done.stdout

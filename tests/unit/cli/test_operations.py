@@ -1,0 +1,65 @@
+"""The commands that change a server, take one in, or plan its backups, on a cloud with the fake driver."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from tests.unit.cli.test_up import box as box  # a fixture
+from tests.unit.cli.test_up import lab as lab  # a fixture
+
+pytestmark = pytest.mark.slow
+DOMAIN = """<domain type="test" xmlns:test="http://libvirt.org/schemas/domain/test/1.0"><name>{name}</name>
+<memory unit="MiB">1024</memory><vcpu>2</vcpu><os><type>hvm</type></os><test:runstate>{state}</test:runstate><devices>
+<disk type="file"><driver type="qcow2"/><source file="{disk}"/><target dev="vda"/></disk></devices></domain>"""
+
+
+def test_a_server_is_changed_and_each_command_says_what_comes_next(lab):
+    lab.run("launch", "tiny", "web")
+    assert "`nova0 resize --confirm web`" in lab.run("resize", "web", "m1.small").stdout
+    assert lab.json("resize", "--revert", "web")["status"] == "ACTIVE"
+    assert lab.json("resize", "web", "m1.small", "--confirm")["status"] == "ACTIVE"
+    assert "can't shrink" in lab.run("resize", "web", "m1.tiny", code=1).stderr
+    assert "nova0 launch good" in lab.run("snapshot", "web", "good").stdout
+    assert "--yes" in lab.run("rebuild", "web", "good", code=2).stderr
+    assert lab.run("rebuild", "web", "good", "--yes").stdout == "web is rebuilt\n"
+    statuses = [lab.json(verb, "web")["status"] for verb in ("rescue", "unrescue", "shelve", "unshelve")]
+    assert statuses == ["RESCUE", "ACTIVE", "SHELVED_OFFLOADED", "ACTIVE"]
+
+
+def test_a_step_is_shown_while_it_lasts_and_its_failure_with_the_hosts_words(box):
+    one = box("lab8")
+    one.up(NOVA0_FAKE__DELAYS="export_disk:5", NOVA0_FAKE__FAIL="export_disk:*")
+    one.run("launch", "tiny", "web")
+    *steps, last = one.run("shelve", "web", code=1).stderr.splitlines()
+    assert steps[-1].endswith("export") and "web is ACTIVE: shelve failed at export: lab8:" in last
+
+
+def test_plans_and_tasks_are_listed(lab):
+    plan = lab.json("backup-plan", "add", "--tag", "prod", "--weekly")["id"][:8]
+    assert re.search(f"{plan} +tag prod +weekly +7", lab.run("backup-plan").stdout)
+    lab.run("backup-plan", "rm", plan)
+    assert lab.json("backup-plan") == []
+    spacings = {task["name"]: task["every_s"] for task in lab.json("agents", "tasks")}
+    assert (spacings["poll_shelved_instances"], spacings["run_image_cache_manager_pass"]) == (3600, 2400)
+    lab.wait(lambda: re.search(r"s ago +[0-9.]+ ms +(ok|off)", lab.run("agents", "tasks").stdout))
+
+
+@pytest.mark.skipif(not shutil.which("qemu-img"), reason="needs qemu-img")
+def test_a_domain_is_imported_as_a_copy_after_a_question(lab, tmp_path):
+    pytest.importorskip("libvirt")
+    base, disk, node = tmp_path / "base.raw", tmp_path / "disk.qcow2", tmp_path / "node.xml"
+    base.write_bytes(b"x" * 4096)
+    subprocess.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", base, disk], check=True)
+    domains = "".join(DOMAIN.format(name=name, state=state, disk=disk) for name, state in (("off", 5), ("on", 1)))
+    node.write_text(f"<node>{domains}</node>")
+    before, words = disk.read_bytes(), ("import", "--connect", f"test://{node}")
+    assert "virsh shutdown on" in lab.run(*words, "on", "wiki", "--yes", code=1).stderr
+    assert "no such domain" in lab.run(*words, "none", "wiki", "--yes", code=1).stderr
+    question = lab.run(*words, "off", "wiki", code=2).stderr
+    assert str(base) in question and "m1.medium" in question
+    assert lab.run(*words, "off", "wiki", "--yes").stdout.startswith("wiki runs at ")
+    assert disk.read_bytes() == before
