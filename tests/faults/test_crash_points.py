@@ -1,132 +1,89 @@
-"""Every named crash point fired once: after the restart nothing is stuck, doubled or leaked."""
+"""For each operation one crash of the controller and one of its host, drawn from the crash matrix (tests/operations),
+with real processes and the real mesh. NOVA0_TEST_SEED draws others."""
 
 from __future__ import annotations
 
+import os
+import random
+
+import gevent
 import pytest
 
-from nova0.controller.operations.boot import Boot
-from nova0.controller.operations.delete import Delete
-from tests.faults.processes import Cloud, until
+from nova0.controller.conductor import kinds
+from tests.faults.processes import Cloud
+from tests.operations import checker
+from tests.operations.cases import CASES, OPTIONS, ready_for
+from tests.operations.client import Client, until
 
-MOMENTS = ("begun", "done", "committed")
-BOOT = [f"boot.{step}.{moment}" for step in Boot.steps for moment in MOMENTS]
-DELETE = [f"delete.{step}.{moment}" for step in Delete.steps for moment in MOMENTS]
-HOST_BOOT = [
-    "host.prepare.defined",
-    "host.start.permitted",
-    "host.start.started",
-    "mesh.intent.written",
-    "mesh.answer.before",
-    "mesh.answer.after",
+pytestmark = pytest.mark.slow
+SEED = os.environ.get("NOVA0_TEST_SEED", "0")
+FIRST_OF_KIND = {case.kind: name for name, case in reversed(CASES.items())}
+NAMES = [
+    pytest.param(name, marks=[pytest.mark.once] * (name not in ("boot", "delete", "migrate", "shelve")))
+    for name in FIRST_OF_KIND.values()
 ]
-HOST_DELETE = ["host.delete.removed", "host.delete.tombstoned", "mesh.intent.written", "mesh.answer.before"]
+
+
+class Processes(Client):
+    pause_s, timeout_s = 0.03, 270.0
+
+    def __init__(self, cloud: Cloud) -> None:
+        super().__init__()
+        self.url, self.session, self.image, self.network = cloud.url, cloud.session, cloud.image, cloud.network
+        self.store_location, self.controller_dir = cloud.store, cloud.controller.state
+        self.host_dirs = {host.host: host.state for host in cloud.hosts}
+
+    def create(self, **more):
+        return super().create(host="lab1", **more)
+
+    def act(self, server, action, body=None):
+        return super().act(server, action, {"host": "lab1"} if action == "unshelve" else body)
 
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory):
     made = Cloud(tmp_path_factory.mktemp("crash"), hosts=2)
+    made.controller.options |= {f"NOVA0_{name.upper()}": str(value) for name, value in OPTIONS.items()}
     try:
         yield made.start()
     finally:
         made.stop()
 
 
-def check_nothing_leaked(cloud, alive):
-    """Exactly the servers in `alive` hold guests, claims and addresses, each one of each."""
-    until(lambda: not cloud.unfinished(), 40, f"no operation is left: {cloud.unfinished()}")
-    guests = [uuid for uuids in cloud.guests().values() for uuid in uuids]
-    assert sorted(guests) == sorted(alive), "one guest for each server, none for others"
-    assert sorted(claim[0] for claim in cloud.claims()) == sorted(alive)
-    assert sorted(cloud.addresses()) == sorted(alive)
+def crashed(cloud, process, name, point):
+    """The state of the operation at its end; where it is done, the server is as its case says."""
+    client, case = Processes(cloud), CASES[name]
+    try:
+        server = ready_for(client, case)
+        process.end()
+        process.start(crash_at=point)
+        until(lambda: len(cloud.up()) == 2, "both hosts are up", pause_s=0.03)
+        asking = gevent.spawn(case.ask, client, server)
+        until(process.died, f"a crash at {point}")
+        process.start()
+        asking.get()
+        until(lambda: len(cloud.up()) == 2, "both hosts are back", pause_s=0.03)
+        checker.settle(client)
+        [(state, server)] = client.sql(
+            "SELECT state, subject FROM operation WHERE kind = ? ORDER BY id DESC LIMIT 1", case.kind
+        )
+        assert state != "done" or client.show(server)["status"] == case.ends, point
+        return state
+    finally:
+        client.clear()
+        checker.settle(client)
 
 
-def clear(cloud):
-    for server in cloud.servers():
-        cloud.delete(server)
-    until(lambda: not cloud.servers() and not cloud.unfinished(), 60, "all servers are gone")
-    until(lambda: not any(cloud.guests().values()), 20, "all guests are gone")
-
-
-@pytest.mark.slow
-@pytest.mark.covers("S030", "S216")
-@pytest.mark.parametrize("point", BOOT)
-def test_the_controller_crashes_during_a_boot(cloud, point):
-    cloud.controller.end()
-    cloud.controller.start(crash_at=point)
-    server = cloud.boot()
-    until(cloud.controller.died, 20, f"the controller crashed at {point}")
-    cloud.controller.start()
-    assert server is not None
-    assert cloud.rested(server)["status"] == "ACTIVE"
-    check_nothing_leaked(cloud, [server])
-    clear(cloud)
-    check_nothing_leaked(cloud, [])
-
-
-@pytest.mark.slow
 @pytest.mark.covers("S030", "S216", "S171")
-@pytest.mark.parametrize("point", DELETE)
-def test_the_controller_crashes_during_a_delete(cloud, point):
-    server = cloud.boot()
-    assert cloud.rested(server)["status"] == "ACTIVE"
-    cloud.controller.end()
-    cloud.controller.start(crash_at=point)
-    cloud.delete(server)
-    until(cloud.controller.died, 20, f"the controller crashed at {point}")
-    cloud.controller.start()
-    until(lambda: cloud.server(server) is None, 30, "the server is gone")
-    check_nothing_leaked(cloud, [])
+@pytest.mark.parametrize("name", NAMES)
+def test_the_controller_crashes(cloud, name):
+    kind, rng = kinds.known()[CASES[name].kind], random.Random(f"{SEED} {name}")
+    point = f"{kind.kind}.{rng.choice(kind.steps)}.{rng.choice(('begun', 'done', 'committed'))}"
+    assert crashed(cloud, cloud.controller, name, point) == "done", point
 
 
-@pytest.mark.slow
-@pytest.mark.covers("S030", "S045", "S002")
-@pytest.mark.parametrize("point", HOST_BOOT)
-def test_a_host_crashes_during_a_boot(cloud, point):
-    for host in cloud.hosts:
-        host.end()
-        host.start(crash_at=point)
-    until(lambda: len(cloud.up()) == 2, 20, "both hosts are up")
-    server = cloud.boot()
-    until(lambda: any(host.died() for host in cloud.hosts), 20, f"a host crashed at {point}")
-    for host in cloud.hosts:
-        if host.died():
-            host.start()
-    found = cloud.rested(server, 60)
-    # A host may crash again on the clean-up or on the next attempt: both were armed.
-    for host in cloud.hosts:
-        if host.died():
-            host.start()
-    found = cloud.rested(server, 60)
-    assert found["status"] in ("ACTIVE", "ERROR")
-    if found["status"] == "ERROR":
-        assert found["fault"]["message"]
-    for host in cloud.hosts:
-        host.end()
-        host.start()
-    until(lambda: len(cloud.up()) == 2, 20, "both hosts are back")
-    if found["status"] == "ERROR":
-        until(lambda: not any(cloud.guests().values()) or cloud.server(server)["status"] == "ACTIVE", 60, "it settles")
-        found = cloud.server(server)
-    if found["status"] == "ACTIVE":
-        check_nothing_leaked(cloud, [server])
-    clear(cloud)
-    check_nothing_leaked(cloud, [])
-
-
-@pytest.mark.slow
-@pytest.mark.covers("S030", "S295")
-@pytest.mark.parametrize("point", HOST_DELETE)
-def test_a_host_crashes_during_a_delete(cloud, point):
-    server = cloud.boot()
-    assert cloud.rested(server)["status"] == "ACTIVE"
-    for host in cloud.hosts:
-        host.end()
-        host.start(crash_at=point)
-    until(lambda: len(cloud.up()) == 2, 20, "both hosts are up")
-    cloud.delete(server)
-    until(lambda: any(host.died() for host in cloud.hosts), 20, f"a host crashed at {point}")
-    until(lambda: cloud.server(server) is None, 30, "gone for its user, host or no host")
-    for host in cloud.hosts:
-        host.end()
-        host.start()
-    check_nothing_leaked(cloud, [])
+@pytest.mark.covers("S030", "S045", "S002", "S295")
+@pytest.mark.parametrize("name", NAMES)
+def test_its_host_crashes(cloud, name):
+    point = random.Random(f"{SEED} {name}").choice(("mesh.intent.written", "mesh.answer.before", "mesh.answer.after"))
+    crashed(cloud, cloud.hosts[0], name, point)

@@ -69,6 +69,13 @@ class Lab:
             self.nova0(name, "join", "-", "--daemon", "--host", name, said=token)
             token = self.nova0("lab1", "token").split()[-1]
 
+    def end(self) -> None:
+        for name in self.hosts:
+            for path in (self.hosts[name].state_dir / "log").glob("*.log"):
+                print(f"== {name} {path.name}\n{path.read_text()[-1500:]}")
+            words = ("destroy", "--force") if name == "lab1" else ("leave", "--without-controller")
+            self.nova0(name, *words, "--purge", "--yes", check=False, timeout_s=150)
+
     def environment(self, name: str) -> dict[str, str]:
         host = self.hosts[name]
         return {
@@ -123,11 +130,7 @@ def lab(switch: Switch, capability_cache: Path, tiny_image) -> Iterator[Lab]:
         made.start()
         yield made
     finally:
-        for name in made.hosts:
-            for path in (made.hosts[name].state_dir / "log").glob("*.log"):
-                print(f"== {name} {path.name}\n{path.read_text()[-1500:]}")
-            words = ("destroy", "--force") if name == "lab1" else ("leave", "--without-controller")
-            made.nova0(name, *words, "--purge", "--yes", check=False, timeout_s=150)
+        made.end()
 
 
 @pytest.mark.covers("S025", "S027", "S028")

@@ -1,0 +1,96 @@
+"""Every operation as a row: how it is asked for, what comes before it, and how it ends. The crash matrix and the
+explorer take theirs from here; a test fails for an operation that has none."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from tests.operations.client import Asked, Client
+
+Ask = Callable[[Client, str], Asked]
+OPTIONS = {"reclaim_instance_interval": 3600, "shelved_offload_time": -1}  # under which each is one operation
+
+
+@dataclass(frozen=True)
+class Case:
+    """`after`: rows that bring an ACTIVE server to where this one begins. `fails_at`: the last call to a host whose
+    failure has it go back."""
+
+    kind: str
+    ask: Ask
+    ends: str = "ACTIVE"
+    after: tuple[str, ...] = ()
+    fails_at: str = ""
+
+
+def action(name: str, body: Any = None) -> Ask:
+    return lambda cloud, server: cloud.act(server, name, body)
+
+
+def _rebuild(cloud: Client, server: str) -> Asked:
+    return cloud.act(server, "rebuild", {"imageRef": cloud.image, "name": next(cloud.names)})
+
+
+def _resize(cloud: Client, server: str) -> Asked:
+    [(flavor,)] = cloud.sql("SELECT flavor_id FROM instance WHERE uuid = ?", server)
+    return cloud.act(server, "resize", {"flavorRef": next(other for other in cloud.flavors if other != flavor)})
+
+
+def _attach(cloud: Client, server: str) -> Asked:
+    return cloud.ask(server, "attach", "POST", "/os-interface", {"interfaceAttachment": {"net_id": cloud.network}})
+
+
+def _detach(cloud: Client, server: str) -> Asked:
+    ports = cloud.sql("SELECT id FROM port WHERE device_id = ? ORDER BY position", server) or [("none",)]
+    return cloud.ask(server, "detach", "DELETE", f"/os-interface/{ports[-1][0]}")
+
+
+CASES = {
+    "boot": Case("boot", lambda cloud, server: cloud.create(), fails_at="prepare"),
+    "delete": Case("delete", action("forceDelete"), "gone"),
+    "delete-resized": Case("delete", action("forceDelete"), "gone", ("migrate",)),
+    "stop": Case("stop", action("os-stop"), "SHUTOFF"),
+    "start": Case("start", action("os-start"), after=("stop",)),
+    "pause": Case("pause", action("pause"), "PAUSED"),
+    "unpause": Case("unpause", action("unpause"), after=("pause",)),
+    "reboot": Case("reboot", action("reboot", {"type": "SOFT"})),
+    "hard-reboot": Case("reboot", action("reboot", {"type": "HARD"})),
+    "suspend": Case("suspend", action("suspend"), "SUSPENDED"),
+    "resume": Case("resume", action("resume"), after=("suspend",)),
+    "rebuild": Case("rebuild", _rebuild, fails_at="prepare"),
+    "rescue": Case("rescue", action("rescue"), "RESCUE", fails_at="redefine"),
+    "unrescue": Case("unrescue", action("unrescue"), after=("rescue",), fails_at="hand_over"),
+    "soft-delete": Case("soft_delete", lambda cloud, server: cloud.ask(server, "delete", "DELETE", ""), "SOFT_DELETED"),
+    "restore": Case("restore", action("restore"), after=("soft-delete",)),
+    "attach": Case("attach_interface", _attach, fails_at="attach_interface"),
+    "detach": Case("detach_interface", _detach, fails_at="detach_interface"),
+    "password": Case("change_password", action("changePassword", {"adminPass": "open sesame"})),
+    "crash-dump": Case("trigger_crash_dump", action("trigger_crash_dump")),
+    "snapshot": Case("snapshot", action("createImage", {"name": "copy"}), fails_at="offer_disk"),
+    "backup": Case(
+        "backup", action("createBackup", {"name": "copy", "backup_type": "daily", "rotation": 1}), fails_at="offer_disk"
+    ),
+    "shelve": Case("shelve", action("shelve"), "SHELVED", fails_at="offer_disk"),
+    "offload": Case("shelve_offload", action("shelveOffload"), "SHELVED_OFFLOADED", ("shelve",)),
+    "unshelve": Case("unshelve", action("unshelve"), after=("shelve", "offload"), fails_at="redefine"),
+    "unshelve-in-place": Case("unshelve", action("unshelve"), after=("shelve",)),
+    "resize": Case("resize", _resize, "VERIFY_RESIZE", fails_at="redefine"),
+    "migrate": Case("migrate", action("migrate"), "VERIFY_RESIZE", fails_at="redefine"),
+    "confirm": Case("confirm_resize", action("confirmResize"), after=("migrate",), fails_at="inspect"),
+    "revert": Case("revert_resize", action("revertResize"), after=("migrate",), fails_at="redefine"),
+}
+
+
+def ready_for(cloud: Client, case: Case) -> str:
+    """A new server on which that case can begin; "" for a boot."""
+    if case.kind == "boot":
+        return ""
+    server = cloud.create().server
+    for name in case.after:
+        cloud.wait_idle()
+        asked = CASES[name].ask(cloud, server)
+        assert asked.status in (200, 202, 204), asked
+    cloud.wait_idle()
+    return server

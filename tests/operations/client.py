@@ -1,0 +1,144 @@
+"""A cloud as the crash matrix, the explorer and the checker use it: by HTTP, SQL, and its machines' files."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import gevent
+import requests
+
+from tests import stores
+
+HOST = "OS-EXT-SRV-ATTR:host"
+
+
+def until(true: Callable[[], Any], what: Any = "", timeout_s: float = 60, pause_s: float = 0.005) -> Any:
+    deadline = time.monotonic() + timeout_s
+    while not (value := true()):
+        assert time.monotonic() < deadline, f"not within {timeout_s} s: {what() if callable(what) else what}"
+        gevent.sleep(pause_s)
+    return value
+
+
+@dataclass
+class Asked:
+    """One request that changes a server. `status` is None where no answer came."""
+
+    server: str
+    what: str
+    status: int | None
+    request_id: str = ""
+    body: Any = None
+
+
+class Client:
+    """An administrator's. Subclasses bring the cloud up, and set these."""
+
+    url: str
+    session: requests.Session
+    store_location: Any
+    controller_dir: Path
+    host_dirs: dict[str, Path]
+    image: str
+    network: str
+    flavors = ("42", "84")
+    marks_disks = False  # each root disk holds its server's id and name
+    pause_s, timeout_s = 0.005, 60.0  # of waiting
+
+    def __init__(self) -> None:
+        self.history: list[Asked] = []
+        self.violations: list[str] = []
+        self.names = (f"s{number}" for number in itertools.count())
+
+    def request(self, method: str, path: str, body: Any = None, version: str = "2.100") -> requests.Response:
+        headers = {"X-OpenStack-Nova-API-Version": version}
+        return self.session.request(method, self.url + path, json=body, headers=headers, timeout=90)
+
+    def ask(self, server: str, what: str, method: str, path: str, body: Any = None) -> Asked:
+        try:
+            answer = self.request(method, f"/v2.1/servers/{server}{path}", body)
+        except requests.RequestException:
+            asked = Asked(server, what, None)
+        else:
+            shown = answer.json() if answer.content else None
+            asked = Asked(server, what, answer.status_code, answer.headers["X-Compute-Request-Id"], shown)
+        self.history.append(asked)
+        return asked
+
+    def act(self, server: str, action: str, body: Any = None) -> Asked:
+        return self.ask(server, action, "POST", "/action", {action: body})
+
+    def create(self, **more: Any) -> Asked:
+        body = {
+            "name": next(self.names),
+            "imageRef": self.image,
+            "flavorRef": self.flavors[0],
+            "networks": [{"uuid": self.network}],
+        }
+        asked = self.ask("", "create", "POST", "", {"server": body | more})
+        if asked.status == 202:
+            asked.server = asked.body["server"]["id"]
+        return asked
+
+    def boot(self, **more: Any) -> str:
+        asked = self.create(**more)
+        assert asked.status == 202, asked
+        assert self.rested(asked.server)["status"] == "ACTIVE", self.show(asked.server)
+        return asked.server
+
+    def do(self, server: str, action: str, body: Any = None) -> dict[str, Any]:
+        """The server after an action that works."""
+        asked = self.act(server, action, body)
+        assert asked.status in (200, 202, 204), asked
+        rested = self.rested(server)
+        assert self.outcome(asked) == ("done", None), self.outcome(asked)
+        return rested
+
+    def outcome(self, asked: Asked) -> tuple[str, str | None]:
+        """State and error of its operation."""
+        return tuple(self.sql("SELECT state, error FROM operation WHERE request_id = ?", asked.request_id)[0])
+
+    def show(self, server: str) -> dict[str, Any]:
+        return self.request("GET", f"/v2.1/servers/{server}").json().get("server", {"status": "gone"})
+
+    def rested(self, server: str) -> dict[str, Any]:
+        self.wait_idle()
+        return self.show(server)
+
+    def unfinished(self) -> list[Any]:
+        return self.sql("SELECT kind, state, step, subject FROM operation WHERE finished_at IS NULL")
+
+    def wait_idle(self) -> None:
+        until(lambda: not self.unfinished(), self.unfinished, self.timeout_s, self.pause_s)
+
+    def clear(self) -> None:
+        """Delete all servers and snapshots."""
+        for (uuid,) in self.sql("SELECT uuid FROM instance WHERE deleted_at IS NULL"):
+            assert self.act(uuid, "forceDelete").status in (202, 404)
+        self.wait_idle()
+        for (image,) in self.sql("SELECT owner FROM image_properties WHERE key = 'instance_uuid'"):
+            assert self.request("DELETE", f"/image/v2/images/{image}").status_code == 204
+
+    def sql(self, statement: str, *values: Any) -> list[Any]:
+        return stores.sql(self.store_location, statement, *values)
+
+    def guests(self, host: str) -> dict[str, dict[str, Any]]:
+        """By uuid, as its hypervisor has them: `power`, `disk`, `memory_mb`, and `macs` by tap."""
+        file = self.host_dirs[host] / "fake-guests.json"
+        return json.loads(file.read_text()) if file.exists() else {}
+
+    def taps(self, host: str) -> set[str] | None:
+        """None where they can't be seen."""
+        return None
+
+    def heal(self) -> None:
+        """End the faults that last."""
+
+    def compare(self) -> None:
+        """Have hosts compare their guests with the store now, where that can be hastened."""

@@ -1,0 +1,86 @@
+"""Every operation, forth and on its way back: the controller is killed after each commit and each answer, the host
+before, within and after each call. tests/faults/test_crash_points.py draws from it for real processes."""
+
+from __future__ import annotations
+
+import pytest
+
+from nova0.controller.conductor import kinds
+from nova0.objects.errors import DriverError
+from tests.operations import checker
+from tests.operations.cases import CASES, OPTIONS, Case, ready_for
+from tests.operations.client import until
+from tests.operations.world import CONTROLLER, World
+
+VICTIMS = {  # by moment: whether it is the controller, and whether it is back at once or only after the operation
+    "commit": [(True, True)],
+    "before": [(False, False)],
+    "within": [(False, True), (False, False)],
+    "after": [(True, True), (False, True), (False, False)],
+}
+AWAITS_ITS_HOST = ("settle", "await_host")  # steps of boot and delete; their users wait for neither
+
+
+def run(
+    world: World,
+    case: Case,
+    back: bool,
+    at: tuple[tuple[str, str], int] | None = None,
+    controller: bool = True,
+    returns: bool = True,
+) -> list[tuple[str, str]]:
+    """Once, with a kill `at` (a point, how often it was passed before). The points that it came to."""
+    server, points, failed = ready_for(world, case), [], []
+
+    def on_point(moment: str, what: str, host: str) -> None:
+        if back and not failed:
+            if (moment, what) == ("after", case.fails_at):
+                failed.append(host)
+                raise DriverError(f"{host}: it fails, having done it")
+            return
+        points.append((moment, what))
+        if at == (points[-1], points.count(points[-1]) - 1):
+            world.crash(CONTROLLER if controller else host, returns)
+
+    world.on_point = on_point
+    asked = case.ask(world, server)
+    until(
+        lambda: all(step in AWAITS_ITS_HOST for _, _, step, _ in world.unfinished()), world.unfinished, world.timeout_s
+    )
+    world.on_point = lambda *point: None
+    world.heal()
+    checker.settle(world)
+    state, error = world.outcome(asked)
+    if not back and returns:
+        assert state == "done", error
+    if state == "done":
+        assert world.show(asked.server)["status"] == case.ends
+    elif back and case.kind != "rebuild":
+        assert world.show(asked.server)["status"] == (CASES[case.after[-1]].ends if case.after else "ACTIVE"), error
+    world.clear()
+    return points
+
+
+@pytest.mark.slow
+@pytest.mark.once
+@pytest.mark.covers("S030", "S216", "S273", "S295")
+@pytest.mark.parametrize(
+    ("name", "way"), [(name, way) for name in CASES for way in ("forth", "back")[: 1 + bool(CASES[name].fails_at)]]
+)
+def test_no_crash_loses_doubles_or_strands_a_server(world, option, name, way):
+    for setting in OPTIONS.items():
+        option(*setting)
+    if name == "resize":  # on its own host: "migrate" goes to another
+        world.only("lab1")
+    points = run(world, CASES[name], way == "back")
+    assert points
+    for number, point in enumerate(points):
+        before = points[:number].count(point)
+        for controller, returns in VICTIMS[point[0]]:
+            print(f"kill at {point} {before}, controller: {controller}, back at once: {returns}")
+            runs = (run(world, CASES[name], way == "back", (point, before), controller, returns) for _ in range(3))
+            assert any(passed.count(point) > before for passed in runs)  # a debt may be paid in the background
+
+
+def test_every_operation_has_a_case():
+    assert {case.kind for case in CASES.values()} == set(kinds.known())

@@ -1,0 +1,81 @@
+"""The explorer on three fake hosts: kills, links that are cut or slow, full disks, steps of the clock."""
+
+from __future__ import annotations
+
+import time
+
+import gevent
+import pytest
+
+from nova0.controller.conductor.operation import Operation
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.operations import attach_interface, delete, staged
+from nova0.controller.scheduler.hosts import claims
+from tests.operations import checker
+from tests.operations.explorer import explore
+from tests.operations.world import CONTROLLER, HOSTS
+
+LONGEST_S = 0.4  # of a fault: twice what the conductor waits for a silent host here
+
+
+def explored(world, option, monkeypatch, seed, operations):
+    option("reclaim_instance_interval", 3600)
+    option("shelved_offload_time", -(seed % 2))
+    monkeypatch.setitem(Operation.ask.__kwdefaults__, "timeout_s", LONGEST_S / 2)
+    for module, name in ((delete, "TIMEOUT_S"), (staged, "TRANSFER_TIMEOUT_S"), (attach_interface, "UNDO_TIMEOUT_S")):
+        monkeypatch.setattr(module, name, LONGEST_S / 8)
+    real = time.time
+
+    def lasting(machines, begin, end):
+        def fault(rng):
+            machine = rng.choice(machines)
+            begin(machine)
+            gevent.sleep(rng.uniform(0, LONGEST_S))
+            end(machine)
+
+        return fault
+
+    def clock_step(rng):
+        offset = rng.choice((-86_400, -400, 0, 400, 1800))  # further ahead the clients' token would have ended
+        monkeypatch.setattr(time, "time", lambda: real() + offset)
+
+    faults = [
+        lasting(HOSTS, world.kill, world.start),
+        lasting([CONTROLLER], world.kill, world.start),
+        lasting(HOSTS, world.cut.add, world.cut.remove),
+        lasting(HOSTS, lambda host: world.slow.update({host: 2 * LONGEST_S}), world.slow.pop),
+        lasting([CONTROLLER, *HOSTS], world.full.add, world.full.remove),
+        clock_step,
+        lambda rng: world.compare(),
+    ]
+    try:
+        assert len(explore(world, seed, operations, faults)) > 10
+    finally:
+        monkeypatch.undo()
+
+
+@pytest.mark.slow
+@pytest.mark.covers("S030", "S083", "S084", "S216")
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.once] * (seed > 1)) for seed in range(20)])
+def test_whatever_happens_all_comes_to_rest_sound(world, option, monkeypatch, seed):
+    explored(world, option, monkeypatch, seed, 100)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(1000, 1200))
+def test_many_seeds(world, option, monkeypatch, seed):
+    explored(world, option, monkeypatch, seed, 200)
+
+
+def test_the_checker_sees_what_is_wrong(world):
+    server = world.boot()
+    host = world.show(server)["OS-EXT-SRV-ATTR:host"]
+    disk = world.host_dirs[host] / "instances" / server / "disk.qcow2"
+    assert checker.complaints(world) == []
+    moved = disk.rename(disk.with_name("disk-0.qcow2"))
+    world.store.write(lambda: (InstanceRow.change({"uuid": server}, task_state="pausing"), claims.free(server)))
+    world.machines[host].driver.cut_power(server)
+    found = "\n".join(checker.complaints(world))
+    for words in (moved.name, "the data of", "tasks without an operation", "claims: ", "power state 4"):
+        assert words in found
+    world.clear()

@@ -1,0 +1,116 @@
+"""What the cloud does by itself after a time, and what it makes of guests that change behind its back."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.notifications import payloads, usage
+from nova0.host.operations import running
+from nova0.objects.diagnostics import NicCounters
+from nova0.objects.states import PowerState
+from tests.operations.cases import CASES, ready_for
+from tests.operations.client import until
+
+
+@pytest.mark.covers("S285", "S286", "S287", "S291")
+@pytest.mark.parametrize(
+    ("case", "timeout", "task"),
+    [
+        ("unrescue", "rescue_timeout", "poll_rescued_instances"),
+        ("confirm", "resize_confirm_window", "poll_unconfirmed_resizes"),
+        ("offload", "shelved_offload_time", "poll_shelved_instances"),
+        ("restore", "reclaim_instance_interval", "reclaim_queued_deletes"),
+    ],
+)
+def test_a_state_ends_after_its_time_even_under_a_lock(world, option, case, timeout, task):
+    option(timeout, 300)
+    server, run = ready_for(world, CASES[case]), getattr(world.conductor, task)
+    world.request("POST", f"/v2.1/servers/{server}/action", {"lock": None})
+    assert run() == "0 due"
+    world.later(301)
+    option(timeout, -1 if case == "offload" else 0)
+    assert run() == "off"
+    option(timeout, 300)
+    assert run() == "1 due"
+    assert world.rested(server)["status"] == ("gone" if case == "restore" else CASES[case].ends)
+
+
+@pytest.mark.covers("S282")
+def test_a_build_that_takes_too_long_ends_in_error(world, option):
+    option("instance_build_timeout", 30)
+    with world.held("prepare") as reached:
+        server = world.create().server
+        reached()
+        assert world.conductor.check_instance_build_time() == "0 due"
+        world.later(40)
+        world.conductor.check_instance_build_time()
+    assert "instance_build_timeout" in world.rested(server)["fault"]["message"]
+
+
+@pytest.mark.covers("S284")
+def test_a_soft_reboot_that_takes_too_long_becomes_a_hard_one(world, option):
+    option("reboot_timeout", 30)
+    option("shutdown_s", -1, "fake")
+    server = world.boot(host="lab1")
+    world.act(server, "reboot", {"type": "SOFT"})
+    until(lambda: world.machines["lab1"].guests.locks.held(server))
+    world.later(40)
+    world.conductor.poll_rebooting_instances()
+    assert (world.rested(server)["status"], world.guests("lab1")[server]["boots"]) == ("ACTIVE", 2)
+
+
+@pytest.mark.covers("S290")
+def test_power_that_changes_behind_its_back_is_taken_up_and_a_late_event_is_not(world):
+    server, host = world.boot(host="lab1"), world.machines["lab1"]
+    world.do(server, "reboot", {"type": "HARD"})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(world.conductor, "_host", lambda: "lab1")
+        world.conductor.power_changed(server, 1, PowerState.SHUTDOWN)
+    assert world.show(server)["status"] == "ACTIVE"
+    for change, status in (
+        ("suspend", "SUSPENDED"),
+        ("start", "ACTIVE"),
+        ("suspend", "SUSPENDED"),
+        ("cut_power", "SHUTOFF"),
+    ):
+        getattr(host.driver, change)(server)
+        until(lambda status=status: world.show(server)["status"] == status)
+
+
+@pytest.mark.covers("S289", "S339")
+def test_bandwidth_adds_up_through_a_restart_of_the_counters(world, monkeypatch):
+    server, host = world.boot(host="lab1"), world.machines["lab1"]
+    port, idle = world.record(server).ports[0], host.driver.diagnostics(server)
+    for octets in (100, 150, 20):
+        counters = replace(idle, nics={port.tap: NicCounters(mac_address=port.mac, rx_octets=octets, tx_octets=1)})
+        monkeypatch.setattr(host.driver, "diagnostics", lambda uuid, counters=counters: counters)
+        running.report_bandwidth(host.guests)
+    path = f"/nova0/v1/bandwidth/{server}"
+    assert world.users.demo.get(path).json() == {"bandwidth": [{"port_id": port.id, "in_bytes": 170, "out_bytes": 1}]}
+    assert world.users.stranger.get(path).status_code == 404
+
+
+@pytest.mark.covers("S288", "S338", "S340")
+def test_the_audit_notifies_each_server_of_a_period_once(world, option, monkeypatch):
+    option("instance_usage_audit", True)
+    monkeypatch.setattr(usage, "SERVERS", 1)
+    old, launched = [world.boot(), world.boot()], usage.last_period(now())[0]
+    world.boot()
+    world.store.write(lambda: [InstanceRow.change({"uuid": uuid}, launched_at=launched) for uuid in old])
+    world.do(old[0], "forceDelete")
+    world.store.write(lambda: usage.audit_some(now()))
+    for _ in range(2):
+        world.crash("ctl", returns=True)
+        world.conductor.instance_usage_audit()
+    rows = world.sql("SELECT payload FROM outbox WHERE event_type = 'instance.exists' ORDER BY id")
+    assert [json.loads(text)["payload"]["nova_object.data"]["uuid"] for (text,) in rows] == old
+    log = world.request("GET", "/v2.1/os-instance_usage_audit_log").json()["instance_usage_audit_logs"]
+    assert (log["total_instances"], log["num_hosts_done"]) == (2, 3)
+    period = f"start={payloads.moment(launched)[:-1]}&end={payloads.moment(now() + 5)[:-1]}"
+    used = world.request("GET", f"/v2.1/os-simple-tenant-usage/{world.project}?{period}").json()["tenant_usage"]
+    assert old[0] in [one["instance_id"] for one in used["server_usages"] if one["ended_at"]]

@@ -1,0 +1,279 @@
+"""A controller and three hosts with the fake driver in this process. Each can be killed at any commit or call, and
+calls go through a proxy that cuts and delays them. Pauses are cut to a few hundredths."""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import gevent
+import pytest
+from gevent.event import Event
+from nova0.agents.conductor import ConductorAgent
+from nova0.agents.images import ImagesAgent
+
+from nova0 import atomic_file
+from nova0.controller.api.application import make_app
+from nova0.controller.api.http.server import serve
+from nova0.controller.assembly import Controller
+from nova0.controller.conductor import engine, execution, operation
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.db.sql import leases
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import StoreUnavailable, Topic
+from nova0.controller.flavors import flavors
+from nova0.controller.identity.bootstrap import bootstrap
+from nova0.controller.image import catalogue
+from nova0.controller.operations import boot, delete, staged
+from nova0.host.guests import records
+from nova0.host.operations import adopt, disks, interfaces, prepare, start
+from nova0.host.operations import delete as host_delete
+from nova0.host.virt.driver import disk_name
+from nova0.host.virt.fake import FakeDriver
+from nova0.mesh.errors import CallTimeout, MeshError, Unreachable
+from nova0.objects.instance import Instance
+from tests import stores
+from tests.api.served import PASSWORD, Cloud, Http
+from tests.local_net import LocalBus, LocalNet
+from tests.operations.client import HOST, Client, until
+from tests.unit.host.lab import kill_host, start_host
+
+HOSTS = ("lab1", "lab2", "lab3")
+CONTROLLER = "ctl"
+SHORTER = (
+    (engine, "LOOK_S", 0.02), (execution, "UNDO_PAUSE_S", 0.01), (operation, "ASK_AGAIN_S", 0.01),
+    (boot, "SETTLE_LOOK_S", 0.02), (delete, "LOOK_S", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
+    (staged, "TRANSFER_PAUSE_S", 0.01), (staged, "TRANSFER_TRIES", 3),
+)  # fmt: skip
+
+
+class World(Client):
+    """`on_point(moment, what, host)` is called at each `commit` of the conductor, `before` and `after` each of its
+    calls to a host, and `within` at a host's crash points. `cut`, `slow` (seconds) and `full` are by machine."""
+
+    marks_disks = True
+
+    def __init__(self, folder: Path, patch: pytest.MonkeyPatch) -> None:
+        super().__init__()
+        self.controller_dir, self.host_dirs = folder, {name: folder / name for name in HOSTS}
+        self.net, self.store = LocalNet(timers=False), stores.open_store(folder / "store.sqlite")
+        self.on_point: Callable[[str, str, str], None] = lambda *point: None
+        self.cut, self.full, self.slow, self.late = set[str](), set[str](), dict[str, float](), gevent.pool.Group()
+        self.machines: dict[str, Any] = {}
+        self.crashes = gevent.pool.Group()
+        self.services: Any = None
+        self._runs = itertools.count()
+        self._instrument(patch)
+        bootstrap(self.store, PASSWORD)
+        self.store.write(flavors.seed_flavors)
+        for name in (CONTROLLER, *HOSTS):
+            self.start(name)
+        self._server = serve(make_app(self.services), "127.0.0.1", 0)
+        self.url = self.services.public_url = f"http://127.0.0.1:{self._server.port}"
+        self.users = Cloud(self.url, self.conductor, self.net, Http(self.url))
+        admin = self.users.as_user("admin", "demo")
+        self.session, self.project = admin.session, admin.project_id
+        self.session.headers["X-Auth-Token"] = admin.token
+        self.image = self.new_image()
+        self.network = admin.post("/network/v2.0/networks", {"network": {"name": "n"}}).json()["network"]["id"]
+        admin.post(
+            "/network/v2.0/subnets", {"subnet": {"network_id": self.network, "ip_version": 4, "cidr": "10.9.0.0/22"}}
+        )
+        self.heal()
+
+    def new_image(self, **properties: str) -> str:
+        file = self.controller_dir / "bytes"
+        file.write_bytes(bytes(512))
+        return catalogue.register_file(
+            self.store, self.controller_dir, name="i", path=file, disk_format="raw", properties=properties
+        )
+
+    def close(self) -> None:
+        self._server.stop(within_s=0)
+        self.late.kill()
+        for name in list(self.machines):
+            self.kill(name)
+        self.store.close()
+
+    def start(self, name: str) -> None:
+        if name != CONTROLLER:
+            self.machines[name] = start_host(self.net, name, self.host_dirs[name])
+            return
+        bus = self.net.bus(name, "controller", ("controller",))
+        made = Controller(
+            self.store,
+            bus,
+            state_dir=self.controller_dir,
+            cluster_id="c1",
+            public_url="",
+            owner=f"ctl#{next(self._runs)}",
+        )
+        self.machines[name], self.conductor = made, ConductorAgent(made)
+        self.services = self.services or made.services  # the API lives on, as its workers would for a moment
+        self.services.hosts, self.services.guests = made.services.hosts, made.services.guests
+        bus.serve(self.conductor)
+        bus.serve(ImagesAgent(made))
+        bus.start()
+        made.start()
+
+    def kill(self, name: str) -> None:
+        machine = self.machines.pop(name)
+        if name != CONTROLLER:
+            kill_host(machine)
+            return
+        for subscribers in self.store._subscribers.values():
+            subscribers.clear()
+        gevent.killall([machine.engine._looking, *machine.engine._pool])
+        self.net.kill(machine.bus)
+        machine.stop(timeout_s=0)
+
+    def crash(self, name: str, returns: bool) -> None:
+        """Also from a greenlet that dies of it."""
+        self.crashes.spawn(lambda: (self.kill(name), returns and self.start(name))).get()
+
+    def heal(self) -> None:
+        """Every fault is over."""
+        self.crashes.join(raise_error=True)
+        for faults in (self.cut, self.slow, self.full):
+            faults.clear()
+        for name in (CONTROLLER, *HOSTS):
+            if name not in self.machines:
+                self.start(name)
+        self.late.join()
+        for name in HOSTS:
+            assert self.machines[name].adoption.adopted.wait(60)
+
+    def only(self, *hosts: str) -> None:
+        """Disable all others."""
+        self.store.write(lambda: HostRow.update(disabled=HostRow.host.not_in(hosts), forced_down=False).execute())
+        self.store.publish(Topic.HOSTS)
+
+    @contextmanager
+    def held(self, call: str, moment: str = "before") -> Iterator[Callable[[], Any]]:
+        """The conductor stands still at its first such call until the block ends. Yields what waits until it does."""
+        reached, go = Event(), Event()
+
+        def on_point(*point: str) -> None:
+            if point[:2] == (moment, call) and not reached.is_set():
+                reached.set()
+                go.wait()
+
+        self.on_point = on_point
+        try:
+            yield lambda: until(reached.is_set, call)
+        finally:
+            go.set()
+
+    def record(self, server: str) -> Instance:
+        """What its host knows of it."""
+        return self.machines[self.show(server)[HOST]].records.get(server).instance
+
+    def refused(self, server: str, action: str, body: Any, status: int, words: str) -> None:
+        """With nothing changed."""
+        before, asked = self.rested(server), self.act(server, action, body)
+        assert asked.status == status and words in json.dumps(asked.body), asked
+        assert self.rested(server) | {"updated": 0} == before | {"updated": 0}
+
+    def later(self, seconds: float) -> None:
+        """Move the store's steady clock on. The clients' tokens are renewed."""
+        self.store.clock._base += seconds
+        if seconds > 600:
+            self.users._kept.clear()
+            self.session.headers["X-Auth-Token"] = self.users.as_user("admin", "demo").token
+
+    def compare(self) -> None:
+        for name in HOSTS:
+            self.machines[name].tell(partial(adopt.reconcile, self.machines[name].guests))
+
+    def sql(self, statement: str, *values: Any) -> list[Any]:
+        return self.store.read(lambda: DATABASE.rows(statement, values))
+
+    def taps(self, host: str) -> set[str]:
+        return set(self.machines[host].guests.inventory()["taps"])
+
+    def _instrument(self, patch: pytest.MonkeyPatch) -> None:
+        for module, name, value in SHORTER:
+            patch.setattr(module, name, value)
+        for module in (records, disks, host_delete):  # a thread would write on after its host was killed
+            patch.setattr(module, "offload", lambda function, *args, **named: function(*args, **named))
+        for module in (prepare, start, disks, interfaces, host_delete):
+            patch.setattr(module, "crash_point", self._within)
+
+        def around(owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
+            real = getattr(owner, name)
+            patch.setattr(owner, name, lambda *args, **named: wrapper(real, *args, **named))
+
+        around(self.store, "write", self._commit)
+        around(LocalBus, "_send_call", self._call)
+        around(FakeDriver, "start", self._started)
+        around(prepare, "prepare", self._prepared)
+        around(atomic_file, "write", self._written)
+        around(atomic_file, "append", self._written)
+
+    def _in_conductor(self) -> bool:
+        controller, me = self.machines.get(CONTROLLER), gevent.getcurrent()
+        return controller is not None and (me in controller.engine._pool or me is controller.engine._looking)
+
+    def _commit(self, write: Callable[..., Any], closure: Any) -> Any:
+        if CONTROLLER in self.full:
+            raise StoreUnavailable("its disk is full", "free space")
+        value = write(closure)
+        if getattr(closure, "func", None) is leases.take:  # only at a scheduler's first choice
+            return value
+        if self._in_conductor() or getattr(closure, "__module__", "").endswith("start_permission"):
+            self.on_point("commit", "", CONTROLLER)
+        return value
+
+    def _within(self, name: str) -> None:
+        for host, machine in list(self.machines.items()):
+            if gevent.getcurrent() in machine.bus._greenlets:
+                self.on_point("within", name, host)
+
+    def _call(self, send: Callable[..., Any], bus: LocalBus, stub: Any, codec: Any, body: bytes) -> Any:
+        host = stub.host if bus.host == CONTROLLER else bus.host
+        watched, machine = self._in_conductor(), self.machines.get(host)
+        if watched:
+            self.on_point("before", codec.row.name, host)
+        if host in self.cut:
+            raise Unreachable(f"{host} is cut off")
+        if host in self.slow:
+            self.late.spawn(_late, self.slow[host], partial(send, bus, stub, codec, body))
+            raise CallTimeout(f"{host} is slow")
+        try:
+            answer = send(bus, stub, codec, body)
+        except CallTimeout:
+            self.crashes.join()  # one that is back at once is back before it is called down
+            raise
+        if watched:
+            self.on_point("after", codec.row.name, host)
+        if host in self.cut or self.machines.get(host) is not machine:
+            raise CallTimeout(f"the answer of {host} was lost")
+        return answer
+
+    def _started(self, start_guest: Callable[..., Any], driver: FakeDriver, uuid: str) -> None:
+        start_guest(driver, uuid)
+        running = [host for host in HOSTS if self.guests(host).get(uuid, {}).get("power") in (1, 3)]
+        if len(running) > 1:
+            self.violations.append(f"{uuid} runs on {running}")
+
+    def _prepared(self, make: Callable[..., Any], guests: Any, instance: Instance, *more: Any) -> Any:
+        found = make(guests, instance, *more)
+        (guests.files(instance.uuid) / disk_name(instance.disk)).write_text(f"{instance.uuid} {instance.name}")
+        return found
+
+    def _written(self, write: Callable[..., Any], path: Path, *args: Any, **named: Any) -> None:
+        if path.name != "fake-guests.json" and self.full.intersection(path.parts):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(path, *args, **named)
+
+
+def _late(seconds: float, call: Callable[[], Any]) -> None:
+    gevent.sleep(seconds)
+    with suppress(MeshError):
+        call()
