@@ -98,7 +98,7 @@ Size = Annotated[int, Meta(ge=0, le=1 << 48)]  # MiB, GiB or bytes
 Generation = Annotated[int, Meta(ge=0, le=(1 << 62) - 1)]
 # A server that gets another guest goes on at the next multiple of this generation. So a store from before that, out of
 # a backup, does not catch up by counting, and can't have the new disk dropped.
-EPOCH = 10_000
+STRIDE = 10_000
 Ratio = Annotated[float, Meta(ge=0, le=1e6)]  # bounds refuse NaN too
 Measure = Annotated[float, Meta(ge=-1e18, le=1e18)]
 Seconds = Annotated[float, Meta(ge=0, le=1e7)]  # seconds

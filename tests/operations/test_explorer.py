@@ -36,8 +36,9 @@ def explored(world, option, monkeypatch, seed, operations):
         return fault
 
     def clock_step(rng):
-        offset = rng.choice((-86_400, -400, 0, 400, 1800))  # further ahead the clients' token would have ended
+        offset = rng.choice((-86_400, -400, 0, 400, 86_400))
         monkeypatch.setattr(time, "time", lambda: real() + offset)
+        world.log_in()  # a token of another time is refused
 
     faults = [
         lasting(HOSTS, world.kill, world.start),
@@ -52,6 +53,7 @@ def explored(world, option, monkeypatch, seed, operations):
         assert len(explore(world, seed, operations, faults)) > 10
     finally:
         monkeypatch.undo()
+        world.log_in()
 
 
 @pytest.mark.slow

@@ -184,8 +184,11 @@ class World(Client):
         """Move the store's steady clock on. The clients' tokens are renewed."""
         self.store.clock._base += seconds
         if seconds > 600:
-            self.users._kept.clear()
-            self.session.headers["X-Auth-Token"] = self.users.as_user("admin", "demo").token
+            self.log_in()
+
+    def log_in(self) -> None:
+        self.users._kept.clear()
+        self.session.headers["X-Auth-Token"] = self.users.as_user("admin", "demo").token
 
     def compare(self) -> None:
         for name in HOSTS:

@@ -82,6 +82,7 @@ def test_a_guest_that_ran_as_root_goes_on_and_is_qemus_users_after_its_next_star
     assert status(qemu)["Uid"].split()[0] == "0"
     after = host.driver()
     assert status(qemu)["Uid"].split()[0] == "0" and after.find(made.uuid).power_state == 1
+    after.owner().file(tiny_image.disk)  # as a host's cache does at its start
     after.reset(made.uuid)
     assert status(process(host, made))["Uid"].split()[0] != "0"
     wait_for(after, made.uuid, "nova0-tiny ready", times=1)

@@ -18,7 +18,7 @@ from nova0.controller.db.store import Topic, after_commit, notify
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
-from nova0.objects.fields import EPOCH
+from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.states import AT_ITS_HOST, PowerState, TaskState, VmState
 
@@ -132,7 +132,7 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
 def _catch_up(row: InstanceRow, guest: GuestInfo) -> None:
     """Its own host is ahead, so this store is from a backup, and all its calls would be stale."""
     _log(logging.WARNING, "server %s was changed on %s after what this store knows", row.uuid, row.host)
-    if guest.generation // EPOCH > row.generation // EPOCH:
+    if guest.generation // STRIDE > row.generation // STRIDE:
         if migration := migrations.unconfirmed(row.uuid):  # whose old disk may be the only one by now
             migrations.set_status(migration.uuid, "error")
             claims.free(row.uuid, migration.source_compute, claims.MOVE)

@@ -16,7 +16,7 @@ from nova0.controller.conductor.operation import Commit, Done, message_of, recor
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.operations.staged import StagedOperation
 from nova0.controller.scheduler.request import Request
-from nova0.objects.fields import EPOCH
+from nova0.objects.fields import STRIDE
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece
@@ -82,7 +82,7 @@ class Replacement(StagedOperation):
         """From here on the server is the new guest."""
 
         def commit() -> None:
-            set_instance(self.uuid, generation=(InstanceRow.known("uuid", self.uuid).generation // EPOCH + 1) * EPOCH)
+            set_instance(self.uuid, generation=(InstanceRow.known("uuid", self.uuid).generation // STRIDE + 1) * STRIDE)
             old = InstanceRow.known("uuid", self.uuid)
             set_instance(self.uuid, **self.changes(InstanceRow.known("uuid", self.uuid), self.data))
             self.switched(old)

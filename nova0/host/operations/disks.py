@@ -25,7 +25,7 @@ from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
 from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale
-from nova0.objects.fields import EPOCH
+from nova0.objects.fields import STRIDE
 from nova0.objects.instance import Instance
 
 
@@ -94,7 +94,7 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
     with guests.overtaking(checked_uuid(uuid), generation), guests.locks.hold(uuid), _files(guests, uuid):
         _drop_transfer(guests, uuid, disk)
         record = guests.records.get(uuid)
-        if record and record.instance.disk == disk and generation // EPOCH < record.generation // EPOCH:
+        if record and record.instance.disk == disk and generation // STRIDE < record.generation // STRIDE:
             raise Stale(f"{guests.host}: that has become the root disk of {uuid} since: it is kept")
         for name in (disk_name(disk), config_drive_name(disk)):
             offload((guests.files(uuid) / name).unlink, missing_ok=True)
