@@ -108,7 +108,7 @@ def test_a_server_made_again_on_the_same_base_keeps_its_disk(driver, host, tiny_
 
 @pytest.mark.covers("S276")
 def test_a_guest_that_was_started_runs_and_reaches_its_login_line_small_and_soon(driver, host, tiny_image):
-    assert tiny_image.total_bytes < 20_000_000
+    assert tiny_image.total_bytes < 21_000_000  # with the guest agent and its glib
     made = instance(13)
     driver.define(made, disks(host, made, tiny_image))
     driver.start(made.uuid)
