@@ -78,7 +78,9 @@ def _history(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
             if notified.get(asked.request_id) != ["start", "end" if state == "done" else "error"]:
                 yield f"notified {notified.get(asked.request_id)}: {asked}"
             if kind == "delete" and asked.server in servers and "No space left" not in str(error):
-                yield f"deleted, and there: {asked} {error}"
+                later = str(error).removeprefix("superseded by ")  # which is judged in its turn
+                if not cloud.sql("SELECT 1 FROM operation WHERE uuid = ? AND kind = 'delete'", later):
+                    yield f"deleted, and there: {asked} {error}"
             if re.search(r"(Key|Type|Value|Attribute|Integrity|Assertion)Error|DoesNotExist|be recorded", str(error)):
                 yield f"a fault of nova0: {error}"
 
