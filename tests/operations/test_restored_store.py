@@ -6,6 +6,7 @@ import pytest
 
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic
+from nova0.host.virt.driver import disk_name
 from tests.operations.client import until
 from tests.operations.world import HOSTS, World
 
@@ -55,6 +56,7 @@ def test_a_server_that_was_changed_since_goes_on_with_the_disk_that_it_has(world
     world.do(server, "os-stop")
     world.do(server, "createImage", {"name": "y"})
     assert world.do(server, "os-start")["status"] == "ACTIVE" and disks(world, server) == before
+    assert [disk_name(world.record(server).disk)] == [path.name for path in before]
 
 
 @pytest.mark.parametrize("stopped", [False, True])
