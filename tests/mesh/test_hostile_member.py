@@ -108,6 +108,8 @@ def test_threat_who_may_not_answer_a_topic_is_not_asked(lab, evil):
                         getattr(asker.stub(surface, timeout_s=10), row.name)(**arguments_of(row))
                     except NotAllowed as refused:
                         assert not str(refused).startswith(evil.node), "a right one was asked, and refused"
+            if not calls:  # a topic of casts
+                continue
             row = calls[0]
             ways = {
                 "its node": lambda s=surface, r=row, a=asker: a.call_client.ask(
@@ -424,7 +426,7 @@ def test_a_wrong_server_is_logged_once_and_shown_with_the_remedy(lab, caplog):
         for part in ("conductor", "roles: member", "topics: *", "nova0 evict evil"):
             assert part in said[0]
         member = next(m for m in node.members() if m.node == evil.node)
-        assert set(member.wrong_topics) == {"compute", "conductor", "images", "network"} and member.topics == ()
+        assert set(member.wrong_topics) == {surface.topic for surface in OURS} and member.topics == ()
         assert "nova0 evict evil" in member.detail
     with connect(lab.host.settings.socket_path) as client:
         found = membership._wrong_servers(client.members())
@@ -480,7 +482,7 @@ def test_a_node_does_not_offer_what_nobody_would_ask_it_and_says_the_remedy(lab)
 @pytest.mark.design("EN11")
 def test_new_certificates_name_the_topics_of_their_role(lab):
     assert lab.controller_node.identity.certificate.topics == (
-        "compute", "conductor", "images", "network", "prices", "user/*",
+        "compute", "conductor", "images", "network", "notifications", "prices", "user/*",
     )  # fmt: skip
     assert lab.host.identity.certificate.topics == ("compute", "network", "user/*")
     settings = lab.settings("lab6", roles=("member",))
@@ -561,9 +563,9 @@ def test_threat_one_that_was_evicted_is_not_asked_followed_or_fetched_from(lab, 
     until(lambda: evil.node not in lab.host.roster.peers, 10)
     for node in (lab.host, lab.controller_node):
         for surface in OURS:
-            row = next(row for row in surface.methods().values() if row.kind == "call")
-            with pytest.raises(Unreachable):
-                getattr(node.stub(surface, "evil", timeout_s=5), row.name)(**arguments_of(row))
+            for row in [row for row in surface.methods().values() if row.kind == "call"][:1]:
+                with pytest.raises(Unreachable):
+                    getattr(node.stub(surface, "evil", timeout_s=5), row.name)(**arguments_of(row))
         with pytest.raises(Unreachable):
             node.open_stream(ticket_of(evil, served=served))
     until(lambda: lab.host.stub(ConductorAPI).instances_after(0) == [], 10)
