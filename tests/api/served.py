@@ -17,6 +17,7 @@ from nova0.controller.assembly import Controller
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import Store
 from nova0.controller.services import HostStatus, Services
+from nova0.objects.errors import NotSupported
 from tests import stores
 from tests.local_net import LocalNet
 
@@ -50,6 +51,9 @@ class FakeGuests:
 
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes:
         return self.logs.get(instance_uuid, b"")[-most_bytes:]
+
+    def diagnostics(self, host: str, instance_uuid: str) -> Any:
+        raise NotSupported(f"{host} is made up")
 
     def update_metadata(self, instance_uuid: str) -> None:
         self.described.append(instance_uuid)
