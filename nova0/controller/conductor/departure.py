@@ -2,6 +2,7 @@
 
 Its guests are about to be removed, so its servers end in ERROR, on no host, with a fault that says so: their
 users see why, and delete them like any other. Deletes under way end as with a host that was fenced.
+A server whose disk is also elsewhere is not lost: an unconfirmed move goes back, a shelved one is offloaded.
 """
 
 from __future__ import annotations

@@ -35,7 +35,8 @@ def of_server(uuid: str) -> list[DebtRow]:
 
 
 def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -> None:
-    """What the host refuses is logged and over. Raises one of NOT_NOW: then it stays owed."""
+    """What the host refuses is logged and over, but for a removal that its driver fails at (TRIED_S). Raises one of
+    NOT_NOW: then it stays owed."""
     asked, arguments = new_id(), list(debt.arguments)
     if debt.method in _CHECKED_BY_THE_HOST:
         row = store.read(lambda: InstanceRow.one("uuid", debt.subject))
