@@ -90,6 +90,7 @@ class Kind:
     notified_as: ClassVar[str] = ""  # in instance.NAME.start, .end and .error, where it is another
     actions: ClassVar[tuple[ServerAction, ...]] = ()  # that begin it
     undo: ClassVar[dict[str, str]] = {}  # step -> the method that is its way back; without any it can't be cancelled
+    survives_reboot: ClassVar[bool] = False  # a hard reboot waits for it, and does not end it
     starts_guest: ClassVar[bool] = False  # a host may start the server's guest while it is under way
     rests: ClassVar[tuple[VmState, PowerState] | None] = None  # how it leaves a server, and how the host then finds it
 

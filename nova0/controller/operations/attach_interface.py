@@ -44,6 +44,7 @@ ATTACH = Task(name="attach_interface", allowed=HAS_A_GUEST, state=None)
 class AttachInterface(StagedOperation):
     kind = "attach_interface"
     notified_as = "interface_attach"
+    survives_reboot = True
     steps = ("begin", "attach", "finish")
 
     @classmethod

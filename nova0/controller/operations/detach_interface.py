@@ -19,6 +19,7 @@ DETACH = Task(name="detach_interface", allowed=HAS_A_GUEST, state=None)
 class DetachInterface(StagedOperation):
     kind = "detach_interface"
     notified_as = "interface_detach"
+    survives_reboot = True
     steps = ("begin", "detach", "finish")
 
     @classmethod

@@ -6,6 +6,7 @@ but ends it, here and (by a higher generation) on the host.
 
 from __future__ import annotations
 
+from nova0.controller.conductor import kinds
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
 from nova0.controller.db.compute_tables import InstanceRow
@@ -60,9 +61,8 @@ class Reboot(PowerOperation):
     @classmethod
     def end_others(cls, row: OperationRow) -> list[str]:
         """Only a hard one does. What waits goes on waiting, and a change of its interfaces is waited for."""
-        ended = supersede(
-            row.subject, by=row.uuid, before=row.id, states=UNDER_WAY, spared=("attach_interface", "detach_interface")
-        )
+        spared = tuple(name for name, kind in kinds.known().items() if kind.survives_reboot)
+        ended = supersede(row.subject, by=row.uuid, before=row.id, states=UNDER_WAY, spared=spared)
         if ended:
             raised = InstanceRow.update(generation=InstanceRow.generation + 1)
             raised.where(InstanceRow.uuid == row.subject).execute()
