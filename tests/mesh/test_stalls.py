@@ -61,9 +61,14 @@ def test_a_node_counts_its_stalls(tmp_path):
         cluster.close()
 
 
-def test_a_moments_work_that_the_watchdog_happens_to_see_is_no_stall():
-    """An idle node logged one every few minutes. The loop here never turns, and is at work at one look only."""
-    looks, reported = iter([False, True, False, False]), []
+@pytest.mark.parametrize(
+    ("at_work", "stalls"),
+    [((0.5, 0.51), 0), ((0.15, 0.85), 1)],
+    ids=["a moment's work that it happens to see", "a stall between two slow looks at a calm loop"],
+)
+def test_what_the_watchdog_takes_for_a_stall(at_work, stalls):
+    """`at_work`: from when until when, in seconds. The loop turns once, when a stall begins."""
+    (began, ended), reported = at_work, []
 
     class Hub:
         loop = SimpleNamespace(iteration=0)
@@ -73,9 +78,9 @@ def test_a_moments_work_that_the_watchdog_happens_to_see_is_no_stall():
 
     def after_a_pause(_, seconds):
         clock.now += seconds * 1.01
-        at_work = next(looks, None)
-        frame.f_code = (hold_the_loop if at_work else Hub.run).__code__
-        return at_work is None
+        Hub.loop.iteration = stalls * (clock.now > began)
+        frame.f_code = (hold_the_loop if began < clock.now < ended else Hub.run).__code__
+        return clock.now > 2
 
     watchdog, frame = LoopWatchdog("lab1/host", 100, reported.append), SimpleNamespace()
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now, process_time=lambda: 0.0)
@@ -83,5 +88,6 @@ def test_a_moments_work_that_the_watchdog_happens_to_see_is_no_stall():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(loop_watchdog, "time", clock)
         patch.setattr(loop_watchdog, "sys", SimpleNamespace(_current_frames=lambda: {watchdog._main: frame}))
+        patch.setattr(loop_watchdog, "stack_of", lambda _: ["hold_the_loop"])
         watchdog._look(Hub())
-    assert not reported
+    assert len(reported) == stalls

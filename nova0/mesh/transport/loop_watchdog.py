@@ -108,13 +108,15 @@ class LoopWatchdog:
             well_at, pause = well_at + pause - self._period, self._period
             if overslept > self._stall_s:
                 late += overslept
-            frame = sys._current_frames().get(self._main) if hub.loop.iteration == turn else None
+            turns = hub.loop.iteration - turn
+            frame = sys._current_frames().get(self._main) if turns <= CALM_TURNS else None
+            calm = frame is not None and frame.f_code is waits_in
             blocked_s = now - well_at - self._period
-            if frame is None or frame.f_code is waits_in:
+            if calm or turns or frame is None:
                 used = time.process_time()
                 if stack or late or blocked_s > self._stall_s + self._period:  # seen at work once is no stall
                     self._report(blocked_s, stack, late > blocked_s / 2 and used - burnt < blocked_s / 2)
-                if hub.loop.iteration - turn <= CALM_TURNS:
+                if calm:  # else what it is at now may be the beginning of a stall
                     pause *= CALM
                 turn, well_at, burnt = hub.loop.iteration, now, used
                 late, stack, hanging = 0.0, [], False
