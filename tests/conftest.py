@@ -80,6 +80,14 @@ def _databases_are_dropped():
         stores.drop_all()
 
 
+@pytest.fixture(autouse=True)
+def _no_request_outlives_its_test():
+    """A test that calls the API without a server has its request in its own greenlet, which the next test shares."""
+    yield
+    if log := sys.modules.get("nova0.log"):
+        log.request.set(None)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """How long Hypothesis searches. In CI it tries the same each time: what it finds new is no change's fault."""
     settings.register_profile(

@@ -201,7 +201,7 @@ def lies_in_a_block(lab):
 
 
 def lies_in_the_list(lab):
-    other = of(BODY[:-1] + b"x")
+    other = of(BODY[:-1] + bytes([BODY[-1] ^ 1]))
     return lambda stream: stream.send(head(other))
 
 
