@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 import subprocess
 
+from nova0 import programs
+
 MOST_S = 60.0  # of the clock
 MOST_CPU_S = 30
 MOST_MEMORY_BYTES = 1024**3
@@ -27,9 +29,7 @@ def run(command: list[str]) -> subprocess.CompletedProcess[str]:
     ]
     bounded = ["prlimit", *limits, "--", "setpriv", "--no-new-privs", "--", *command]
     try:
-        done = subprocess.run(
-            bounded, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=MOST_S, check=False
-        )
+        done = programs.run(bounded, timeout_s=MOST_S)
     except subprocess.TimeoutExpired:
         raise TookTooMuch(f"{command[0]} took over {MOST_S:.0f} s") from None
     if done.returncode < 0:

@@ -48,6 +48,7 @@ ALLOWED = {
     ("nova0/cli/store/restoring.py", "_put_store"): "moves a store that was written whole",
     ("nova0/cli/store/restoring.py", "_put_files"): "moves files that were written whole",
     ("nova0/processes/api_workers/worker.py", "Worker.start"): "no file: the name of the process",
+    ("nova0/programs.py", "run"): "no file: a program's input, in memory",
     ("nova0/host/disk/overlay.py", "make"): "renames what qemu-img wrote",
     ("nova0/controller/scheduler/hosts/host_state_cache.py", "HostStateCache._take"): "no file: columns in memory",
     ("nova0/cli/cloud/clouds.py", "merge"): "YAML into memory",

@@ -13,12 +13,11 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0 import atomic_file
+from nova0 import atomic_file, programs
 from nova0.host.network.links import entering
 from nova0.host.network.nft import METADATA
 from nova0.host.network.requirements import PATH
@@ -148,14 +147,7 @@ class Dhcp:
         program = shutil.which("dnsmasq", path=PATH)
         if program is None:
             raise NetworkError(f"{self.host}: no dnsmasq here: install dnsmasq-base")
-        done = subprocess.run(
-            [*entering(inside), program, f"--conf-file={self._config}"],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            check=False,
-            cwd="/",
-        )
+        done = programs.run([*entering(inside), program, f"--conf-file={self._config}"])
         if done.returncode:
             words = " ".join(done.stderr.split())[-300:]
             raise NetworkError(f"{self.host}: starting the DHCP server of {self.directory.name}: {words}")

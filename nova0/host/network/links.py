@@ -6,12 +6,12 @@ the path of a network namespace that a command is run in; "" runs it on the host
 
 from __future__ import annotations
 
-import subprocess
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import msgspec
 
+from nova0 import programs
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
@@ -169,14 +169,7 @@ def entering(inside: str) -> list[str]:
 def change_where_possible(host: str, program: str, lines: list[str]) -> None:
     """The same for clean-up, where what is already gone is no error."""
     if lines:
-        subprocess.run(
-            [program, "-force", "-batch", "-"],
-            input=_batch(host, "cleaning up", lines),
-            env=ENVIRONMENT,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        programs.run([program, "-force", "-batch", "-"], _batch(host, "cleaning up", lines), env=ENVIRONMENT)
 
 
 def _batch(host: str, step: str, lines: list[str]) -> str:
@@ -189,7 +182,7 @@ def _batch(host: str, step: str, lines: list[str]) -> str:
 
 def _run(host: str, step: str, command: list[str], text: str) -> str:
     try:
-        done = subprocess.run(command, input=text, env=ENVIRONMENT, capture_output=True, text=True, check=False)
+        done = programs.run(command, text, env=ENVIRONMENT)
     except FileNotFoundError as error:
         package = "util-linux" if command[0] == "nsenter" else "iproute2"
         raise NetworkError(f"{host}: {step}: no {command[0]} here: install {package}") from error

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from nova0 import programs
 from nova0.host.network import links
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
@@ -102,14 +102,7 @@ def gateway_rules(view: NetworkView) -> str:
 def load(host: str, text: str, inside: str = "") -> None:
     """One transaction: all of it or, with NetworkError, nothing. `inside`: path of a namespace."""
     try:
-        done = subprocess.run(
-            [*links.entering(inside), "nft", "-f", "-"],
-            input=text,
-            env=ENVIRONMENT,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        done = programs.run([*links.entering(inside), "nft", "-f", "-"], text, env=ENVIRONMENT)
     except FileNotFoundError as error:
         raise NetworkError(f"{host}: loading the firewall rules: no nft here: install nftables") from error
     if done.returncode:
@@ -120,7 +113,7 @@ def load(host: str, text: str, inside: str = "") -> None:
 
 def loaded(cluster_id: str) -> bool:
     """Whether both tables are there (another program may have flushed them)."""
-    done = subprocess.run(["nft", "list", "tables"], env=ENVIRONMENT, capture_output=True, text=True, check=False)
+    done = programs.run(["nft", "list", "tables"], env=ENVIRONMENT)
     name = table_name(cluster_id)
     lines = set(done.stdout.split("\n"))
     return {f"table bridge {name}", f"table ip {name}"} <= lines

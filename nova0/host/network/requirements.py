@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
-from nova0 import atomic_file
+from nova0 import atomic_file, programs
 from nova0.host.network.namespace import Namespace
 from nova0.objects.errors import NetworkError
 
@@ -77,7 +76,7 @@ def check(host: str) -> None:
         if shutil.which(program, path=PATH) is None:
             raise NetworkError(f"{host}: no {program} here: install {package}")
     if not BRIDGE_NETFILTER.exists():
-        subprocess.run(["modprobe", "br_netfilter"], env=ENVIRONMENT, capture_output=True, check=False)
+        programs.run(["modprobe", "br_netfilter"], env=ENVIRONMENT)
         if not BRIDGE_NETFILTER.exists():
             raise NetworkError(
                 f"{host}: this kernel has no br_netfilter, so rules cannot hold between guests: modprobe br_netfilter"
@@ -88,7 +87,7 @@ def check(host: str) -> None:
 
 def foreign_drops() -> list[str]:
     """Base chains of others at the forward hook whose policy is drop: "ip filter FORWARD"."""
-    done = subprocess.run(["nft", "-j", "list", "chains"], env=ENVIRONMENT, capture_output=True, text=True, check=False)
+    done = programs.run(["nft", "-j", "list", "chains"], env=ENVIRONMENT)
     if done.returncode:
         return []
     chains = [item["chain"] for item in json.loads(done.stdout).get("nftables", []) if "chain" in item]
