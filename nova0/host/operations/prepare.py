@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import gevent
+from gevent.util import wrap_errors
+
 from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import Record, without_password
@@ -53,17 +56,26 @@ def _make(
 ) -> None:
     disks = _fetch_images(guests, instance, progress, from_image)
     progress({"stage": "network", "percent": 0})
+    plugging = gevent.spawn(wrap_errors(Exception, _plug), guests, instance, networks)  # a definition needs no tap
+    try:
+        guests.check(instance.uuid, instance.generation)
+        progress({"stage": "disk", "percent": 0})
+        disks = _write_config_drive(guests, instance, disks)
+        progress({"stage": "define", "percent": 0})
+        guests.driver.define(instance, disks)
+    finally:
+        error = plugging.get()  # under the instance's lock: a delete finds all that it made
+    if error is not None:
+        raise error
+    crash_point("host.prepare.defined")
+    progress({"stage": "define", "percent": 100})
+
+
+def _plug(guests: Guests, instance: Instance, networks: list[NetworkView]) -> None:
     for view in networks:
         guests.networks.apply(view)
     for port in instance.ports:
         guests.networks.plug(port)
-    guests.check(instance.uuid, instance.generation)
-    progress({"stage": "disk", "percent": 0})
-    disks = _write_config_drive(guests, instance, disks)
-    progress({"stage": "define", "percent": 0})
-    guests.driver.define(instance, disks)
-    crash_point("host.prepare.defined")
-    progress({"stage": "define", "percent": 100})
 
 
 @contextmanager
