@@ -11,9 +11,17 @@ from dataclasses import dataclass
 from typing import Any
 
 from nova0.controller.context import RequestContext
+from nova0.controller.db.base_table import places
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
-from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
+from nova0.controller.db.network_tables import FixedAddressRow, PortRow, SecurityGroupRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import NotFound
+
+_ADDRESSES = """
+    SELECT device_id, port.id, port.status, port.network_id, network.name, mac_address, ip_address, subnet_id,
+    security_groups FROM port JOIN network ON network.id = port.network_id JOIN fixed_address ON port_id = port.id
+    WHERE device_id IN {} ORDER BY position, port.created_at, fixed_address.id
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,24 +64,7 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
     found: dict[str, list[Address]] = {uuid: [] for uuid in wanted}
     if not wanted:
         return found
-    query: Any = (
-        PortRow.select(
-            PortRow.device_id,
-            PortRow.id,
-            PortRow.status,
-            PortRow.network_id,
-            NetworkRow.name,
-            PortRow.mac_address,
-            FixedAddressRow.ip_address,
-            FixedAddressRow.subnet_id,
-            PortRow.security_groups,
-        )
-        .join(NetworkRow, on=(NetworkRow.id == PortRow.network_id))
-        .join(FixedAddressRow, on=(FixedAddressRow.port_id == PortRow.id))
-        .where(PortRow.device_id.in_(wanted))
-        .order_by(PortRow.position, PortRow.created_at, FixedAddressRow.id)
-        .tuples()
-    )
+    query = DATABASE.rows(_ADDRESSES.format(places(wanted)), wanted)
     for device, port, status, network, name, mac, ip, subnet, groups in query:
         found[device].append(
             Address(
@@ -84,7 +75,7 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
                 mac=mac,
                 ip=ip,
                 subnet_id=subnet,
-                security_groups=tuple(groups or ()),
+                security_groups=tuple(PortRow.security_groups.python_value(groups) or ()),
             )
         )
     return found

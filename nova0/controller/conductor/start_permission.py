@@ -12,7 +12,7 @@ from __future__ import annotations
 from nova0.controller.conductor import kinds
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, StartPermissionRow
-from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
 from nova0.objects.errors import Stale, StartRefused
 from nova0.objects.states import VmState
@@ -20,7 +20,6 @@ from nova0.objects.states import VmState
 LEASE_MS = 20_000  # from before the host asked; a guest must be started within it
 
 _MAY_RUN = (VmState.ACTIVE, VmState.RESCUED, VmState.RESIZED)
-_OF_SERVER = "SELECT * FROM start_permission WHERE instance_uuid = ?"
 _UNDER_WAY = "SELECT kind FROM operation WHERE subject = ? AND state IN ('ready', 'running', 'undoing')"  # UNDER_WAY
 
 
@@ -33,7 +32,7 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
             raise StartRefused(f"{host}: server {uuid} is deleted: remove its guest")
         if row.generation != generation:
             raise Stale(f"{host}: server {uuid} is at generation {row.generation}, not {generation}")
-        others = {one.host: one for one in StartPermissionRow.raw(_OF_SERVER, uuid)}
+        others = {one.host: one for one in StartPermissionRow.where("instance_uuid = ?", uuid)}
         ahead = others.pop(host, None)
         if ahead is not None and ahead.after and not ahead.is_off:
             raise StartRefused(f"{host}: server {uuid} may still run on {ahead.after}")
@@ -41,7 +40,7 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
             raise StartRefused(f"{host}: server {uuid} is placed on {row.host or 'no host'}")
         if target := next((other.host for other in others.values() if other.is_off), None):
             raise StartRefused(f"{host}: server {uuid} may run on {target} by now")
-        under_way = [kind for (kind,) in OperationRow.raw(_UNDER_WAY, uuid).tuples()]
+        under_way = [kind for (kind,) in DATABASE.rows(_UNDER_WAY, (uuid,))]
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
         # A host that was rebooted may start again what should be running, where it is set to.
         if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):

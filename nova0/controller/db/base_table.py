@@ -6,6 +6,7 @@ import logging
 import math
 import time
 import uuid
+from collections.abc import Sized
 from functools import cache, lru_cache
 from typing import Any, Self, cast
 
@@ -29,15 +30,22 @@ class Table(peewee.Model):
     def one(cls, column: str, value: Any) -> Self | None:
         """The row whose unique `column` has that value, whole; None where there is none. The statement is
         written out: building it from the model costs five times the look-up for a wide table."""
-        statement, names, converted = _select(cls, column)
-        found = cls._meta.database.execute_sql(statement, (value,)).fetchone()  # type: ignore[attr-defined]
-        if found is None:
-            return None
-        row: Any = cls(__no_default__=1)
-        row.__data__.update(zip(names, found, strict=True))
-        for name, convert in converted:
-            row.__data__[name] = convert(row.__data__[name])
-        return cast(Self, row)
+        found = cls.where(f'"{column}" = ?', value)
+        return found[0] if found else None
+
+    @classmethod
+    def where(cls, condition: str, *values: Any) -> list[Self]:
+        """Whole rows by what follows WHERE in SQL, with `?` for each value: for what every request asks. `condition`
+        is our own text, never a client's."""
+        statement, names, converted = _select(cls)
+        rows = []
+        for found in DATABASE.execute_sql(statement + condition, values):
+            row: Any = cls(__no_default__=1)
+            row.__data__.update(zip(names, found, strict=True))
+            for name, convert in converted:
+                row.__data__[name] = convert(row.__data__[name])
+            rows.append(row)
+        return rows
 
     @classmethod
     def create(cls, **columns: Any) -> Self:
@@ -83,11 +91,11 @@ class Table(peewee.Model):
 
 
 @cache
-def _select(table: type[Table], column: str) -> tuple[str, tuple[str, ...], tuple[tuple[str, Any], ...]]:
-    """The statement, the fields it gives, and those whose values are not as SQLite gives them."""
+def _select(table: type[Table]) -> tuple[str, tuple[str, ...], tuple[tuple[str, Any], ...]]:
+    """The statement up to its condition, the fields it gives, and those whose values are not as SQLite gives them."""
     meta = table._meta  # type: ignore[attr-defined]
     columns = ", ".join(f'"{field.column_name}"' for field in meta.sorted_fields)
-    statement = f'SELECT {columns} FROM "{meta.table_name}" WHERE "{column}" = ?'  # noqa: S608
+    statement = f'SELECT {columns} FROM "{meta.table_name}" WHERE '  # noqa: S608
     other = (JsonField, peewee.BooleanField)
     converted = tuple((field.name, field.python_value) for field in meta.sorted_fields if isinstance(field, other))
     return statement, tuple(field.name for field in meta.sorted_fields), converted
@@ -97,8 +105,7 @@ def _select(table: type[Table], column: str) -> tuple[str, tuple[str, ...], tupl
 def _insert(table: type[Table], names: tuple[str, ...]) -> str:
     meta = table._meta  # type: ignore[attr-defined]
     columns = ", ".join(f'"{meta.fields[name].column_name}"' for name in names)
-    places = ", ".join("?" * len(names))
-    return f'INSERT INTO "{meta.table_name}" ({columns}) VALUES ({places})'  # noqa: S608 - names of our own
+    return f'INSERT INTO "{meta.table_name}" ({columns}) VALUES {places(names)}'  # noqa: S608 - names of our own
 
 
 @cache
@@ -199,6 +206,11 @@ def finite(value: Any) -> bool:
 @lru_cache(256)
 def _log_once(what: str) -> None:
     LOG.error("the store: %s: it cannot be read, and what it belongs to is left out", what)
+
+
+def places(values: Sized) -> str:
+    """What follows IN for so many values, at least one."""
+    return f"({', '.join('?' * len(values))})"
 
 
 def new_id() -> str:

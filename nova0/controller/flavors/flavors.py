@@ -37,8 +37,8 @@ def seed_flavors() -> list[str]:
 
 def find(flavor_id: str, context: RequestContext) -> FlavorRow | None:
     """A living flavor the caller may see, or None."""
-    row = FlavorRow.get_or_none(FlavorRow.flavor_id == str(flavor_id), FlavorRow.deleted_at.is_null())
-    return row if row is not None and visible(row, context) else None
+    rows = FlavorRow.where("flavor_id = ? AND deleted_at IS NULL", str(flavor_id))
+    return next((row for row in rows if visible(row, context)), None)
 
 
 def get(flavor_id: str, context: RequestContext) -> FlavorRow:

@@ -31,7 +31,7 @@ def owe(host: str, method: str, uuid: str, *arguments: Any) -> None:
 
 def of_server(uuid: str) -> list[DebtRow]:
     """In a transaction."""
-    return list(DebtRow.raw("SELECT * FROM debt WHERE subject = ? ORDER BY id", uuid))
+    return DebtRow.where("subject = ? ORDER BY id", uuid)
 
 
 def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -> None:

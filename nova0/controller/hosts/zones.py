@@ -27,7 +27,7 @@ def default_zone() -> str:
 def zones_of_hosts() -> dict[str, str]:
     """Zone by host, only for hosts whose aggregates name one."""
     zones: dict[str, str] = {}
-    for row in AggregateRow.select().order_by(AggregateRow.id):
+    for row in AggregateRow.where("1 = 1 ORDER BY id"):
         if KEY in row.metadata:
             for host in row.hosts:
                 zones.setdefault(host, row.metadata[KEY])

@@ -74,8 +74,9 @@ def after(last: int, project_id: str | None = None) -> tuple[list[OutboxRow], in
     """Some that follow that id, and the id to go on after. None: of all projects."""
     oldest, newest = kept()
     until = min(max(last, oldest) + PIECE, newest)
-    rows = OutboxRow.select().where(OutboxRow.id > last, OutboxRow.id <= until).order_by(OutboxRow.id)
-    return list(rows if project_id is None else rows.where(OutboxRow.project_id == project_id)), until
+    if project_id is None:
+        return OutboxRow.where("id > ? AND id <= ? ORDER BY id", last, until), until
+    return OutboxRow.where("id > ? AND id <= ? AND project_id = ? ORDER BY id", last, until, project_id), until
 
 
 def expire(today: float) -> bool:

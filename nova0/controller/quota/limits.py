@@ -89,7 +89,7 @@ def set_class_limits(name: str, limits: dict[str, int]) -> None:
 def limits_of(project_id: str) -> dict[str, int]:
     """Limits that hold for a project; -1 is no limit."""
     limits = _configured()
-    rows = QuotaRow.select().where(QuotaRow.project_id.in_([CLASS, project_id]))
+    rows = QuotaRow.where("project_id IN (?, ?)", CLASS, project_id)
     for row in sorted(rows, key=lambda row: row.project_id != CLASS):  # the project's own word comes last
         if row.resource in limits:
             limits[row.resource] = row.hard_limit
