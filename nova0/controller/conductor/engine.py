@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
-from typing import Any, cast
+from typing import cast
 
 import gevent
 import peewee
@@ -20,7 +20,9 @@ from gevent.pool import Pool
 from nova0.controller.conductor import cancellation, instance_actions, kinds
 from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
 from nova0.controller.conductor.operation import AT_ONCE, FenceLost, Operation, OperationContext
+from nova0.controller.db.base_table import places
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.notifications import outbox
 from nova0.log import request as log_request
@@ -30,9 +32,20 @@ log = logging.getLogger(__name__)
 
 LOOK_S = 1.0  # how often the store is read for operations whose time has come
 CALM_LOOK_S = 10.0  # where none is unfinished: another controller's may be, whose process ends before it takes them up
+TAKEN_TOGETHER = 8  # they share a commit, and so do their steps
 RECORD_TRIES = 10  # of a step whose end the store refuses, though it takes others
 # written out, for an idle controller asks it again and again
 _ANY_LEFT = f"SELECT 1 FROM operation WHERE state IN {UNFINISHED} AND not_before < ? LIMIT 1"  # noqa: S608 - our words
+# This controller may take up nobody's, its own and its earlier runs', and those of others that are silent.
+_DUE = f"""
+    state IN {UNFINISHED} AND not_before <= ? AND uuid NOT IN {{}}
+    AND (owner IS NULL OR owner = ? OR substr(owner, 1, ?) = ? OR lease_until IS NULL OR lease_until < ?)
+    AND (supersedes OR NOT EXISTS (
+        SELECT 1 FROM operation other
+        WHERE other.subject = operation.subject AND other.id <> operation.id AND other.state IN {AT_WORK}
+    ))
+    ORDER BY not_before, id LIMIT {AT_ONCE}
+"""  # noqa: S608 - our words
 
 
 class Engine:
@@ -84,19 +97,23 @@ class Engine:
                 if self._under_way and time.monotonic() - checked > LOOK_S / 2:
                     checked = time.monotonic()
                     self._interrupt_ended()
-                due = self.context.store.read(self._due)
-                while due and len(self._pool) < AT_ONCE:
-                    if row := self._take(due.pop(0)):
-                        self._under_way[row.uuid] = None
-                        self._pool.spawn(self._drive, row)
-                    else:  # another conductor is a step ahead in this line, and would stay so
-                        due.reverse()
+                self._take_up(self.context.store.read(self._due))
                 calm = not self._under_way and self.context.store.read(_all_ended)
             except StoreUnavailable:  # the store has logged it, and says when it takes writes again
                 gevent.sleep(LOOK_S)
             except Exception:
                 log.exception("reading operations from the store failed; trying again")
                 gevent.sleep(LOOK_S)
+
+    def _take_up(self, due: list[OperationRow]) -> None:
+        while due and (count := min(TAKEN_TOGETHER, AT_ONCE - len(self._pool))) > 0:
+            some, due = due[:count], due[count:]
+            taken = self._take(some)
+            for row in taken:
+                self._under_way[row.uuid] = None
+                self._pool.spawn(self._drive, row)
+            if not taken:  # another conductor is a step ahead in this line, and would stay so
+                due.reverse()
 
     def _now(self) -> float:
         """By which waits and leases of operations go: not the clock of the day, which may jump."""
@@ -107,35 +124,11 @@ class Engine:
             OperationRow.owner == self.owner, OperationRow.uuid.in_(list(self._under_way))
         ).execute()
 
-    def _free(self, moment: float) -> Any:
-        """Which rows this controller may take up: nobody's, its own and its earlier runs', and those of others that
-        are silent."""
-        return (
-            (OperationRow.owner.is_null())
-            | (OperationRow.owner == self.owner)
-            | (OperationRow.owner.startswith(self.owner.rpartition("#")[0] + "#"))
-            | (OperationRow.lease_until.is_null())
-            | (OperationRow.lease_until < moment)
-        )
-
     def _due(self) -> list[OperationRow]:
         """What may be taken up now, and nothing else: those that never waited first, one for each subject."""
-        moment, other = self._now(), OperationRow.alias()
-        at_work = other.select(other.id).where(
-            other.subject == OperationRow.subject, other.id != OperationRow.id, other.state.in_(AT_WORK)
-        )
-        due = (
-            OperationRow.select()
-            .where(
-                OperationRow.state.in_(UNFINISHED),
-                OperationRow.not_before <= moment,
-                OperationRow.uuid.not_in(list(self._under_way)),
-                self._free(moment),
-                OperationRow.supersedes | ~peewee.fn.EXISTS(at_work),
-            )
-            .order_by(OperationRow.not_before, OperationRow.id)
-            .limit(AT_ONCE)
-        )
+        moment, ours = self._now(), self.owner.rpartition("#")[0] + "#"
+        taken = ["", *self._under_way]
+        due = OperationRow.where(_DUE.format(places(taken)), moment, *taken, self.owner, len(ours), ours, moment)
         first: dict[str, OperationRow] = {}
         for row in due:
             if row.supersedes or row.subject not in first:
@@ -143,39 +136,46 @@ class Engine:
         # One that supersedes may have to wait for one that was left at work.
         return [*first.values(), *(row for row in due if row.state in AT_WORK and first[row.subject] is not row)]
 
-    def _take(self, due: OperationRow) -> OperationRow | None:
-        """The row as it is once it is ours: a signal or a cancel may have changed it since it was read. An operation
-        that supersedes others ends them in the same transaction, and waits for one that has to go back first."""
-        moment, kind = self._now(), _kind(due)
-
-        def closure() -> tuple[OperationRow | None, list[str]]:
-            row = OperationRow.known("uuid", due.uuid)
-            if (row.fence, row.lease_until) != (due.fence, due.lease_until) or row.state not in UNFINISHED:
-                return None, []  # another controller has taken it, or is at work on it after all
-            first = row.supersedes and row.step is None and row.cancel is None
-            ended = kind.end_others(row) if kind and first else []
-            for uuid in ended:
-                if OperationRow.known("uuid", uuid).state in UNFINISHED:
-                    waits = {"state": "waiting", "waits_for": uuid, "not_before": NEVER, "owner": None}
-                    OperationRow.change({"uuid": row.uuid}, data={**row.data, "then": None}, **waits)
-                    return None, ended
-            if row.taken_at is None:
-                row.taken_at = moment
-                outbox.of_operation(row, "start")
-            row.fence, row.owner = row.fence + 1, self.owner
-            row.state = "undoing" if row.state == "undoing" else "running"
-            ours = {"owner": row.owner, "fence": row.fence, "state": row.state, "lease_until": moment + LEASE_S}
-            OperationRow.change({"uuid": row.uuid}, waits_for=None, taken_at=row.taken_at, **ours)
-            return row, ended
-
+    def _take(self, due: list[OperationRow]) -> list[OperationRow]:
+        """Those that have become ours, in one transaction. Where one of them is refused, each has its own."""
+        moment = self._now()
         try:
-            taken, ended = self.context.store.write(closure)
-        except peewee.IntegrityError:  # another is at work on its subject
-            return None
+            outcomes = self.context.store.write(lambda: [self._own(one, moment) for one in due])
+        except StoreUnavailable:
+            raise
+        except Exception as error:
+            if len(due) > 1:
+                return [row for one in due for row in self._take([one])]
+            if not isinstance(error, peewee.IntegrityError):  # else another is at work on its subject
+                log.exception("%s of %s cannot be taken up; trying again", due[0].kind, due[0].subject)
+            return []
+        ended = {uuid for _, several in outcomes for uuid in several}
         for uuid in ended:
             if operation := self._under_way.get(uuid):
                 operation.interrupt()
-        return taken
+        return [row for row, _ in outcomes if row is not None and row.uuid not in ended]  # those are read again
+
+    def _own(self, due: OperationRow, moment: float) -> tuple[OperationRow | None, list[str]]:
+        """In a transaction: the row as it is once it is ours (a signal or a cancel may have changed it since it was
+        read), and the uuids of those that it has superseded. It waits for one that has to go back first."""
+        row, kind = OperationRow.known("uuid", due.uuid), _kind(due)
+        if (row.fence, row.lease_until) != (due.fence, due.lease_until) or row.state not in UNFINISHED:
+            return None, []  # another controller has taken it, or is at work on it after all
+        first = row.supersedes and row.step is None and row.cancel is None
+        ended = kind.end_others(row) if kind and first else []
+        for uuid in ended:
+            if OperationRow.known("uuid", uuid).state in UNFINISHED:
+                waits = {"state": "waiting", "waits_for": uuid, "not_before": NEVER, "owner": None}
+                OperationRow.change({"uuid": row.uuid}, data={**row.data, "then": None}, **waits)
+                return None, ended
+        if row.taken_at is None:
+            row.taken_at = moment
+            outbox.of_operation(row, "start")
+        row.fence, row.owner = row.fence + 1, self.owner
+        row.state = "undoing" if row.state == "undoing" else "running"
+        ours = {"owner": row.owner, "fence": row.fence, "state": row.state, "lease_until": moment + LEASE_S}
+        OperationRow.change({"uuid": row.uuid}, waits_for=None, taken_at=row.taken_at, **ours)
+        return row, ended
 
     def _interrupt_ended(self) -> None:
         """Of what is under way here, that which was cancelled or superseded in the store, by whomever."""
@@ -231,4 +231,4 @@ def _kind(row: OperationRow) -> type[Operation] | None:
 
 def _all_ended() -> bool:
     """No operation is left for anybody, but for those that wait for a signal alone."""
-    return not list(OperationRow.raw(_ANY_LEFT, NEVER).tuples())
+    return not DATABASE.rows(_ANY_LEFT, (NEVER,))

@@ -79,7 +79,7 @@ def test_a_signal_that_was_accepted_wins_over_the_time_out(cloud, monkeypatch):
     take = engine._take
 
     def late_take(due):
-        if due.state == "waiting":
+        if any(one.state == "waiting" for one in due):
             accepted.append(confirm(cloud))
         return take(due)
 
