@@ -48,17 +48,16 @@ def test_no_more_than_some_looks_are_held(cloud, begun, monkeypatch):
     first.kill()
 
 
-def test_a_held_look_is_answered_though_there_is_no_room_for_more_connections(cloud, begun, monkeypatch):
+def test_a_held_look_is_answered_though_there_is_no_room_for_more_connections(cloud, compute, monkeypatch):
     monkeypatch.setattr(long_poll, "HOLD_S", 60.0)
     door = serve(make_app(cloud.services), "127.0.0.1", 0, per_address=2)
     first, *others = (Http(f"http://127.0.0.1:{door.port}", cloud.demo.token) for _ in range(4))
-    look = gevent.spawn(first.get, begun)
-    held = cloud.services.extras["long_poll"]._held
-    while begun.rpartition("/")[2] not in held.values():
-        gevent.sleep(0.01)
-    assert [other.get("/v2.1/flavors").status_code for other in others] == [200] * 3
-    assert not look.ready()
-    for one in list(held):
-        one.set()
+    with compute.held("define"):
+        server = compute.boot("soon", wait=False)
+        look = gevent.spawn(first.get, f"/v2.1/servers/{server}")
+        while server not in cloud.services.extras["long_poll"]._held.values():
+            gevent.sleep(0.01)
+        assert [other.get("/v2.1/flavors").status_code for other in others] == [200] * 3
+        assert not look.ready()
     assert look.get(timeout=5).status_code == 200
     door.stop(0.1)

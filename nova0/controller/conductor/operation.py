@@ -20,7 +20,7 @@ from nova0.controller.conductor.kinds import Kind
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.db.store import Store, StoreUnavailable
+from nova0.controller.db.store import Store, StoreUnavailable, Topic, notify
 from nova0.controller.hosts import debts
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.scheduler.scheduler import Scheduler
@@ -428,9 +428,10 @@ def record_fault(uuid: str, message: str, host: str | None, details: str = "", c
 
 def set_instance(uuid: str, **columns: Any) -> None:
     """In a transaction: change some columns of a server."""
-
     columns.setdefault("updated_at", now())
     InstanceRow.change({"uuid": uuid}, **columns)
+    if columns.get("task_state", "") is None:
+        notify(Topic.AT_REST, uuid)
 
 
 def finish_action(operation: Operation, error: str | None = None) -> None:

@@ -75,6 +75,7 @@ class Topic(Enum):
     WORK = "work"  # an operation is there, or can go on
     HOSTS = "hosts"  # a host's row or aggregates changed; with its name, or None for any
     NOTIFICATIONS = "notifications"  # the outbox has more
+    AT_REST = "at_rest"  # the task of a server has ended; with its uuid, or None for any
     IMAGES = "images"  # one was deleted, and its bytes are still there
 
 
