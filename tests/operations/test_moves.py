@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from nova0.config import CONF
-from nova0.controller.conductor import departure
+from nova0.controller.conductor import departure, operation
 from nova0.controller.hosts import debts
 from nova0.controller.scheduler.hosts import host_state_cache
 from nova0.host.operations import by_person, delete
@@ -277,3 +277,23 @@ def test_the_history_names_the_step_at_which_a_resize_failed(world, monkeypatch)
     assert world.rested(server)["status"] == "ACTIVE" and migration(world, server)["status"] == "error"
     action = world.request("GET", f"/v2.1/servers/{server}/os-instance-actions/{asked.request_id}").json()
     assert [one["event"] for one in action["instanceAction"]["events"] if one["result"] == "Error"] == ["export"]
+
+
+def test_nobody_joins_an_affinity_group_whose_only_member_is_between_two_hosts(world):
+    made = world.request("POST", "/v2.1/os-server-groups", {"server_group": {"name": "near", "policy": "affinity"}})
+    hints = {"os:scheduler_hints": {"group": made.json()["server_group"]["id"]}}
+    first = world.boot(host="lab1", **hints)
+    world.do(first, "migrate", {"host": "lab2"})
+    refused = world.rested(world.create(**hints).server)
+    assert refused["status"] == "ERROR" and f"{first} of its affinity group is moving" in refused["fault"]["message"]
+    world.do(first, "revertResize")
+    assert world.show(world.boot(**hints))[HOST] == "lab1" and used_mb(world) == {"lab1": 128}
+
+
+def test_a_source_that_hangs_while_it_cleans_up_holds_up_no_confirm(world, monkeypatch):
+    server = world.boot(host="lab1")
+    world.do(server, "migrate", {"host": "lab2"})
+    monkeypatch.setattr(operation, "HOST_TIMEOUT_S", 0.2)
+    with world.machines["lab1"].guests.locks.hold(server):
+        assert world.do(server, "confirmResize")["status"] == "ACTIVE"
+        assert {debt.host for debt in world.store.read(lambda: debts.of_server(server))} == {"lab1"}

@@ -13,6 +13,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
 from nova0.controller.scheduler.hosts.host_view import MOVE, Taken
 from nova0.controller.scheduler.request import Request
+from nova0.objects.errors import NoValidHost
 
 _TAKE = """
     UPDATE host
@@ -71,12 +72,19 @@ def _with_resources(host: str, wanted: dict[str, int]) -> dict[str, int]:
 
 def hold_to_group(request: Request, host: str) -> None:
     """The last word on a group's policy, beside the claim itself: members placed since the choice was made
-    are seen here. Raises ClaimLost."""
+    are seen here. Raises ClaimLost; NoValidHost while nobody knows where an affinity group will be."""
     group = request.group
     if group is None or request.forced_host:
         return
-    rows = ClaimRow.select(ClaimRow.host).where(ClaimRow.instance_uuid.in_(list(group.others(request.uuid))))
+    rows = ClaimRow.select(ClaimRow.host, ClaimRow.instance_uuid).where(
+        ClaimRow.instance_uuid.in_(list(group.others(request.uuid)))
+    )
     hosts = [row.host for row in rows]
+    if group.policy == "affinity" and len(set(hosts)) > 1 and len({row.instance_uuid for row in rows}) == 1:
+        raise NoValidHost(
+            f"No valid host was found. Server {rows[0].instance_uuid} of its affinity group is moving: try again when "
+            "that is confirmed or reverted"
+        )
     crowded = group.policy == "anti-affinity" and hosts.count(host) >= group.most_per_host
     apart = group.policy == "affinity" and bool(hosts) and host not in hosts
     if crowded or apart:
