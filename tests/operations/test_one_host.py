@@ -11,12 +11,14 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.scheduler.policies import policy
 from nova0.host.operations import interfaces
 from nova0.host.virt.fake import FAIL_KEY
 from nova0.objects import metadata
 from tests.api.compute_oracle import check
 from tests.operations.cases import CASES
 from tests.operations.client import HOST, until
+from tests.operations.world import CONTROLLER
 
 
 def posted(world, server, action, body, version):
@@ -225,7 +227,10 @@ def test_a_delete_stays_the_task_while_an_earlier_operation_goes_back(world):
 
 
 @pytest.mark.parametrize(("action", "field"), [("rebuild", "imageRef"), ("rescue", "rescue_image_ref")])
-def test_another_image_is_no_way_around_the_filters(world, action, field):
+@pytest.mark.parametrize("driver", ["FilterScheduler", "BaseScheduler", "MultiScheduler"])
+def test_another_image_is_no_way_around_the_filters(world, monkeypatch, action, field, driver):
+    scheduler = world.machines[CONTROLLER].scheduler
+    monkeypatch.setattr(scheduler, "driver", policy(driver, scheduler.driver.context))
     server = world.boot()
     asked = world.act(server, action, {field: world.new_image(**{"trait:CUSTOM_LICENSED": "required"})})
     assert world.rested(server)["OS-EXT-STS:power_state"] == 1 and "keeps that image off" in world.outcome(asked)[1]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from nova0.controller.scheduler.filter import Filter
@@ -44,6 +44,8 @@ class SchedulerContext:
 
 class Driver:
     """`schedule_METHOD(...)`, where a driver has it, answers that method; all others go to `schedule`."""
+
+    filters: Sequence[tuple[str, Filter]] = ()  # by name, where it chooses by some: a rebuild's image must pass them
 
     def __init__(self, context: SchedulerContext) -> None:
         self.context = context

@@ -132,7 +132,7 @@ class Scheduler:
     def check_image(self, host: str, request: Request) -> None:
         """Raises NoValidHost where a filter keeps that image off this host."""
         self.views()  # as of now
-        for name, one in getattr(self.driver, "filters", ()):
+        for name, one in self.driver.filters:
             if (
                 one.run_on_rebuild
                 and one.applies(request)

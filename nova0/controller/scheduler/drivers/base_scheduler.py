@@ -8,17 +8,17 @@ from nova0.controller.scheduler.drivers.abstract_scheduler import AbstractSchedu
 from nova0.controller.scheduler.drivers.filter_scheduler import FilterScheduler
 from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
-from nova0.controller.scheduler.selection import Trace
+from nova0.controller.scheduler.selection import Trace, filter_plain
 
 
 class BaseScheduler(AbstractScheduler):
     def __init__(self, context: Any) -> None:
         super().__init__(context)
-        self._filters = FilterScheduler(context)
+        self.filters = FilterScheduler(context).filters
         self._turn = 0
 
     def filter_hosts(self, request: Request, hosts: list[HostView]) -> list[HostView]:
-        return self._filters.filter_hosts(hosts, request, Trace(), named=False)
+        return filter_plain(hosts, request, list(self.filters), Trace(), named=False)
 
     def weigh_hosts(self, request: Request, hosts: list[HostView]) -> list[tuple[float, HostView]]:
         """The next host in turn costs least."""

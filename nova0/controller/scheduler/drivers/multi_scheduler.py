@@ -20,7 +20,7 @@ class MultiScheduler(Driver):
             "compute": policy(options.compute_scheduler_driver, context),
             "volume": policy(options.volume_scheduler_driver, context),
         }
-        self.filters = getattr(self.drivers["compute"], "filters", [])
+        self.filters = self.drivers["compute"].filters
 
     def schedule(self, request: Any, *, topic: str, method: str, count: int) -> list[str]:
         return dispatch(self.drivers.get(topic, self.drivers["compute"]), method, request, topic=topic, count=count)
