@@ -21,7 +21,7 @@ from nova0.controller.conductor.operation import OperationContext, raise_generat
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
-from nova0.controller.hosts import migrations, zones
+from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import PowerState, VmState
@@ -115,20 +115,14 @@ def _revert(row: InstanceRow, host: str) -> bool:
     held = ClaimRow.get_or_none(instance_uuid=uuid, purpose=claims.MOVE)
     if migration is None or held is None or held.host == host:
         return False
-    claims.swap(uuid)
+    migrations.arrive(row, held.host)
     claims.free(uuid, host)
-    networks.activate_binding(uuid, held.host)
     networks.drop_binding(uuid, host)
-    networks.activate(uuid)
     migrations.set_status(migration.uuid, "reverted")
     set_instance(
         uuid,
         vm_state=row.vm_state if row.vm_state == VmState.SOFT_DELETED else VmState.STOPPED,
         task_state=None,
-        power_state=PowerState.SHUTDOWN,
-        host=held.host,
-        node=held.host,
-        availability_zone=zones.zones_of_hosts().get(held.host, zones.default_zone()),
         **spec_columns(replace(row.spec, flavor=migration.old_flavor, disk=migration.old_disk)),
     )
     return True

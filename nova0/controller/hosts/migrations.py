@@ -10,15 +10,17 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import after_commit
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import debts, zones
 from nova0.controller.network import facade as networks
 from nova0.controller.quota import check as quota
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.objects.flavor import Flavor
+from nova0.objects.states import PowerState
 
 MOVING = ("accepted", "pre-migrating", "migrating", "post-migrating")
 UNCONFIRMED = ("finished", "confirming", "reverting")
@@ -41,6 +43,19 @@ def reserve(row: InstanceRow, flavor: Flavor) -> dict[str, Any]:
     vcpus, memory_mb = max(0, flavor.vcpus - row.vcpus), max(0, flavor.memory_mb - row.memory_mb)
     quota.more(row.project_id, {"cores": vcpus, "ram": memory_mb})
     return {"more_vcpus": vcpus, "more_memory_mb": memory_mb}
+
+
+def arrive(old: InstanceRow, host: str) -> None:
+    """The server is on the host that was claimed for its move, with its ports, and stopped. What it had on the one
+    before is held for the way back."""
+    claims.swap(old.uuid)
+    if host != old.host:
+        start_permission.withdraw(old.uuid)
+        instance_actions.happened_on(old.uuid, old.host)
+        networks.activate_binding(old.uuid, host)
+        networks.activate(old.uuid)
+    place = {"host": host, "node": host, "availability_zone": zones.zone_of(host)}
+    InstanceRow.change({"uuid": old.uuid}, power_state=PowerState.SHUTDOWN, updated_at=now(), **place)
 
 
 def leave(uuid: str, host: str, scheduler: Scheduler) -> None:

@@ -7,11 +7,10 @@ from contextlib import contextmanager
 
 from msgspec.structs import replace
 
-from nova0.controller.conductor import instance_actions, start_permission
-from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain, set_instance
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import debts, migrations, zones
+from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.boot import CLAIM_TRIES
 from nova0.controller.operations.replacement import Replacement
@@ -20,7 +19,6 @@ from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.errors import DriverError, NetworkError, NoSpace, NoValidHost
-from nova0.objects.states import PowerState
 
 
 class Move(Replacement):
@@ -113,14 +111,7 @@ class Move(Replacement):
             raise Failed(f"{target} has left the cluster")
         if HostRow.known("host", target).forced_down:
             raise Failed(f"{target} is forced down: see `openstack compute service list`")
-        claims.swap(self.uuid)
-        if target != old.host:
-            start_permission.withdraw(self.uuid)
-            instance_actions.happened_on(self.uuid, old.host)
-            networks.activate_binding(self.uuid, target)
-            networks.activate(self.uuid)
-        zone = zones.zones_of_hosts().get(target, zones.default_zone())
-        set_instance(self.uuid, host=target, node=target, availability_zone=zone, power_state=PowerState.SHUTDOWN)
+        migrations.arrive(old, target)
 
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)
