@@ -20,14 +20,15 @@ def run(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], action: 
     with the host's reason, or when interrupted."""
     path, progress = f"/servers/{server['id']}", Progress(quiet=args.json)
     try:
-        answer = cloud.ask(
-            "POST",
-            "compute",
-            f"{path}/action",
-            json={action: body},
-            headers=dict(_WITH_EVENTS),
-            within_s=_ANSWERED_WITHIN_S,
-        )
+        with servers.with_way_out(server):
+            answer = cloud.ask(
+                "POST",
+                "compute",
+                f"{path}/action",
+                json={action: body},
+                headers=dict(_WITH_EVENTS),
+                within_s=_ANSWERED_WITHIN_S,
+            )
         history = f"{path}/os-instance-actions/{answer.headers['X-Compute-Request-Id']}"
         while not args.no_wait:
             now = cloud.get("compute", path)["server"]

@@ -135,7 +135,8 @@ def _each(
 
 
 def _ask(cloud: Cloud, server: Server, action: str, how: Any = None) -> None:
-    cloud.post("compute", f"/servers/{server['id']}/action", {action: how})
+    with servers.with_way_out(server):
+        cloud.post("compute", f"/servers/{server['id']}/action", {action: how})
 
 
 def _rests(server: Server, status: str) -> bool:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from nova0.cli import near
@@ -14,6 +16,14 @@ POLL_S = 0.25
 FAKE_MARK = "] fake guest "  # in the first line on the console of one that a fake host pretends
 _ID = re.compile(r"[0-9a-fA-F]{8}-?([0-9a-fA-F]{4}-?){3}[0-9a-fA-F]{12}")
 READY_MARK = "nova0-tiny ready:"  # the tiny guest's console line; other guests are ready at their login prompt
+_WAYS_OUT = {
+    "VERIFY_RESIZE": ("resize --confirm", "resize --revert"),
+    "RESCUE": ("unrescue",),
+    "SHELVED": ("unshelve",),
+    "SHELVED_OFFLOADED": ("unshelve",),
+    "PAUSED": ("start",),
+    "SUSPENDED": ("start",),
+}
 
 
 def find(cloud: Cloud, name: str) -> dict[str, Any]:
@@ -117,3 +127,15 @@ def console(cloud: Cloud, server_id: str, lines: int | None = None) -> str:
         return text
     end = "\n" if text.endswith("\n") else ""
     return "\n".join(text.removesuffix("\n").split("\n")[-lines:]) + end
+
+
+@contextmanager
+def with_way_out(server: dict[str, Any]) -> Iterator[None]:
+    """Around the request for an action: where the server's state refuses it, the Failure says how to leave that."""
+    try:
+        yield
+    except Failure as failure:
+        if "vm_state" not in failure.message or server["status"] not in _WAYS_OUT:
+            raise
+        ways = " or ".join(f"`nova0 {verb} {typed(server['name'])}`" for verb in _WAYS_OUT[server["status"]])
+        raise Failure(f"{failure.message}. That state ends by {ways}", failure.code) from failure

@@ -20,6 +20,8 @@ DOMAIN = """<domain type="test" xmlns:test="http://libvirt.org/schemas/domain/te
 def test_a_server_is_changed_and_each_command_says_what_comes_next(lab):
     lab.run("launch", "tiny", "web")
     assert "`nova0 resize --confirm web`" in lab.run("resize", "web", "m1.small").stdout
+    for verb in ("rescue", "stop"):
+        assert "`nova0 resize --confirm web`" in lab.run(verb, "web", code=1).stderr
     assert lab.json("resize", "--revert", "web")["status"] == "ACTIVE"
     assert lab.json("resize", "web", "m1.small", "--confirm")["status"] == "ACTIVE"
     assert "can't shrink" in lab.run("resize", "web", "m1.tiny", code=1).stderr
@@ -36,6 +38,15 @@ def test_a_step_is_shown_while_it_lasts_and_its_failure_with_the_hosts_words(box
     one.run("launch", "tiny", "web")
     *steps, last = one.run("shelve", "web", code=1).stderr.splitlines()
     assert steps[-1].endswith("export") and "web is ACTIVE: shelve failed at export: lab8:" in last
+
+
+def test_destroy_takes_servers_that_a_delete_would_only_hide(box):
+    one = box("lab9")
+    one.up(NOVA0_RECLAIM_INSTANCE_INTERVAL="3600")
+    for name in ("hidden", "shown"):
+        one.run("launch", "tiny", name)
+    assert "openstack server restore" in one.run("rm", "hidden").stdout
+    assert "deleted: 2 of 2 servers" in one.run("destroy", "--yes").stdout
 
 
 def test_plans_and_tasks_are_listed(lab):
