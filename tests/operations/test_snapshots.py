@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
+from types import SimpleNamespace
 
 import pytest
 
 from nova0.controller.image import catalogue
+from nova0.host.operations import disks
 from nova0.mesh.errors import StreamBroken
 from nova0.mesh.streams import contents
 from tests.operations.cases import CASES, ready_for
@@ -144,3 +147,11 @@ def test_a_server_whose_image_is_gone_is_not_offloaded(world, option):
     world.store.write(lambda: catalogue.delete(image))
     world.refused(server, "shelveOffload", None, 409, "unshelve")
     assert world.do(server, "unshelve")["status"] == "ACTIVE"
+
+
+def test_a_copy_that_would_fill_its_host_is_not_begun(world, monkeypatch):
+    server = world.boot(host="lab1")
+    monkeypatch.setattr(disks, "shutil", SimpleNamespace(disk_usage=lambda path: SimpleNamespace(free=1)))
+    asked = world.act(server, "createImage", {"name": "large"})
+    assert world.rested(server)["status"] == "ACTIVE"
+    assert re.search("export: lab1: .*no room for a copy: free space", world.outcome(asked)[1])
