@@ -112,4 +112,4 @@ def set_metadata(uuid: str, context: RequestContext, metadata: dict[str, str]) -
 
 
 def _touch(row: InstanceRow, **columns: Any) -> None:
-    InstanceRow.update(updated_at=now(), **columns).where(InstanceRow.uuid == row.uuid).execute()
+    InstanceRow.change({"uuid": row.uuid}, updated_at=now(), **columns)

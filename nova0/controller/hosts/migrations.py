@@ -28,7 +28,7 @@ UNCONFIRMED = ("finished", "confirming", "reverting")
 
 def unconfirmed(uuid: str) -> MigrationRow | None:
     """The move that this server may still go back from."""
-    return MigrationRow.get_or_none(MigrationRow.instance_uuid == uuid, MigrationRow.status.in_(UNCONFIRMED))
+    return next(iter(MigrationRow.where(f"instance_uuid = ? AND status IN {UNCONFIRMED}", uuid)), None)
 
 
 def set_status(migration_uuid: str, status: str, was: tuple[str, ...] = MOVING + UNCONFIRMED, **columns: Any) -> None:
@@ -70,7 +70,7 @@ def leave(uuid: str, host: str, scheduler: Scheduler) -> None:
 
 def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:
     """The server ends: it will go back nowhere."""
-    for claim in list(ClaimRow.select().where(ClaimRow.instance_uuid == uuid, ClaimRow.purpose == claims.MOVE)):
+    for claim in ClaimRow.where("instance_uuid = ? AND purpose = ?", uuid, claims.MOVE):
         leave(uuid, claim.host, scheduler)
     if migration := unconfirmed(uuid):
         set_status(migration.uuid, "confirmed")

@@ -93,7 +93,7 @@ def hold_to_group(request: Request, host: str) -> None:
 
 def free(uuid: str, host: str | None = None, purpose: str | None = None) -> None:
     """Give back what the server holds: on all hosts, or on that one; for all purposes, or for that one. Idempotent."""
-    for held in list(ClaimRow.select().where(ClaimRow.instance_uuid == uuid)):
+    for held in ClaimRow.where("instance_uuid = ?", uuid):
         if host in (None, held.host) and purpose in (None, held.purpose):
             _free(held)
 
