@@ -28,7 +28,9 @@ def attack(world):
         run("one", "destroy", "--purge", "--force", "--yes")
 
     world.defer(end)
-    run("one", "up", "--fake", "--daemon", "--host", "one", "--port", str(world.free_port()))
+    up = run("one", "up", "--fake", "--daemon", "--host", "one", "--port", str(world.free_port()))
+    if up.returncode:
+        return False, up.stderr
     token = run("one", "token").stdout.split()[-1]
     seen, looks, done = set(), [0], threading.Event()
 

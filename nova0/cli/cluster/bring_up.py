@@ -50,7 +50,7 @@ def up(args: argparse.Namespace) -> int:
 
     assert processes
     host = host_names.settle(args.host, role, state_path, conf)
-    first_start.choose_ports(role, conf)
+    first_start.check_port(role)
     if "controller" in role.runs:
         first_start.ensure_cluster(state_path, host)
     return run(role, state_path, daemon=args.daemon, seeding=not args.no_seed, began=began)

@@ -15,8 +15,6 @@ from nova0.cli.machine import role as roles
 from nova0.cli.machine.mesh_door import ROOTS_STATE
 from nova0.cli.machine.role import Role
 
-DOOR_PORT = 7740  # where peers look for a door when they are told no port
-
 
 def role_of(args: argparse.Namespace, state_path: Path, conf: Any) -> Role:
     """The stored role, or a new controller's; what the command line says is put on top and stored."""
@@ -95,12 +93,10 @@ def _is_local(address: str) -> bool:
     return True
 
 
-def choose_ports(role: Role, conf: Any) -> None:
-    """Raise Failure before anything is made where the API's port is taken; another door where only that is."""
+def check_port(role: Role) -> None:
+    """Raise Failure before anything is made where the API's port is taken."""
     if "controller" not in role.runs:
         return
-    if not conf.mesh.door_port and "NOVA0_MESH__DOOR_PORT" not in role.environment and not is_free("", DOOR_PORT):
-        role.environment["NOVA0_MESH__DOOR_PORT"] = str(_any_free())
     listen = role.environment.get("NOVA0_API__OSAPI_LISTEN", "127.0.0.1")
     port = int(role.environment.get("NOVA0_API__OSAPI_LISTEN_PORT", "8774"))
     if not is_free(listen, port):
@@ -118,12 +114,6 @@ def is_free(listen: str, port: int) -> bool:
         except OSError:
             return False
     return True
-
-
-def _any_free() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        probe.bind(("", 0))
-        return int(probe.getsockname()[1])
 
 
 def ensure_cluster(state_path: Path, host: str) -> bool:

@@ -6,10 +6,12 @@ from __future__ import annotations
 
 import socket as sockets
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import zmq
 
+from nova0.mesh.errors import Busy
 from nova0.mesh.settings import MeshSettings
 from nova0.mesh.transport.addresses import remembered_ports
 from nova0.mesh.transport.door import Door, bind, bracket
@@ -30,7 +32,7 @@ class Listeners:
         stream: Socket,
         open_door: Callable[[int], Door],
     ) -> None:
-        """Binds them all; `open_door(port)` with 0 for any. Raises Busy when the door's is taken."""
+        """Binds them all; `open_door(port)` with 0 for any. Raises Busy when a door_port that is set is taken."""
         s = self._settings = settings
         self._sockets = [rpc, pub, inbox, None, stream]
         before = remembered_ports(Path(s.state_dir), s.process)
@@ -39,7 +41,7 @@ class Listeners:
             if socket is not None:
                 port = before[index] if _free(s.listen, before[index]) else 0
                 self.ports[index] = bind(socket, s.listen, port, "the mesh")
-        self.door = open_door(s.door_port or (before[3] if _free(s.listen, before[3]) else 0))
+        self.door = open_door(s.door_port) if s.door_port else _first_free(open_door, before[3], s.usual_door_port)
         self.ports[3] = self.door.port
         self._write()
 
@@ -62,6 +64,14 @@ class Listeners:
     def _write(self) -> None:
         path = Path(self._settings.state_dir) / f"ports.{self._settings.process}"
         keys.write_public(path, " ".join(map(str, self.ports)).encode())
+
+
+def _first_free(open_door: Callable[[int], Door], *ports: int) -> Door:
+    """Else any. Only binding tells: another cloud may start on this machine at the same moment."""
+    for port in filter(None, ports):
+        with suppress(Busy):
+            return open_door(port)
+    return open_door(0)
 
 
 def _free(listen: str, port: int) -> bool:

@@ -16,6 +16,7 @@ import sys
 import time
 from pathlib import Path
 
+import gevent
 import pytest
 
 pytestmark = pytest.mark.slow
@@ -45,7 +46,7 @@ class Box:
             "NOVA0_STATE_PATH": str(self.state),
             "NOVA0_MESH__MDNS": "false",  # clusters of other tests are none of ours; tokens carry addresses
             "NOVA0_MY_IP": "127.0.0.1",
-            "NOVA0_MESH__DOOR_PORT": str(free_port()),  # the usual one may be another test's by the time it is bound
+            "NOVA0_MESH__DOOR_PORT": str(free_port()),  # the usual one may be another test's by its next start
         }
         self.clouds = folder / "home/.config/openstack/clouds.yaml"
 
@@ -464,3 +465,13 @@ def test_a_second_box_is_evicted_by_an_operator_and_comes_back_with_a_new_key(bo
     assert [(row["name"], row["state"]) for row in first.json("operator", "list")] == [("ann", "may act")]
     assert first.run("operator", "revoke", "ann", "--yes").stdout == "ann is no operator any more\n"
     assert [(row["name"], row["state"]) for row in first.json("operator", "list")] == [("ann", "revoked")]
+
+
+def test_clouds_that_come_up_at_the_same_moment_each_get_a_door(box):
+    """As the jobs of one CI machine do."""
+    boxes = [box(f"job{number}") for number in range(3)]
+    for one in boxes:
+        del one.environment["NOVA0_MESH__DOOR_PORT"]
+    for up in gevent.joinall([gevent.spawn(one.up) for one in boxes]):
+        up.get()
+    assert len({json.loads((one.state / "run/controller.json").read_text())["door_port"] for one in boxes}) == 3
