@@ -9,6 +9,7 @@ import gevent
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from msgspec.structs import replace
 
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.scheduler.policies import policy
@@ -231,9 +232,8 @@ def test_a_delete_stays_the_task_while_an_earlier_operation_goes_back(world):
 def test_another_image_is_no_way_around_the_filters(world, monkeypatch, action, field, driver):
     scheduler = world.machines[CONTROLLER].scheduler
     monkeypatch.setattr(scheduler, "driver", policy(driver, scheduler.driver.context))
-    server = world.boot()
-    asked = world.act(server, action, {field: world.new_image(**{"trait:CUSTOM_LICENSED": "required"})})
-    assert world.rested(server)["OS-EXT-STS:power_state"] == 1 and "keeps that image off" in world.outcome(asked)[1]
+    image = world.new_image(**{"trait:CUSTOM_LICENSED": "required"})
+    world.refused(world.boot(), action, {field: image}, 400, "keeps that image off")
 
 
 def test_a_rescue_is_no_way_to_a_larger_disk(world):
@@ -283,3 +283,11 @@ def test_a_project_is_deleted_right_after_its_server(world):
         deleted = gevent.spawn(world.request, "DELETE", f"/identity/v3/projects/{user.project_id}")
         deleted.join(0.3)
     assert deleted.get().status_code == 204
+
+
+def test_injected_network_info_reaches_the_host(world):
+    server = world.boot(host="lab1")
+    record = world.machines["lab1"].records.get(server)
+    record.instance = replace(record.instance, ports=[])
+    assert world.request("POST", f"/v2.1/servers/{server}/action", {"injectNetworkInfo": None}).status_code == 202
+    until(lambda: world.record(server).ports)

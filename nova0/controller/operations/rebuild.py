@@ -21,7 +21,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
-from nova0.controller.operations.replacement import Replacement
+from nova0.controller.operations.replacement import IMAGE_PASSED, Replacement
 from nova0.controller.operations.staged import new_disk_id
 from nova0.controller.quota import check as quota
 from nova0.objects import numa
@@ -55,8 +55,8 @@ def _answer(request: Request, operation: OperationRow) -> Answer:
 
 class Rebuild(Replacement):
     kind = "rebuild"
-    steps = ("begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
-    actions = (ServerAction(name="rebuild", task=REBUILD, body=schemas.REBUILD, answer=_answer),)
+    steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
+    actions = (ServerAction(name="rebuild", task=REBUILD, body=schemas.REBUILD, answer=_answer, awaited=IMAGE_PASSED),)
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
@@ -109,7 +109,7 @@ class Rebuild(Replacement):
 
     def gave_up(self, error: Exception) -> Commit:
         """ERROR, as in Nova: clients take ACTIVE for a rebuild that worked."""
-        if self.row.past_return or self.row.cancel:
+        if self.row.past_return or self.row.cancel or self.step == "check_image":
             return super().gave_up(error)
 
         def commit() -> None:

@@ -12,6 +12,7 @@ import msgspec
 
 from nova0.controller.compute import server_actions
 from nova0.controller.conductor.instance_view import plan
+from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.operations.staged import StagedOperation
@@ -22,6 +23,8 @@ from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import VmState
+
+IMAGE_PASSED = Awaited(status=400, until="image_passed")
 
 
 class Replacement(StagedOperation):
@@ -64,13 +67,21 @@ class Replacement(StagedOperation):
 
         return self.context.store.read(closure)
 
+    def check_image(self) -> Done:
+        """Before `begin`, and before the request is answered: another image must pass the scheduler's filters."""
+        row, host = self.placed()
+        request = self.context.store.read(lambda: Request.of(row))
+        self.changes(row, self.data)
+        image = row.spec.rescue.image if row.spec.rescue else row.spec.image
+        if image != request.image:
+            self.context.scheduler.check_image(host, msgspec.structs.replace(request, image=image))
+        self.data[IMAGE_PASSED.until] = True
+        return Done()
+
     def fetch_image(self) -> Done:
         """While the old guest still runs."""
         instance = self.planned()[0]
         image = instance.rescue.image if instance.rescue else instance.image
-        request = self.context.store.read(lambda: Request.of(InstanceRow.known("uuid", self.uuid)))
-        if image != request.image:
-            self.context.scheduler.check_image(self.target, msgspec.structs.replace(request, image=image))
         self.ask(self.target, "cache_image", image, on_progress=self.progress)
         return Done()
 

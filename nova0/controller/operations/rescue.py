@@ -15,7 +15,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.operations.replacement import Replacement
+from nova0.controller.operations.replacement import IMAGE_PASSED, Replacement
 from nova0.controller.operations.staged import new_disk_id
 from nova0.objects.states import TaskState, VmState
 
@@ -36,8 +36,8 @@ def _answer(request: Request, operation: OperationRow) -> dict[str, Any]:
 
 class Rescue(Replacement):
     kind = "rescue"
-    steps = ("begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
-    actions = (ServerAction(name="rescue", task=RESCUE, body=_BODY, success=200, answer=_answer),)
+    steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
+    actions = (ServerAction(name="rescue", task=RESCUE, body=_BODY, success=200, answer=_answer, awaited=IMAGE_PASSED),)
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:

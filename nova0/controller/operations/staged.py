@@ -42,7 +42,9 @@ def new_disk_id() -> str:
 
 
 class StagedOperation(Operation):
-    """`steps` go from `begin` to `finish`. In `data`: `source`, the host it was on at the beginning; `ran`, whether its
+    """No step before `begin` changes anything; the last is `finish`.
+
+    In `data`: `source`, the host it was on at the beginning; `ran`, whether its
     guest was meant to run; `disk`, the id of the disk or copy that this operation makes, if any."""
 
     undo: ClassVar[dict[str, str]] = {"begin": "roll_back", "power_off": "note_restart"}
