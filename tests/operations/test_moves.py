@@ -9,7 +9,7 @@ from nova0.controller.conductor import departure, operation
 from nova0.controller.hosts import debts
 from nova0.controller.scheduler.hosts import host_state_cache
 from nova0.host.operations import by_person, delete
-from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, StartRefused
+from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NetworkError, NoSpace, StartRefused
 from nova0.rpcapi.conductor import ConductorAPI
 from tests.api.compute_oracle import check
 from tests.operations.cases import CASES, ready_for
@@ -297,3 +297,34 @@ def test_a_source_that_hangs_while_it_cleans_up_holds_up_no_confirm(world, monke
     with world.machines["lab1"].guests.locks.hold(server):
         assert world.do(server, "confirmResize")["status"] == "ACTIVE"
         assert {debt.host for debt in world.store.read(lambda: debts.of_server(server))} == {"lab1"}
+
+
+@pytest.mark.parametrize(
+    ("case", "call", "error", "weighs"),
+    [
+        ("rescue", "redefine", NetworkError, 1),
+        ("snapshot", "export_disk", NoSpace, 1),
+        ("suspend", "suspend", DriverError, 1),
+        ("snapshot", "export_disk", DriverError, 0),  # a guest that can't be quiesced
+        ("password", "set_admin_password", DriverError, 0),
+    ],
+)
+def test_a_hosts_own_faults_weigh_against_it_and_disable_nothing(world, case, call, error, weighs):
+    def fails(*point):
+        if point[:2] == ("before", call):
+            raise error("lab1: it can't")
+
+    server, world.on_point = world.boot(host="lab1"), fails
+    asked = CASES[case].ask(world, server)
+    assert world.rested(server)["status"] == "ACTIVE" and "lab1: it can't" in world.outcome(asked)[1]
+    [view] = [view for view in world.machines[CONTROLLER].scheduler.views() if view.host == "lab1"]
+    assert (view.failed_builds, view.enabled) == (weighs, True)
+
+
+def test_a_hint_holds_for_a_resize_and_an_unshelve(world):
+    server = world.boot(host="lab1", **{"os:scheduler_hints": {"different_host": [world.boot(host="lab2")]}})
+    world.only("lab2")
+    world.refused(server, "resize", {"flavorRef": world.flavors[1]}, 400, "DifferentHost")
+    world.do(server, "shelve")
+    asked = world.act(server, "unshelve")
+    assert world.rested(server)["status"] == "SHELVED_OFFLOADED" and "DifferentHost" in world.outcome(asked)[1]

@@ -23,6 +23,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import Store, StoreUnavailable, Topic, notify
 from nova0.controller.hosts import debts
 from nova0.controller.hosts.liveness import HostLiveness
+from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments, Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, Unreachable
@@ -328,8 +329,13 @@ class Operation(Kind, ABC):
         Raises HostSilent when it is down or stays silent; an outcome that was lost in a crash of the
         host is asked under a new id (every method here is idempotent on the host), NEW_ID_TRIES times. Other
         errors are the host's own. HostHasEnough and Interrupted are the engine's to catch."""
-        with self._asking(host):
-            return self._ask(host, method, args, on_progress=on_progress, timeout_s=timeout_s)
+        try:
+            with self._asking(host):
+                return self._ask(host, method, args, on_progress=on_progress, timeout_s=timeout_s)
+        except MeshError as error:
+            if is_own_fault(method, error):
+                self.context.scheduler.failed(host)
+            raise
 
     @contextlib.contextmanager
     def _asking(self, host: str) -> Iterator[None]:

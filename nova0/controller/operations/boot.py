@@ -38,6 +38,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.store import after_commit
 from nova0.controller.hosts.fitting import REFUSED
+from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.network import facade as networks
 from nova0.controller.notifications import payloads
 from nova0.controller.scheduler.hosts import claims
@@ -281,7 +282,7 @@ class Boot(Operation):
         tried = [*self.data.get("tried", []), row.host]
         self.data |= {"reasons": reasons, "tried": tried}
         log.warning("%s of %s on %s: %s", self.kind, self.uuid, row.host, error.message)
-        if not isinstance(error, ImageUnusable):
+        if not isinstance(error, ImageUnusable) and not is_own_fault(self.step, error):  # `ask` has counted those
             self.context.scheduler.failed(str(row.host))
         if len(tried) >= CONF.scheduler.max_attempts or row.spec.forced_host:
             raise Failed("; ".join(reasons))

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 from msgspec.structs import replace
 
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
@@ -18,7 +15,7 @@ from nova0.controller.operations.staged import TRANSFER_TIMEOUT_S
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import FileIncomplete
-from nova0.objects.errors import DriverError, NetworkError, NoSpace, NoValidHost
+from nova0.objects.errors import NoValidHost
 
 
 class Move(Replacement):
@@ -79,30 +76,21 @@ class Move(Replacement):
         """The target fetches the copy by a stream, block by block, each checked."""
         try:
             offer = None if self.target == self.data["source"] else self.offered(self.target)
-            with self._weighing_against_target():
-                self.ask(
-                    self.target,
-                    "receive_disk",
-                    self.planned()[0],
-                    self.data["format"],
-                    offer,
-                    on_progress=self.progress,
-                    timeout_s=TRANSFER_TIMEOUT_S,
-                )
+            self.ask(
+                self.target,
+                "receive_disk",
+                self.planned()[0],
+                self.data["format"],
+                offer,
+                on_progress=self.progress,
+                timeout_s=TRANSFER_TIMEOUT_S,
+            )
         except (HostSilent, FileIncomplete) as error:
             return self.again(error)
         return Done(commit=self.transferred)
 
     def transferred(self) -> None:
         """In the transaction that ends `transfer`."""
-
-    def define(self) -> Done:
-        with self._weighing_against_target():
-            return super().define()
-
-    def start(self) -> Done:
-        with self._weighing_against_target():
-            return super().start()
 
     def switched(self, old: InstanceRow) -> None:
         """Claim, ports and the right to start are the target's."""
@@ -119,11 +107,3 @@ class Move(Replacement):
             if self.target != row.host:
                 debts.owe(self.target, "drop_disk", self.uuid, row.generation, self.data["disk"])
             migrations.leave(self.uuid, self.target, self.context.scheduler)
-
-    @contextmanager
-    def _weighing_against_target(self) -> Iterator[None]:
-        try:
-            yield
-        except (DriverError, NetworkError, NoSpace):
-            self.context.scheduler.failed(self.target)
-            raise

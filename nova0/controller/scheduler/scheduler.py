@@ -164,7 +164,7 @@ class Scheduler:
         self.host_states.built(uuid)
 
     def failed(self, host: str) -> None:
-        """A build failed on `host`."""
+        """A build failed on `host`, or it had a fault of its own."""
         self.host_states.failed(host)
 
     def stale(self, host: str | None = None) -> None:
