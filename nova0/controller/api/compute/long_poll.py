@@ -17,6 +17,7 @@ from nova0.controller.db.store import Store, Topic
 from nova0.native import Mailbox
 
 HOLD_S = 2.0  # after an operation was recorded; what takes longer is not waited for
+LOOK_S = 0.25  # of a task that another process ends, nobody here is told
 MOST = 64  # looks held at once; others are answered as things stand
 
 
@@ -38,7 +39,8 @@ class LongPoll:
         rested, until = Event(), time.monotonic() + left
         self._held[rested] = server
         try:
-            while self._store.read(lambda: _busy(server)) and rested.wait(max(0.0, until - time.monotonic())):
+            while (left := until - time.monotonic()) > 0 and self._store.read(lambda: _busy(server)):
+                rested.wait(min(left, LOOK_S))
                 rested.clear()
         finally:
             del self._held[rested]
