@@ -1,7 +1,7 @@
 """Runs a short program to its end, without a fork.
 
 gevent's `subprocess` copies the whole process for each, which holds the loop for longer than `ip` takes to run, and a
-boot runs twenty. Only the calling greenlet waits where gevent's patches are on.
+boot runs twenty. Only the calling greenlet waits where gevent's patches are on. Not for native threads.
 """
 
 from __future__ import annotations

@@ -6,6 +6,7 @@ import dataclasses
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import copy_context
 from pathlib import Path
 
 import gevent
@@ -56,15 +57,18 @@ def _make(
 ) -> None:
     disks = _fetch_images(guests, instance, progress, from_image)
     progress({"stage": "network", "percent": 0})
-    plugging = gevent.spawn(wrap_errors(Exception, _plug), guests, instance, networks)  # a definition needs no tap
-    try:
+    plugging = gevent.spawn(copy_context().run, wrap_errors(Exception, _plug), guests, instance, networks)
+    try:  # meanwhile: a definition needs no tap
         guests.check(instance.uuid, instance.generation)
         progress({"stage": "disk", "percent": 0})
         disks = _write_config_drive(guests, instance, disks)
         progress({"stage": "define", "percent": 0})
         guests.driver.define(instance, disks)
     finally:
-        error = plugging.get()  # under the instance's lock: a delete finds all that it made
+        try:
+            error = plugging.get()
+        finally:
+            plugging.kill()  # it ends under the instance's lock, so a delete finds all that it made
     if error is not None:
         raise error
     crash_point("host.prepare.defined")
