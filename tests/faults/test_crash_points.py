@@ -10,6 +10,7 @@ import gevent
 import pytest
 
 from nova0.controller.conductor import kinds
+from nova0.host.virt.fake import FAIL_KEY
 from tests.faults.processes import Cloud
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS, ready_for
@@ -27,14 +28,15 @@ NAMES = [
 class Processes(Client):
     pause_s, timeout_s = 0.03, 270.0
 
-    def __init__(self, cloud: Cloud) -> None:
+    def __init__(self, cloud: Cloud, fails: str = "") -> None:
         super().__init__()
+        self._metadata = {FAIL_KEY: fails} if fails else {}
         self.url, self.session, self.image, self.network = cloud.url, cloud.session, cloud.image, cloud.network
         self.store_location, self.controller_dir = cloud.store, cloud.controller.state
         self.host_dirs = {host.host: host.state for host in cloud.hosts}
 
     def create(self, **more):
-        return super().create(host="lab1", **more)
+        return super().create(host="lab1", metadata=self._metadata, **more)
 
     def act(self, server, action, body=None):
         return super().act(server, action, {"host": "lab1"} if action == "unshelve" else body)
@@ -50,9 +52,10 @@ def cloud(tmp_path_factory):
         made.stop()
 
 
-def crashed(cloud, process, name, point):
-    """The state of the operation at its end; where it is done, the server is as its case says."""
-    client, case = Processes(cloud), CASES[name]
+def crashed(cloud, process, name, point, fails=""):
+    """The state of the operation at its end; where it is done, the server is as its case says. `fails`: what the
+    fake driver is to fail at."""
+    client, case = Processes(cloud, fails), CASES[name]
     try:
         server = ready_for(client, case)
         process.end()
@@ -68,6 +71,7 @@ def crashed(cloud, process, name, point):
             "SELECT state, subject FROM operation WHERE kind = ? ORDER BY id DESC LIMIT 1", case.kind
         )
         assert state != "done" or client.show(server)["status"] == case.ends, point
+        assert not fails or client.show(server)["status"] == "ACTIVE", point
         return state
     finally:
         client.clear()
@@ -87,3 +91,12 @@ def test_the_controller_crashes(cloud, name):
 def test_its_host_crashes(cloud, name):
     point = random.Random(f"{SEED} {name}").choice(("mesh.intent.written", "mesh.answer.before", "mesh.answer.after"))
     crashed(cloud, cloud.hosts[0], name, point)
+
+
+@pytest.mark.once
+@pytest.mark.covers("S030", "S216")
+@pytest.mark.parametrize("name", ["shelve", "migrate"])
+def test_the_controller_crashes_on_the_way_back(cloud, name):
+    rng = random.Random(f"{SEED} {name}")
+    point = f"{name}.{rng.choice(('begin', 'power_off'))}.undo.{rng.choice(('begun', 'done', 'committed'))}"
+    assert crashed(cloud, cloud.controller, name, point, fails="export_disk") == "failed", point

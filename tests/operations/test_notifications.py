@@ -13,6 +13,7 @@ from nova0.controller.notifications import outbox
 from nova0.host.virt.fake import FAIL_KEY
 from nova0.rpcapi.notifications import NotificationsAPI
 from tests.operations import checker
+from tests.operations.cases import CASES
 from tests.operations.client import until
 
 PATH, DATA = "/nova0/v1/events", "nova_object.data"
@@ -86,3 +87,25 @@ def test_they_are_cast_in_order(world):
     server = world.boot()
     until(lambda: (server, "instance.create.end") in received.values())
     assert list(received) == list(range(min(received), max(received) + 1))
+
+
+def test_names_and_payloads_are_novas(world, option):
+    option("shelved_offload_time", -1)
+    names = {
+        "stop": "power_off", "start": "power_on", "rebuild": "rebuild", "rescue": "rescue", "unrescue": "unrescue",
+        "attach": "interface_attach", "detach": "interface_detach", "snapshot": "snapshot", "shelve": "shelve",
+        "offload": "shelve_offload", "unshelve": "unshelve", "migrate": "resize", "revert": "resize_revert",
+        "resize": "resize", "confirm": "resize_confirm", "delete": "delete",
+    }  # fmt: skip
+    server, payloads, answers = world.boot(), {}, {}
+    for case, name in names.items():
+        last = world.store.read(outbox.kept)[1]
+        answers[case] = CASES[case].ask(world, server).body
+        world.wait_idle()
+        (_, start), (_, end) = events(world.request("GET", f"{PATH}?follow=false&after={last}"))
+        assert (start["event_type"], end["event_type"]) == (f"instance.{name}.start", f"instance.{name}.end")
+        own = case.title() if case in ("rebuild", "rescue", "snapshot") else ""
+        assert end["payload"]["nova_object.name"] == f"InstanceAction{own}Payload"
+        payloads[case] = end["payload"][DATA]
+    assert payloads["rescue"]["rescue_image_ref"] == world.image
+    assert payloads["snapshot"]["snapshot_image_id"] == answers["snapshot"]["image_id"]

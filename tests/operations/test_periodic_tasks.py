@@ -6,6 +6,7 @@ import json
 
 import pytest
 from msgspec.structs import replace
+from nova0.agents.compute import ComputeAgent
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
@@ -114,3 +115,14 @@ def test_the_audit_notifies_each_server_of_a_period_once(world, option, monkeypa
     period = f"start={payloads.moment(launched)[:-1]}&end={payloads.moment(now() + 5)[:-1]}"
     used = world.request("GET", f"/v2.1/os-simple-tenant-usage/{world.project}?{period}").json()["tenant_usage"]
     assert old[0] in [one["instance_id"] for one in used["server_usages"] if one["ended_at"]]
+
+
+def test_a_delete_that_was_cut_short_on_its_host_is_finished_there(world):
+    server, machine = world.boot(host="lab1"), world.machines["lab1"]
+    with world.held("delete") as reached:
+        world.act(server, "forceDelete")
+        reached()
+        machine.records.add_tombstone(server, machine.records.highest(server) + 1)
+        assert server in world.guests("lab1")
+        ComputeAgent(machine).run_pending_deletes()
+        assert server not in world.guests("lab1")

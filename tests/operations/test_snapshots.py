@@ -155,3 +155,15 @@ def test_a_copy_that_would_fill_its_host_is_not_begun(world, monkeypatch):
     asked = world.act(server, "createImage", {"name": "large"})
     assert world.rested(server)["status"] == "ACTIVE"
     assert re.search("export: lab1: .*no room for a copy: free space", world.outcome(asked)[1])
+
+
+def test_a_weekly_plan_of_one_server(world):
+    server, path = world.boot(), "/nova0/v1/backup-plans"
+    world.boot()
+    made = world.request("POST", path, {"backup_plan": {"server_id": server, "period": "weekly", "rotation": 3}})
+    for days, backups in ((0, 1), (6, 1), (1, 2)):
+        world.later(days * 86_400)
+        world.conductor.run_backup_plans()
+        world.wait_idle()
+        assert [image["instance_uuid"] for image in images(world)] == [server] * backups
+    assert world.request("DELETE", f"{path}/{made.json()['backup_plan']['id']}").status_code == 204

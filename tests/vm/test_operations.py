@@ -204,12 +204,17 @@ def test_it_is_shelved_and_comes_back(real, server):
 
 @pytest.mark.covers("S290")
 def test_a_domain_that_somebody_removed_comes_back_by_a_hard_reboot_and_its_disk_can_be_imported(real, server):
-    host = real.do(server, "os-stop")[HOST]
+    real.nova0("ssh", "one", "poweroff", check=False)
+    until(lambda: real.show(server)["status"] == "SHUTOFF", "it has stopped from inside", pause_s=0.2)
+    host = real.rested(server)[HOST]
+    snapshot = real.act(server, "createImage", {"name": "stopped"}).body["image_id"]
+    real.wait_idle()
     with real.libvirt(host) as connection:
         connection.lookupByUUIDString(server).undefine()
     [disk] = real.host_dirs[host].glob(f"instances/{server}/*.qcow2")
     image = json.loads(real.nova0("import", str(disk), "three", "--flavor", "large", "--yes", "--json"))["image_id"]
-    subprocess.run(["qemu-img", "compare", "-q", disk, real.controller_dir / "images" / image], check=True)
+    for copy in (image, snapshot):
+        subprocess.run(["qemu-img", "compare", "-q", disk, real.controller_dir / "images" / copy], check=True)
     real.nova0("rm", "three")
     real.nova0("restart", "--hard", "one")
     assert real.ssh("cat /root/data") == "precious"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -55,7 +56,11 @@ def test_plans_and_tasks_are_listed(lab):
     lab.run("backup-plan", "rm", plan)
     assert lab.json("backup-plan") == []
     spacings = {task["name"]: task["every_s"] for task in lab.json("agents", "tasks")}
-    assert (spacings["poll_shelved_instances"], spacings["run_image_cache_manager_pass"]) == (3600, 2400)
+    table = re.findall(
+        r"^\| (`.*`) \| ([0-9]+) s ", (Path(__file__).parents[3] / "docs/operations.md").read_text(), re.M
+    )
+    documented = {name.strip("`"): int(every_s) for names, every_s in table for name in names.split(", ")}
+    assert len(documented) > 10 and documented.items() <= spacings.items()
     lab.wait(lambda: re.search(r"s ago +[0-9.]+ ms +(ok|off)", lab.run("agents", "tasks").stdout))
 
 
@@ -74,3 +79,4 @@ def test_a_domain_is_imported_as_a_copy_after_a_question(lab, tmp_path):
     assert str(base) in question and "m1.medium" in question
     assert lab.run(*words, "off", "wiki", "--yes").stdout.startswith("wiki runs at ")
     assert disk.read_bytes() == before
+    assert lab.run("import", str(base), "plain", "--yes").stdout.startswith("plain runs at ")

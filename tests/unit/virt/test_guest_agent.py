@@ -28,13 +28,13 @@ def copy(monkeypatch, tmp_path):
     monkeypatch.setattr(backup, "LOOK_S", 0)
     monkeypatch.setattr(backup.copies, "make_empty", lambda *_: None)
 
-    def copied(thaws):
+    def copied(thaws, must_quiesce=False):
         domain = MagicMock()
         domain.XMLDesc.return_value = f"<target name='{guest_xml.AGENT_CHANNEL}' state='connected'/>"
         domain.jobInfo.return_value = [libvirt.VIR_DOMAIN_JOB_NONE]
         domain.jobStats.return_value = {"type": libvirt.VIR_DOMAIN_JOB_COMPLETED}
         domain.fsFreeze.side_effect, domain.fsThaw.side_effect = Silent(""), thaws
-        backup.copy(lambda work: work(domain), nullcontext(), tmp_path / "copy", None, False, lambda: None)
+        backup.copy(lambda work: work(domain), nullcontext(), tmp_path / "copy", None, must_quiesce, lambda: None)
         return domain.fsThaw.call_count
 
     return copied
@@ -47,6 +47,11 @@ def test_a_guest_that_freezes_late_is_thawed_when_it_answers_again(copy):
 def test_of_one_that_never_answers_its_user_learns_what_to_do(copy):
     with pytest.raises(DriverError, match="may have frozen its file systems: reboot"):
         copy(Silent(""))
+
+
+def test_an_image_that_requires_quiescing_is_not_copied_without(copy):
+    with pytest.raises(DriverError, match="os_require_quiesce"):
+        copy([0, 0], must_quiesce=True)
 
 
 def test_silent_agents_leave_libvirtd_room_for_others(monkeypatch, tmp_path):
