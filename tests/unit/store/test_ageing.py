@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sqlite3
 import time
 from pathlib import Path
@@ -185,7 +186,11 @@ def test_ten_thousand_go_in_pieces_that_keep_nobody_waiting_and_the_file_shrinks
         def write(closure):
             return store.write(lambda: one(closure))
 
-    removed = ageing.Purge(time.time() - 90 * DAY_S).run(Timed)
+    gc.freeze()  # as a controller does: one look through all that other tests have left takes longer than the bound
+    try:
+        removed = ageing.Purge(time.time() - 90 * DAY_S).run(Timed)
+    finally:
+        gc.unfreeze()
     ageing.give_back(store)
     assert removed["servers"] == 10_000 and removed.total() == 50_000
     assert longest < 0.25, f"{longest:.3f} s of processor time in one transaction"
