@@ -13,6 +13,7 @@ from typing import Any
 import gevent
 import requests
 
+from nova0.controller.db.operation_tables import UNFINISHED
 from tests import stores
 
 HOST = "OS-EXT-SRV-ATTR:host"
@@ -112,7 +113,7 @@ class Client:
         return self.show(server)
 
     def unfinished(self) -> list[Any]:
-        return self.sql("SELECT kind, state, step, subject FROM operation WHERE finished_at IS NULL")
+        return self.sql(f"SELECT kind, state, step, subject FROM operation WHERE state IN {UNFINISHED}")
 
     def wait_idle(self) -> None:
         until(lambda: not self.unfinished(), self.unfinished, self.timeout_s, self.pause_s)
