@@ -153,6 +153,33 @@ def test_an_interface_comes_and_goes_while_it_runs(real, server):
     checker.settle(real)
 
 
+def test_a_port_that_comes_back_before_its_guest_has_let_go_of_it_works(real, server):
+    """So it is, too, when a detach is undone because the host's answer was lost."""
+    [(network,)] = real.sql("SELECT id FROM network WHERE name = 'second'")
+    port = real.request("POST", "/network/v2.0/ports", {"port": {"network_id": network}}).json()["port"]
+
+    def attach():
+        asked = real.ask(server, "attach", "POST", "/os-interface", {"interfaceAttachment": {"port_id": port["id"]}})
+        assert asked.status == 200, asked
+
+    def detach():
+        assert real.ask(server, "detach", "DELETE", f"/os-interface/{port['id']}").status == 202
+        real.wait_idle()
+
+    attach()
+    until(lambda: port["mac_address"] in real.ssh("ip link"))
+    first = real.ssh("cat /sys/class/net/eth1/ifindex")
+    real.do(server, "pause")
+    detach()
+    attach()
+    real.do(server, "unpause")
+    until(lambda: real.ssh("cat /sys/class/net/eth1/ifindex") not in ("", first), "it lets go, and gets it again")
+    leased = real.ssh("ip link set eth1 up; udhcpc -i eth1 -n -q -t 20 -T 1 -s /bin/true 2>&1")
+    assert port["fixed_ips"][0]["ip_address"] in leased
+    detach()
+    checker.settle(real)
+
+
 def test_a_rescued_server_has_its_disk_beside_it(real, server):
     real.nova0("rescue", "one")
     assert (
@@ -245,6 +272,9 @@ def test_the_explorer_on_real_guests(real, seed):
 
         until(back, f"{machine} {process} is back", 120, 0.5)
 
-    print(explore(real, seed, 30, [kill], servers=2))
-    real.clear()
+    try:
+        print(explore(real, seed, 30, [kill], servers=2))
+    finally:
+        print(*real.sql("SELECT subject, kind, state, error FROM operation ORDER BY id"), sep="\n")
+        real.clear()
     checker.settle(real)

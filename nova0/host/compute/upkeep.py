@@ -79,10 +79,12 @@ class Upkeep:
             found = guests.driver.find(uuid)
             if found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED):
                 try:
-                    for port in record.instance.ports:
-                        if port.tap in taps:
-                            guests.networks.plug(port)
+                    ports = [port for port in record.instance.ports if port.tap in taps]
+                    for port in ports:
+                        guests.networks.plug(port)
                     lacks = guests.driver.mend(uuid, taps)
+                    for port in ports:  # a guest may let go of one long after its detach was undone
+                        guests.driver.attach_interface(record.instance, port)
                 except (NetworkError, DriverError) as error:
                     lacks = [error.message]
         for lack in lacks:

@@ -10,8 +10,9 @@ from nova0.objects.errors import DriverError
 
 
 def attach(domain: Any, mac: str, interface: ET.Element) -> None:
-    """Raises DriverError, libvirtError (no free slot)."""
-    if mac in not_released(domain):
+    """Where it is missing. One that the guest has not let go of since a detach is its own again, if it is the same
+    port. Raises DriverError, libvirtError (no free slot)."""
+    if mac in not_released(domain) and _tap(by_mac(domain, live=True).get(mac, interface)) != _tap(interface):
         raise DriverError(f"its guest still holds {mac} from before it was detached: reboot it first")
     flags = 0 if mac in by_mac(domain, live=False) else libvirt.VIR_DOMAIN_AFFECT_CONFIG
     if domain.isActive() and mac not in by_mac(domain, live=True):
@@ -34,6 +35,10 @@ def detach(domain: Any, mac: str) -> None:
 def not_released(domain: Any) -> set[str]:
     """MACs that the running guest has and its definition has not."""
     return by_mac(domain, live=True).keys() - by_mac(domain, live=False).keys()
+
+
+def _tap(interface: ET.Element) -> list[str | None]:
+    return [target.get("dev") for target in interface.iterfind("target")]
 
 
 def by_mac(domain: Any, *, live: bool) -> dict[str, ET.Element]:
