@@ -11,12 +11,15 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from msgspec.structs import replace
 
+from nova0.controller.conductor.operation import Operation
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.scheduler.policies import policy
 from nova0.host.operations import interfaces
 from nova0.host.virt.fake import FAIL_KEY
+from nova0.mesh.errors import Unreachable
 from nova0.objects import metadata
 from tests.api.compute_oracle import check
+from tests.operations import checker
 from tests.operations.cases import CASES
 from tests.operations.client import HOST, until
 from tests.operations.world import CONTROLLER
@@ -250,6 +253,21 @@ def test_every_attach_that_a_silent_host_owes_is_made(world):
         assert world.ask(server, "attach", "POST", "/os-interface", body).status == 200
     world.heal()
     until(lambda: len(world.guests("lab3")[server]["macs"]) == 3)
+
+
+def test_an_owed_attach_outlasts_an_operation_during_which_its_host_comes_back(world, monkeypatch):
+    def silent(moment, call, host):
+        if call == "attach_interface":
+            raise Unreachable(f"{host} is cut off")
+        if call == "export_disk":
+            world.on_point = lambda *point: None
+
+    monkeypatch.setitem(Operation.ask.__kwdefaults__, "timeout_s", 0)
+    server, world.on_point = world.boot(host="lab1"), silent
+    assert CASES["attach"].ask(world, server).status == 200
+    world.do(server, "createImage", {"name": "copy"})
+    checker.settle(world)
+    assert len(world.guests("lab1")[server]["macs"]) == 2
 
 
 def test_a_hard_reboot_waits_for_a_detach(world):

@@ -12,12 +12,12 @@ from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.store import Store
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, StoreMismatch, Unreachable
-from nova0.objects.errors import ControllerUnavailable, DriverError
+from nova0.objects.errors import ControllerUnavailable, DriverError, Stale
 from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
 NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMismatch, ControllerUnavailable)
-TRIED_S = 86400.0  # a removal that the host's driver fails at stays owed this long
+TRIED_S = 86400.0  # what its host refuses for now stays owed this long
 # The host asks the store whether these are still wanted, so a generation that was raised since does not end them.
 _CHECKED_BY_THE_HOST = ("attach_interface", "start")
 
@@ -35,12 +35,12 @@ def of_server(uuid: str) -> list[DebtRow]:
 
 
 def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -> None:
-    """What the host refuses is logged and over, but for a removal that its driver fails at (TRIED_S). Raises one of
-    NOT_NOW: then it stays owed."""
-    asked, arguments = new_id(), list(debt.arguments)
-    if debt.method in _CHECKED_BY_THE_HOST:
-        row = store.read(lambda: InstanceRow.one("uuid", debt.subject))
-        if row and row.host == debt.host and row.task_state is None and row.deleted_at is None:
+    """What the host refuses is logged and over, but for a removal that its driver fails at and an attach that a later
+    operation has overtaken (TRIED_S). Raises one of NOT_NOW: then it stays owed."""
+    asked, arguments, there = new_id(), list(debt.arguments), False
+    if debt.method in _CHECKED_BY_THE_HOST and (row := store.read(lambda: InstanceRow.one("uuid", debt.subject))):
+        there = row.host == debt.host and row.deleted_at is None
+        if there and row.task_state is None:
             arguments[1] = row.generation
     try:
         getattr(bus.stub(ComputeAPI, debt.host, request_id=asked, timeout_s=timeout_s), debt.method)(*arguments)
@@ -50,11 +50,9 @@ def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -
         if error.data.get("unanswered") or error.data.get("expired"):
             raise Busy(error.message) from error
         log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
-        if (
-            isinstance(error, DriverError)
-            and debt.method in ("drop_disk", "delete")
-            and now() - debt.created_at < TRIED_S
-        ):
+        removal = isinstance(error, DriverError) and debt.method in ("drop_disk", "delete")
+        overtaken = isinstance(error, Stale) and debt.method == "attach_interface" and there
+        if (removal or overtaken) and now() - debt.created_at < TRIED_S:
             bus.acknowledge([asked])
             return
     # SQLite gives the id of a paid debt to the next one
