@@ -62,6 +62,7 @@ class LinuxNetworkDriver(NetworkDriver):
         self._seen = links.Seen()  # what was on the host then
         self._loaded = True  # the host's rules are as this process loaded them, if it did
         self._doubted: set[str] = set()  # networks whose gateway's rules may not be as they were loaded
+        self._new: set[str] = set()  # networks with a new namespace, until their gateway is built in it
         self._broken: dict[str, str] = {}  # networks, or HOST, that could not be mended, and why
         self._lock = RLock()
 
@@ -320,7 +321,8 @@ class LinuxNetworkDriver(NetworkDriver):
         """Everything of a network but DHCP and the host's rules."""
         if self._gateways.has_uplink(view):
             self._forwarding.turn_on()
-        found = self._held(view.id)
+        if (found := self._held(view.id)) is None:
+            self._new.add(view.id)
         try:
             namespace = found or self._hold(view.id, Namespace.made())
         except OSError as error:
@@ -330,7 +332,8 @@ class LinuxNetworkDriver(NetworkDriver):
         self._gateways.build(view, seen, namespace)
         if self._inside[view.id].rules() > 1:
             self._doubted.add(view.id)  # others changed them at the same time
-        if found is None:
+        if view.id in self._new:
+            self._new.remove(view.id)
             self.on_rebuilt(view.id)
 
     def _held(self, network_id: str) -> Namespace | None:
