@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import places
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, PortRow, SecurityGroupRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -64,7 +64,7 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
     found: dict[str, list[Address]] = {uuid: [] for uuid in wanted}
     if not wanted:
         return found
-    query = DATABASE.rows(_ADDRESSES.format(places(wanted)), wanted)
+    query = DATABASE.rows(_ADDRESSES.format(placeholders(len(wanted))), wanted)
     for device, port, status, network, name, mac, ip, subnet, groups in query:
         found[device].append(
             Address(

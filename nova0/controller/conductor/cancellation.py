@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.conductor import instance_actions, kinds, signals
-from nova0.controller.db.base_table import now, places
+from nova0.controller.db.base_table import now, placeholders
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.notifications import outbox
@@ -36,7 +36,9 @@ def supersede(
     """End all other operations on a subject that are in one of `states` (only those recorded before the row of that
     number; none of the `spared` kinds); returns their uuids. One that has begun and has a way back is cancelled, and so
     is not over yet. The others fail at once, with the actions their users see: their owners find their fence lost."""
-    others = OperationRow.where(f"subject = ? AND uuid <> ? AND state IN {places(states)}", subject, by, *states)
+    others = OperationRow.where(
+        f"subject = ? AND uuid <> ? AND state IN {placeholders(len(states))}", subject, by, *states
+    )
     uuids = [row.uuid for row in others if row.kind not in spared and (before is None or row.id < before)]
     reason = f"superseded by {by}"
     for uuid in uuids:

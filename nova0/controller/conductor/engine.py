@@ -20,7 +20,7 @@ from gevent.pool import Pool
 from nova0.controller.conductor import cancellation, instance_actions, kinds
 from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
 from nova0.controller.conductor.operation import AT_ONCE, FenceLost, Operation, OperationContext
-from nova0.controller.db.base_table import places
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
@@ -127,8 +127,10 @@ class Engine:
     def _due(self) -> list[OperationRow]:
         """What may be taken up now, and nothing else: those that never waited first, one for each subject."""
         moment, ours = self._now(), self.owner.rpartition("#")[0] + "#"
-        taken = ["", *self._under_way]
-        due = OperationRow.where(_DUE.format(places(taken)), moment, *taken, self.owner, len(ours), ours, moment)
+        taken = ["", *self._under_way]  # NOT IN needs at least one
+        due = OperationRow.where(
+            _DUE.format(placeholders(len(taken))), moment, *taken, self.owner, len(ours), ours, moment
+        )
         first: dict[str, OperationRow] = {}
         for row in due:
             if row.supersedes or row.subject not in first:

@@ -6,7 +6,6 @@ import logging
 import math
 import time
 import uuid
-from collections.abc import Sized
 from functools import cache, lru_cache
 from typing import Any, Self, cast
 
@@ -105,7 +104,7 @@ def _select(table: type[Table]) -> tuple[str, tuple[str, ...], tuple[tuple[str, 
 def _insert(table: type[Table], names: tuple[str, ...]) -> str:
     meta = table._meta  # type: ignore[attr-defined]
     columns = ", ".join(f'"{meta.fields[name].column_name}"' for name in names)
-    return f'INSERT INTO "{meta.table_name}" ({columns}) VALUES {places(names)}'  # noqa: S608 - names of our own
+    return f'INSERT INTO "{meta.table_name}" ({columns}) VALUES {placeholders(len(names))}'  # noqa: S608 - names of our own
 
 
 @cache
@@ -208,9 +207,9 @@ def _log_once(what: str) -> None:
     LOG.error("the store: %s: it cannot be read, and what it belongs to is left out", what)
 
 
-def places(values: Sized) -> str:
-    """What follows IN for so many values, at least one."""
-    return f"({', '.join('?' * len(values))})"
+def placeholders(count: int) -> str:
+    """`(?, ?)` for so many values. For none `(NULL)`, which no row is IN, and none is NOT IN."""
+    return f"({', '.join('?' * count) or 'NULL'})"
 
 
 def new_id() -> str:

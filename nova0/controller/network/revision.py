@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from nova0.controller.db.base_table import now
+from nova0.controller.db.base_table import now, placeholders
 from nova0.controller.db.network_tables import (
     NetworkRow,
     PortRow,
@@ -52,8 +52,7 @@ def servers_in(group_id: str) -> list[str]:
 def addresses_in(group_ids: Iterable[str]) -> dict[str, list[str]]:
     """group -> addresses of the ports that carry it, in no order."""
     found: dict[str, list[str]] = {group_id: [] for group_id in group_ids}
-    holes = ", ".join("?" * len(found)) or "NULL"
-    for group_id, address in DATABASE.execute_sql(f"{_MEMBERS} ({holes})", list(found)):
+    for group_id, address in DATABASE.execute_sql(f"{_MEMBERS} {placeholders(len(found))}", list(found)):
         found[group_id].append(address)
     return found
 

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from nova0.controller import errors, numbers
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -45,7 +46,7 @@ _PLACED = (
     'WHERE "network_id" = ? AND "port"."id" > ? AND ("there"."host" IS NOT NULL OR "here"."host" IS NOT NULL) '
     'ORDER BY "port"."id" LIMIT ?'
 )
-_HOSTNAMES = 'SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN ({})'
+_HOSTNAMES = 'SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN {}'
 _CARRIED = (
     'SELECT DISTINCT "network_id" FROM "port_binding" JOIN "port" ON "id" = "port_id" WHERE "host" = ? '
     'ORDER BY "network_id"'
@@ -79,8 +80,8 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     """server -> its ports, in their order; only those with an address. Without `rules` they have none: a host has
     them from the views of its networks."""
     found: dict[str, list[Port]] = {uuid: [] for uuid in instance_uuids}
-    holes = ", ".join("?" * len(instance_uuids)) or "NULL"
-    of_servers = f'WHERE "device_id" IN ({holes}) AND substr("device_owner", 1, 8) = \'compute:\' '
+    servers = placeholders(len(instance_uuids))
+    of_servers = f'WHERE "device_id" IN {servers} AND substr("device_owner", 1, 8) = \'compute:\' '
     order = 'ORDER BY "position", "port"."created_at", "port"."id"'
     read = _rows(_READ.format(host="NULL", here="NULL") + of_servers + order, instance_uuids)
     rows = [row for row in read if row.addresses]
@@ -230,5 +231,5 @@ def _hostnames(servers: set[str]) -> dict[str, str]:
     found: dict[str, str] = {}
     for start in range(0, len(uuids), AT_ONCE):
         some = uuids[start : start + AT_ONCE]
-        found.update(DATABASE.execute_sql(_HOSTNAMES.format(", ".join("?" * len(some))), some))
+        found.update(DATABASE.execute_sql(_HOSTNAMES.format(placeholders(len(some))), some))
     return found

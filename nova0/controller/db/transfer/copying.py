@@ -15,7 +15,7 @@ from typing import Any
 import peewee
 
 from nova0.controller.db import migrations, witness
-from nova0.controller.db.base_table import declared
+from nova0.controller.db.base_table import declared, placeholders
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.witness import UNFINISHED_COPY, Found, StoreRefused
@@ -146,7 +146,7 @@ class _Table:
                 yield missing
 
     def insert(self, connection: Connection, rows: list[Row]) -> None:
-        places = ", ".join([_places(len(self._truths))] * len(rows))
+        places = ", ".join([placeholders(len(self._truths))] * len(rows))
         values = [
             bool(value) if is_truth and value is not None else value
             for row in rows
@@ -159,8 +159,4 @@ class _Table:
             connection.execute_sql(f'DELETE FROM "{self.name}" WHERE {self._key_is("=")}', self.key(row))  # noqa: S608
 
     def _key_is(self, comparison: str) -> str:
-        return f"({self._keys}) {comparison} {_places(self._width)}"
-
-
-def _places(count: int) -> str:
-    return f"({', '.join('?' * count)})"
+        return f"({self._keys}) {comparison} {placeholders(self._width)}"

@@ -16,7 +16,7 @@ from nova0.controller.api.compute.views.times import micro, seconds_z
 from nova0.controller.api.request import Request
 from nova0.controller.compute import instances, server_groups
 from nova0.controller.compute.instances import Address
-from nova0.controller.db.base_table import Unreadable, places
+from nova0.controller.db.base_table import Unreadable, placeholders
 from nova0.controller.db.compute_tables import UNREADABLE, FaultRow, HostRow, InstanceRow
 from nova0.controller.hosts import zones
 from nova0.objects import states
@@ -49,7 +49,9 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
     hosts: dict[str, HostRow] = {}
     if request.context.is_admin and request.at_least("2.16"):
         names = {row.host for row in rows if row.host}
-        hosts = {host.host: host for host in HostRow.where(f"host IN {places(names)}", *names)} if names else {}
+        hosts = (
+            {host.host: host for host in HostRow.where(f"host IN {placeholders(len(names))}", *names)} if names else {}
+        )
     groups: dict[str, list[str]] = {}
     if one and request.at_least("2.71"):
         groups = {uuid: [group] for uuid in uuids if (group := server_groups.of_server(uuid))}
