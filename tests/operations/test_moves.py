@@ -304,7 +304,8 @@ def test_a_source_that_hangs_while_it_cleans_up_holds_up_no_confirm(world, monke
     [
         ("rescue", "redefine", NetworkError, 1),
         ("snapshot", "export_disk", NoSpace, 1),
-        ("suspend", "suspend", DriverError, 1),
+        ("rescue", "redefine", DriverError, 1),
+        ("suspend", "suspend", DriverError, 0),  # a guest that holds on to a detached interface
         ("snapshot", "export_disk", DriverError, 0),  # a guest that can't be quiesced
         ("password", "set_admin_password", DriverError, 0),
     ],
