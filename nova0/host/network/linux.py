@@ -353,6 +353,7 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def _let_go(self, network_id: str) -> None:
         self._there.pop(network_id, None)
+        self._new.discard(network_id)
         for held in (self._inside.pop(network_id, None), self._namespaces.pop(network_id, None)):
             if held is not None:
                 held.close()
