@@ -23,7 +23,7 @@ class MeshSettings:
     listen: str = "0.0.0.0"  # noqa: S104  (address the sockets bind to; unknown keys get no further than the door)
     advertise: str = ""  # address others are told; default: `listen`, or the one of the default route
     door_port: int = 0  # 0, as for all others: the port of the last start if it is free, else any
-    usual_door_port: int = 0  # tried before any
+    usual_door_port: int = 0  # where door_port is 0: tried after the port of the last start
 
     join: tuple[str, ...] = ()  # HOST[:PORT] of doors to try besides the remembered ones
     mdns: bool = True

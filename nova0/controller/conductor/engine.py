@@ -139,10 +139,11 @@ class Engine:
         return [*first.values(), *(row for row in due if row.state in AT_WORK and first[row.subject] is not row)]
 
     def _take(self, due: list[OperationRow]) -> list[OperationRow]:
-        """Those that have become ours, in one transaction. Where one of them is refused, each has its own."""
+        """Take them in one transaction or, where that fails, one by one. Returns those that are ours now, but for any
+        that another of them has superseded."""
         moment = self._now()
         try:
-            outcomes = self.context.store.write(lambda: [self._own(one, moment) for one in due])
+            outcomes = self.context.store.write(lambda: [self._take_one(one, moment) for one in due])
         except StoreUnavailable:
             raise
         except Exception as error:
@@ -155,9 +156,9 @@ class Engine:
         for uuid in ended:
             if operation := self._under_way.get(uuid):
                 operation.interrupt()
-        return [row for row, _ in outcomes if row is not None and row.uuid not in ended]  # those are read again
+        return [row for row, _ in outcomes if row is not None and row.uuid not in ended]
 
-    def _own(self, due: OperationRow, moment: float) -> tuple[OperationRow | None, list[str]]:
+    def _take_one(self, due: OperationRow, moment: float) -> tuple[OperationRow | None, list[str]]:
         """In a transaction: the row as it is once it is ours (a signal or a cancel may have changed it since it was
         read), and the uuids of those that it has superseded. It waits for one that has to go back first."""
         row, kind = OperationRow.known("uuid", due.uuid), _kind(due)

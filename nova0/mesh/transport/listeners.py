@@ -67,7 +67,8 @@ class Listeners:
 
 
 def _first_free(open_door: Callable[[int], Door], *ports: int) -> Door:
-    """Else any. Only binding tells: another cloud may start on this machine at the same moment."""
+    """A door at the first of these ports that is free, else at any. Only binding tells whether one is: another cloud
+    may start on this machine at the same moment."""
     for port in filter(None, ports):
         with suppress(Busy):
             return open_door(port)

@@ -17,7 +17,7 @@ from nova0.controller.db.store import Store, Topic
 from nova0.native import Mailbox
 
 HOLD_S = 2.0  # after an operation was recorded; what takes longer is not waited for
-LOOK_S = 0.25  # of a task that another process ends, nobody here is told
+LOOK_S = 0.25  # between reads of the store: a task that another process ends wakes nobody here
 MOST = 64  # looks held at once; others are answered as things stand
 
 
