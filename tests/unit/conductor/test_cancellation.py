@@ -12,6 +12,7 @@ from nova0.controller.conductor import signals
 from nova0.controller.conductor.operation import Done, Failed, RetryAfter, Wait
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.errors import Conflict
+from nova0.controller.notifications import outbox
 from nova0.mesh.errors import OutcomeUnknown
 from nova0.rpcapi.conductor import ConductorAPI
 from tests.unit.conductor.test_ways_back import (
@@ -234,3 +235,14 @@ def test_a_child_without_a_way_back_runs_to_its_end_and_holds_up_no_cancel(cloud
     cancel(cloud, uuid)
     assert until(cloud, uuid, *ENDS).state == "cancelled" and confirm(cloud, PART) == 1
     assert (until(cloud, child.uuid, *ENDS).state, world) == ("done", MOVED)
+
+
+def test_an_operation_that_cannot_be_taken_up_holds_up_none_beside_it(cloud, monkeypatch):
+    def notify(operation, *_):
+        if operation.subject == "broken":
+            raise ValueError("its row can't be read")
+
+    monkeypatch.setattr(outbox, "of_operation", notify)
+    broken = begin(cloud, subject="broken")
+    until(cloud, begin(cloud), "waiting")
+    assert row(cloud, broken).state == "ready"
