@@ -73,6 +73,8 @@ class ProcessDriver(Driver):
                 ["tail", "-f", folder / "console"], stdout=subprocess.DEVNULL, start_new_session=True
             )
             (folder / "pid").write_text(str(guest.pid))
+            while guest.poll() is None and not self._process(uuid):  # its command line shows a moment later
+                gevent.sleep(0.001)
             self.on_event(GuestEvent(uuid=uuid, kind="started"))
             self._watch(uuid)
 
