@@ -235,11 +235,29 @@ class Service:
         return msgspec.json.encode(self.shape(error))
 
 
+class _Router(bottle.Router):
+    """Bottle's own compiles the pattern of all routes of a method again with each that is added, which was half of a
+    worker's start. This one does it once, when a request needs it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._changed: set[str] = set()
+
+    def _compile(self, method: str) -> None:
+        self._changed.add(method)
+
+    def match(self, environ: dict[str, Any]) -> Any:
+        while self._changed:
+            super()._compile(self._changed.pop())
+        return super().match(environ)
+
+
 class _Bottle(bottle.Bottle):
     """Bottle with its HTML error pages replaced."""
 
     def __init__(self, worded: Callable[[bottle.HTTPError], bytes]) -> None:
         super().__init__()
+        vars(self)["router"] = _Router()  # bottle refuses to set an attribute twice
         self._worded = worded
 
     def default_error_handler(self, res: bottle.HTTPError) -> bytes:
