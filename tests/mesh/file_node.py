@@ -18,7 +18,7 @@ class FilesAPI(Surface):
     def offer(self, path: str) -> FileOffer: ...
 
     @call(allow=MEMBER, timeout=LONG, repeatable=True)
-    def bring(self, path: str, theirs: str, hosts: list[str]) -> str:
+    def bring(self, path: str, theirs: str, size: int, digest: bytes, hosts: list[str]) -> str:
         """Fetch `theirs` of those hosts to `path`; SHA-256 of what came."""
         ...
 
@@ -30,10 +30,9 @@ class FilesAgent(FilesAPI):
     def offer(self, path):
         return self.files.offer(Path(path))
 
-    def bring(self, path, theirs, hosts):
-        asking = {h: lambda h=h: self.bus.stub(FilesAPI, h).offer(theirs) for h in hosts}
-        first = asking[hosts[0]]()
-        sources = {h: lambda ask=ask: ask().ticket for h, ask in asking.items()}
+    def bring(self, path, theirs, size, digest, hosts):
+        # Only `fetch` asks the sources, and asks again: a node that has just started may not know them yet.
+        sources = {h: lambda h=h: self.bus.stub(FilesAPI, h).offer(theirs).ticket for h in hosts}
 
         def tell(done, of):
             print(f"{done} of {of}", flush=True)
@@ -41,7 +40,7 @@ class FilesAgent(FilesAPI):
             while Path(f"{path}.hold").exists():
                 gevent.sleep(0.05)
 
-        self.files.fetch(Path(path), first.size, first.digest, sources, on_progress=tell)
+        self.files.fetch(Path(path), size, digest, sources, on_progress=tell)
         return hashlib.sha256(Path(path).read_bytes()).hexdigest()
 
 

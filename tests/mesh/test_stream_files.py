@@ -403,7 +403,7 @@ def cluster(tmp_path):
 def test_kills_of_any_end_at_any_point_cost_only_time(cluster, tmp_path):
     """Two sources and a reader as processes; one of the three is killed again and again while the file comes."""
     body = random.Random(7).randbytes(48 * BLOCK)
-    theirs, path = tmp_path / "theirs", tmp_path / "mine"
+    theirs, path, digest = tmp_path / "theirs", tmp_path / "mine", of(body).digest
     theirs.write_bytes(body)
     members = {host: cluster.member(host) for host in ("lab1", "lab2", "lab3")}
 
@@ -413,7 +413,8 @@ def test_kills_of_any_end_at_any_point_cost_only_time(cluster, tmp_path):
         return started
 
     def ask():
-        return gevent.spawn(cluster.main.stub(FilesAPI, "lab3").bring, str(path), str(theirs), ["lab1", "lab2"])
+        bring = cluster.main.stub(FilesAPI, "lab3").bring
+        return gevent.spawn(bring, str(path), str(theirs), len(body), digest, ["lab1", "lab2"])
 
     def under_way(bringing, reader, lines):
         assert not bringing.ready(), bringing.exception or "it came too soon to be disturbed"
