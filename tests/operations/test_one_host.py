@@ -255,6 +255,22 @@ def test_every_attach_that_a_silent_host_owes_is_made(world):
     until(lambda: len(world.guests("lab3")[server]["macs"]) == 3)
 
 
+@pytest.mark.parametrize("name", ["attach", "detach"])
+def test_a_port_that_stays_because_its_hosts_disk_is_full_is_attached_when_there_is_room(world, name):
+    server = world.boot()
+    host = world.show(server)[HOST]
+    with world.held(f"{name}_interface") as reached:
+        asking = gevent.spawn(CASES[name].ask, world, server)
+        reached()
+        if name == "detach":  # its guest has let go when the record can't be written
+            world.machines[host].guests.record(server, world.record(server).generation + 1)
+        world.full.add(host)
+    world.wait_idle()
+    assert world.outcome(asking.get())[0] == "failed"
+    world.heal()
+    checker.settle(world)
+
+
 def test_an_owed_attach_outlasts_an_operation_during_which_its_host_comes_back(world, monkeypatch):
     def silent(moment, call, host):
         if call == "attach_interface":

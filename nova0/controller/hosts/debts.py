@@ -12,7 +12,7 @@ from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.store import Store
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, StoreMismatch, Unreachable
-from nova0.objects.errors import ControllerUnavailable, DriverError, Stale
+from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkError, Stale
 from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
@@ -20,6 +20,8 @@ NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMisma
 TRIED_S = 86400.0  # what its host refuses for now stays owed this long
 # The host asks the store whether these are still wanted, so a generation that was raised since does not end them.
 _CHECKED_BY_THE_HOST = ("attach_interface", "start")
+# Where these fail, the store takes the guest's power as its host reports it.
+_SETTLED_BY_A_REPORT = ("start", "stop")
 
 
 def owe(host: str, method: str, uuid: str, *arguments: Any) -> None:
@@ -35,8 +37,8 @@ def of_server(uuid: str) -> list[DebtRow]:
 
 
 def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -> None:
-    """What the host refuses is logged and over, but for a removal that its driver fails at and an attach that a later
-    operation has overtaken (TRIED_S). Raises one of NOT_NOW: then it stays owed."""
+    """What the host refuses is logged and over, but for what its driver, disk or network fails at and an attach that a
+    later operation has overtaken (TRIED_S). Raises one of NOT_NOW: then it stays owed."""
     asked, arguments, there = new_id(), list(debt.arguments), False
     if debt.method in _CHECKED_BY_THE_HOST and (row := store.read(lambda: InstanceRow.one("uuid", debt.subject))):
         there = row.host == debt.host and row.deleted_at is None
@@ -50,9 +52,9 @@ def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -
         if error.data.get("unanswered") or error.data.get("expired"):
             raise Busy(error.message) from error
         log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
-        removal = isinstance(error, DriverError) and debt.method in ("drop_disk", "delete")
+        failed = isinstance(error, DriverError | NetworkError) and debt.method not in _SETTLED_BY_A_REPORT
         overtaken = isinstance(error, Stale) and debt.method == "attach_interface" and there
-        if (removal or overtaken) and now() - debt.created_at < TRIED_S:
+        if (failed or overtaken) and now() - debt.created_at < TRIED_S:
             bus.acknowledge([asked])
             return
     # SQLite gives the id of a paid debt to the next one

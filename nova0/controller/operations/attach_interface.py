@@ -1,5 +1,5 @@
 """Attach an interface: the port is the server's from the request on, and is given up only if its host says that the
-guest does not have it. A host that is silent owes the attach."""
+guest does not have it. A host that is silent, or can't take it back, owes the attach."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.staged import StagedOperation
+from nova0.mesh.errors import MeshError
 from nova0.objects.errors import InstanceNotFound, NotSupported
 from nova0.objects.network import Port
 from nova0.objects.states import VmState
@@ -82,10 +83,10 @@ class AttachInterface(StagedOperation):
         self.write(lambda: raise_generation(self.uuid))
         try:
             detach(self, timeout_s=UNDO_TIMEOUT_S)
-        except (HostSilent, HostHasEnough):
-            return super().roll_back()
         except (InstanceNotFound, NotSupported, Failed) as error:
             log.info("%s of %s: nothing to take back: %s", self.kind, self.uuid, error)
+        except (MeshError, HostHasEnough):
+            return super().roll_back()
         self.write(lambda: release(self.row))
         self.pay_debts()
         self.tell_networks()
