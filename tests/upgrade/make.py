@@ -64,6 +64,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     port = networks(admin, demo)
     servers(cloud, demo, told["image"], port)
     hosts(admin)
+    operations(cloud, admin, demo)
     told["api"] = cloud.told()
 
     past = cloud.boot(demo, "past")
@@ -158,6 +159,15 @@ def hosts(admin: Api) -> None:
     aggregate = admin("POST", "/v2.1/os-aggregates", {"aggregate": {"name": "fast"}})["aggregate"]["id"]
     admin("POST", f"/v2.1/os-aggregates/{aggregate}/action", {"add_host": {"host": "lab2"}})
     admin("POST", f"/v2.1/os-aggregates/{aggregate}/action", {"set_metadata": {"metadata": {"disk": "nvme"}}})
+
+
+def operations(cloud: Cloud, admin: Api, demo: Api) -> None:
+    """A move that was confirmed, and a plan of backups that no server has the tag of."""
+    [server] = [one["id"] for one in demo("GET", "/v2.1/servers")["servers"] if one["name"] == "off"]
+    for action, status in (("migrate", "VERIFY_RESIZE"), ("confirmResize", "SHUTOFF")):
+        admin("POST", f"/v2.1/servers/{server}/action", {action: None})
+        cloud.rested(demo, server, status)
+    demo("POST", "/nova0/v1/backup-plans", {"backup_plan": {"tag": "nightly", "period": "daily", "rotation": 2}})
 
 
 def in_store(cloud: Cloud, question: str) -> list[Any]:
