@@ -6,12 +6,14 @@ import pytest
 
 from nova0.config import CONF
 from nova0.controller.conductor import departure, operation
+from nova0.controller.conductor.operation import Operation
 from nova0.controller.hosts import debts
 from nova0.controller.scheduler.hosts import host_state_cache
-from nova0.host.operations import by_person, delete
+from nova0.host.operations import adopt, by_person, delete
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NetworkError, NoSpace, StartRefused
 from nova0.rpcapi.conductor import ConductorAPI
 from tests.api.compute_oracle import check
+from tests.operations import checker
 from tests.operations.cases import CASES, ready_for
 from tests.operations.client import HOST
 from tests.operations.world import CONTROLLER
@@ -329,3 +331,20 @@ def test_a_hint_holds_for_a_resize_and_an_unshelve(world):
     world.do(server, "shelve")
     asked = world.act(server, "unshelve")
     assert world.rested(server)["status"] == "SHELVED_OFFLOADED" and "DifferentHost" in world.outcome(asked)[1]
+
+
+def test_what_a_failed_boot_left_on_a_silent_host_goes_also_if_the_server_moves_there_first(world, monkeypatch):
+    monkeypatch.setitem(Operation.ask.__kwdefaults__, "timeout_s", 0.05)
+    with world.held("start") as reached:
+        server = world.create().server
+        reached()
+        first = world.show(server)[HOST]
+        world.kill(first)
+    assert world.rested(server)[HOST] != first
+    world.do(server, "rebuild", {"imageRef": world.image})  # else a confirm drops the disk of that name everywhere
+    with monkeypatch.context() as patch:
+        patch.setattr(adopt, "reconcile", lambda guests: None)  # it is back, and has not compared its guests yet
+        world.heal()
+        world.do(server, "migrate", {"host": first})
+    world.do(server, "confirmResize")
+    checker.settle(world)

@@ -37,6 +37,7 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.store import after_commit
+from nova0.controller.hosts import debts
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.network import facade as networks
@@ -174,6 +175,7 @@ class Boot(Operation):
                 admin_password=None,  # its guest has it; nobody else needs it any more
             )
             networks.activate(self.uuid)
+            self._owe_drops()
             finish_action(self)
 
         return Done(commit=commit, then=lambda: self.context.scheduler.built(self.uuid))
@@ -326,6 +328,16 @@ class Boot(Operation):
             log.warning("%s keeps what it has of %s until it is compared: it has much to answer", row.host, self.uuid)
         except MeshError as error:
             log.warning("%s keeps what it has of %s until it returns: %s", row.host, self.uuid, error.message)
+        else:
+            return
+        self.data["not_cleaned"] = [*self.data.get("not_cleaned", []), row.host]
+
+    def _owe_drops(self) -> None:
+        """In the last transaction. No comparison would remove the disk on such a host if the server moved there
+        first."""
+        for host in dict.fromkeys(self.data.get("not_cleaned", ())):
+            if host != (row := InstanceRow.known("uuid", self.uuid)).host:
+                debts.owe(host, "drop_disk", self.uuid, row.generation, row.spec.disk)
 
     def _end_in_error(self, host: str | None, message: str, details: str) -> None:
         claims.free(self.uuid)
