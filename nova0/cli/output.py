@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 import time
 from collections.abc import Sequence
@@ -59,7 +60,7 @@ class Passing:
     """One line on the terminal, on standard error, that is rewritten and taken away; nothing where that is none."""
 
     def __init__(self, quiet: bool = False) -> None:
-        self.moves = sys.stderr.isatty() and not quiet
+        self.moves = sys.stderr.isatty() and not quiet and os.environ.get("TERM") != "dumb"
         self._shown = ""
 
     def draw(self, now: str, done: Sequence[str] = ()) -> None:

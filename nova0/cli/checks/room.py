@@ -25,9 +25,9 @@ def _ports(look: Look) -> list[Finding]:
     if look.running:
         return [Finding("ports", OK, "nova0 is up here and has them")]
     findings = []
-    for name, listen, port, remedy in (
-        ("API port", look.listen, look.port, "stop what uses it, or nova0 up --port N"),
-        ("mesh door", "", DOOR_PORT, "stop what uses it, or set mesh.door_port"),
+    for name, listen, port, level, remedy in (
+        ("API port", look.listen, look.port, BLOCKS, "stop what uses it, or nova0 up --port N"),
+        ("mesh door", "", DOOR_PORT, WARNING, "nova0 up takes another, which hosts without mDNS must be told"),
     ):
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -35,7 +35,7 @@ def _ports(look: Look) -> list[Finding]:
                 probe.bind((listen, port))
                 findings.append(Finding(name, OK, f"{port} is free"))
             except OSError as error:
-                findings.append(Finding(name, BLOCKS, f"{port}: {error.strerror}", remedy))
+                findings.append(Finding(name, level, f"{port}: {error.strerror}", remedy))
     return findings
 
 

@@ -107,6 +107,13 @@ def test_the_fake_driver_wants_no_packages(tmp_path):
     assert [finding.level for finding in FakeDriver("lab1", "", tmp_path).diagnose(look)] == [OK]
 
 
+def test_a_taken_door_does_not_block_for_another_is_taken(tmp_path, monkeypatch):
+    (tmp_path / "proc").mkdir()
+    with socket.create_server(("", 0)) as taken:
+        monkeypatch.setattr(room, "DOOR_PORT", taken.getsockname()[1])
+        assert of(room.check(Look(tmp_path, root=tmp_path)), "mesh door").level == WARNING
+
+
 def test_a_taken_port_blocks_unless_it_is_ours(tmp_path):
     (tmp_path / "proc").mkdir()
     with socket.create_server(("127.0.0.1", 0)) as taken:

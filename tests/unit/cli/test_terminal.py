@@ -199,3 +199,12 @@ def test_every_command_prints_through_the_guard():
     for path in Path(commands.__path__[0]).glob("*.py"):
         text = path.read_text()
         assert path.name in allowed or not re.search(r"terminal\.raw|__stdout__|\.buffer|os\.write", text), path.name
+
+
+def test_a_dumb_terminal_gets_a_line_for_each_stage_and_no_sequences(monkeypatch, capsys):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    monkeypatch.setenv("TERM", "dumb")
+    progress = output.Progress()
+    progress.stage("booting")
+    progress.end()
+    assert capsys.readouterr().err.endswith(" s  booting\n")
