@@ -257,7 +257,7 @@ class _Bottle(bottle.Bottle):
 
     def __init__(self, worded: Callable[[bottle.HTTPError], bytes]) -> None:
         super().__init__()
-        vars(self)["router"] = _Router()  # bottle refuses to set an attribute twice
+        self.__dict__["router"] = _Router()  # bottle refuses to set an attribute twice
         self._worded = worded
 
     def default_error_handler(self, res: bottle.HTTPError) -> bytes:
