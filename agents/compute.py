@@ -12,17 +12,30 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.operations import adopt, by_person, delete, disks, interfaces, power_off, prepare, running, start
+from nova0.host.operations import (
+    adopt,
+    by_person,
+    delete,
+    disks,
+    incoming,
+    interfaces,
+    outgoing,
+    power_off,
+    prepare,
+    running,
+    start,
+)
 from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.diagnostics import Diagnostics
-from nova0.objects.host import GuestInfo, HeldGuest, HostState
+from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
+from nova0.objects.states import MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.rpcapi.compute import ComputeAPI
 
 LOG = logging.getLogger(__name__)
@@ -89,6 +102,27 @@ class ComputeAgent(ComputeAPI):
     def drop_disk(self, uuid: str, generation: int, disk: str) -> None:
         disks.drop(self._guests, uuid, generation, disk)
 
+    def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece]) -> None:
+        incoming.prepare(self._guests, instance, self._views(networks))
+
+    def offer_incoming(self, uuid: str, generation: int, source: str, run: bool) -> dict[str, Ticket]:
+        return incoming.offer(self._guests, self.machine.bus, uuid, generation, source, run)
+
+    def end_incoming(self, uuid: str, generation: int, order: TargetOrder, run: bool) -> TargetState:
+        return incoming.end(self._guests, uuid, generation, order, run)
+
+    def begin_outgoing(
+        self, uuid: str, generation: int, target: str, tunnel_address: str, tickets: dict[str, Ticket]
+    ) -> None:
+        to = outgoing.Target(self.machine.bus, target, tunnel_address, tickets)
+        outgoing.begin(self._guests, uuid, generation, to)
+
+    def watch_outgoing(self, uuid: str, generation: int, wish: MigrationWish) -> MigrationProgress:
+        return outgoing.watch(self._guests, uuid, generation, wish)
+
+    def end_outgoing(self, uuid: str, generation: int, run: bool) -> SourceState:
+        return outgoing.end(self._guests, uuid, generation, run)
+
     def attach_interface(self, uuid: str, generation: int, port_id: str) -> None:
         interfaces.attach(self._guests, uuid, generation, port_id)
 
@@ -119,6 +153,12 @@ class ComputeAgent(ComputeAPI):
     def stop_here(self, uuid: str, shutdown_timeout_s: float) -> GuestInfo:
         try:
             return by_person.stop(self._guests, uuid, shutdown_timeout_s)
+        finally:
+            self.machine.adoption.adopt_soon()
+
+    def reboot_here(self, uuid: str, shutdown_timeout_s: float) -> GuestInfo:
+        try:
+            return by_person.reboot(self._guests, uuid, shutdown_timeout_s)
         finally:
             self.machine.adoption.adopt_soon()
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
@@ -24,12 +24,14 @@ from nova0.objects.fields import (
     Word,
     one_machines,
 )
+from nova0.objects.instance import GuestCpu, GuestSpec
 from nova0.objects.states import PowerState
 
 # bounds of ours, past what any machine has: a report is kept in the store and read with each choice of a host
 MOST = 1024  # entries of each list and mapping in a report
 MOST_NOTES = 64
 MOST_TROUBLES = 64
+MOST_LOCAL_ACTIONS = 32  # of one guest that wait to be reported: the newest
 
 
 class Trouble(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,6 +40,37 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     what: Line
     remedy: Line
     server: Word = ""  # the uuid of the one it concerns
+
+
+class Hardware(msgspec.Struct, frozen=True, kw_only=True):
+    """Which processors and machine types a host can give its guests. Host and controller work out by it, alike, what a
+    guest gets there."""
+
+    cpu_mode: Word = "none"  # baseline, host-model, host-passthrough, custom or none
+    cpu_model: Word = ""  # that of the mode custom
+    cpu_models: Annotated[tuple[Word, ...], Meta(max_length=MOST)] = ()  # that it can run, the richest first
+    cpu_features: Annotated[tuple[Word, ...], Meta(max_length=MOST)] = ()  # all that a guest can have
+    # name -> the same with its version; "" stands for the one of an image that names none
+    machine_types: Annotated[dict[Word, Word], Meta(max_length=MOST)] = {}
+
+    def lacks(self, cpu: GuestCpu) -> list[str]:
+        """The model and the features of that processor that are not to be had here."""
+        model = [cpu.model] if cpu.model and cpu.model not in self.cpu_models else []
+        return model + sorted(set(cpu.features) - set(self.cpu_features))
+
+    def cpu_for(self, spec: GuestSpec) -> GuestCpu:
+        """Without a model it is the host's own, or in the mode none the hypervisor's default."""
+        if self.cpu_mode == "baseline" and spec.cpu and not self.lacks(spec.cpu):
+            return spec.cpu
+        return GuestCpu(model=self.cpu_model) if self.cpu_model else GuestCpu(features=self.cpu_features)
+
+    def machine_type_for(self, spec: GuestSpec, properties: dict[str, str]) -> str:
+        """The one that it first booted with, unless its image now asks for another kind, or for a version, or that one
+        is not here. "" where this host does not know what the image asks for."""
+        asked = properties.get("hw_machine_type", "")
+        newest, pinned = self.machine_types.get(asked, ""), spec.machine_type
+        same_kind = pinned.rpartition("-")[0] == newest.rpartition("-")[0]
+        return pinned if pinned and pinned in self.machine_types and same_kind and asked != newest else newest
 
 
 class HostState(msgspec.Struct, kw_only=True):
@@ -69,6 +102,7 @@ class HostState(msgspec.Struct, kw_only=True):
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
     cpu_info: Described = {}
+    hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)
     supported: Annotated[list[tuple[Word, Word, Word]], Meta(max_length=MOST)] = []
     disk_free_gb: Size = 0
@@ -94,6 +128,33 @@ class GuestInfo(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     reason: Line = ""  # why it does not run though nobody asked for that, with the way out; "" where there is none
     by_person: bool = False  # a person at the host wished that it runs, or that it is off, and the store may not know
     disk: DiskId = ""  # the root disk that it was last defined with
+
+
+class MigrationProgress(msgspec.Struct, frozen=True, kw_only=True):
+    """How far the source of a live migration is, in bytes. What the guest changes meanwhile is sent again, so processed
+    may exceed total."""
+
+    memory_total: Size = 0
+    memory_processed: Size = 0
+    memory_remaining: Size = 0
+    disk_total: Size = 0
+    disk_processed: Size = 0
+    disk_remaining: Size = 0
+    ended: bool = False
+    error: Line = ""  # why it ended early
+
+    @property
+    def percent(self) -> int:
+        total = self.memory_total + self.disk_total
+        return min(99, max(0, 100 - 100 * (self.memory_remaining + self.disk_remaining) // total)) if total else 0
+
+
+class LocalAction(msgspec.Struct, frozen=True, kw_only=True):
+    """What a person did to a guest at its host, for the server's history."""
+
+    id: Uuid
+    action: Literal["start", "stop", "reboot"]
+    at: Instant  # by the host's clock
 
 
 class UnassignedGuest(msgspec.Struct, frozen=True, kw_only=True):

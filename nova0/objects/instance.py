@@ -28,6 +28,13 @@ class Rescue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     disk: DiskId
 
 
+class GuestCpu(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A guest's processor: one of the hypervisor's models ("": none by name), and the features that it must have."""
+
+    model: Word = ""
+    features: tuple[Word, ...] = ()
+
+
 class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The part of a ServerSpec that a host needs, too: what stands here reaches the host with its Instance."""
 
@@ -39,6 +46,8 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     disk: DiskId = ""  # which of the server's files is its root disk: a rebuild or a move makes another
     rescue: Rescue | None = None
     files: dict[Name, Base64] = {}  # its personality: path in the guest -> content
+    cpu: GuestCpu | None = None  # the baseline of all hosts when it was placed
+    machine_type: Word = ""  # with its version, as it first booted: pc-i440fx-7.2
 
     @property
     def image_properties(self) -> dict[str, str]:

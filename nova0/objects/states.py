@@ -63,6 +63,40 @@ class TaskState(StrEnum):
     RESIZE_FINISH = "resize_finish"
     RESIZE_CONFIRMING = "resize_confirming"
     RESIZE_REVERTING = "resize_reverting"
+    MIGRATING = "migrating"
+
+
+class SourceState(StrEnum):
+    """What the source of a live migration says of its guest, once nothing more is sent."""
+
+    RUNS = "runs"  # there, or is paused there: it will never say that it has left
+    LEFT = "left"  # the target had all of it, and then it was ended here
+    STOPPED = "stopped"  # it shut itself down
+    LOST = "lost"  # it is off for another reason, or for none that is known
+
+
+class TargetState(StrEnum):
+    """What the target says."""
+
+    NOTHING = "nothing"  # it never ran there, and never will
+    HELD = "held"  # all of it is there, paused, and has not run
+    ARRIVED = "arrived"  # it was let run there: that disk is the server's
+
+
+class TargetOrder(StrEnum):
+    """What the target is to do with a guest that it holds."""
+
+    HOLD = "hold"
+    RESUME = "resume"
+    DISCARD = "discard"
+
+
+class MigrationWish(StrEnum):
+    """What a person wants of a live migration that is under way."""
+
+    NONE = ""
+    ABORT = "abort"
+    FORCE_COMPLETE = "force_complete"
 
 
 class PowerState(IntEnum):
@@ -100,6 +134,7 @@ STATUS_OF_TASK: dict[str | None, str] = {  # whatever the vm_state
     TaskState.RESIZE_MIGRATING: "RESIZE",
     TaskState.RESIZE_FINISH: "RESIZE",
     TaskState.RESIZE_REVERTING: "REVERT_RESIZE",
+    TaskState.MIGRATING: "MIGRATING",  # but for ERROR, which is shown while nobody knows where it runs
 }
 
 # What only its host can confirm: shown as UNKNOWN where that host was evicted from the cluster.
@@ -117,4 +152,6 @@ def status(vm_state: str, task_state: str | None) -> str:
         task_state in _HARD_REBOOT
     ):
         return "HARD_REBOOT"
+    if vm_state == VmState.ERROR and task_state == TaskState.MIGRATING:
+        return "ERROR"
     return STATUS_OF_TASK.get(task_state) or _STATUS.get(VmState(vm_state), "UNKNOWN")

@@ -6,11 +6,24 @@ from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
 from nova0.objects.diagnostics import Diagnostics
-from nova0.objects.fields import Count, DiskId, Generation, Line, Name, PathPart, Seconds, Uuid, Word
-from nova0.objects.host import GuestInfo, HeldGuest, HostState
+from nova0.objects.fields import (
+    AddressOrNone,
+    Count,
+    DiskId,
+    Generation,
+    HostName,
+    Line,
+    Name,
+    PathPart,
+    Seconds,
+    Uuid,
+    Word,
+)
+from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port
+from nova0.objects.states import MigrationWish, SourceState, TargetOrder, TargetState
 
 
 class ComputeAPI(Surface):
@@ -90,6 +103,42 @@ class ComputeAPI(Surface):
         """Remove that disk or copy, and end what calls of lower generations still do. Never Stale: ids of disks are not
         used again. Raises DriverError."""
 
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece]) -> None:
+        """As `prepare`, with an empty root disk: for a guest that is to come by live migration (decision 38).
+        Raises also NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def offer_incoming(self, uuid: Uuid, generation: Generation, source: HostName, run: bool) -> dict[Word, Ticket]:  # type: ignore[empty-body]
+        """Let that host send the guest, once: a ticket for each stream. It is held paused until the source or
+        `end_incoming` says that it is off there; without `run` it stays paused. Raises Stale, InstanceNotFound."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def end_incoming(self, uuid: Uuid, generation: Generation, order: TargetOrder, run: bool) -> TargetState:  # type: ignore[empty-body]
+        """Take nothing more. A guest that has not come whole is discarded; `order` is for one that has, and has not run
+        yet. Raises Stale, DriverError."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def begin_outgoing(
+        self,
+        uuid: Uuid,
+        generation: Generation,
+        target: HostName,
+        tunnel_address: AddressOrNone,
+        tickets: dict[Word, Ticket],
+    ) -> None:
+        """Begin to send a running or paused guest to that host, which takes its frames at `tunnel_address`. It goes on
+        without the controller. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def watch_outgoing(self, uuid: Uuid, generation: Generation, wish: MigrationWish) -> MigrationProgress:  # type: ignore[empty-body]
+        """How far that is, at its end or after half a second."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def end_outgoing(self, uuid: Uuid, generation: Generation, run: bool) -> SourceState:  # type: ignore[empty-body]
+        """Send nothing more of a lower generation. A guest that is still here is this host's again, and with `run` is
+        unpaused. Raises Stale, DriverError."""
+
     @call(timeout=NORMAL, allow=CONTROLLER)
     def attach_interface(self, uuid: Uuid, generation: Generation, port_id: Uuid) -> None:
         """Give the guest that port, if the store says that it is the server's (`ConductorAPI.instance`).
@@ -138,12 +187,17 @@ class ComputeAPI(Surface):
     def start_here(self, uuid: Uuid) -> GuestInfo:  # type: ignore[empty-body]
         """Start a stopped guest that ran here before, on the word of a person at this machine; it is reported to the
         controller when that answers. A running guest is left as it is. Raises InstanceNotFound, StartRefused for a
-        guest that the cloud does not place here or that never ran here, NetworkError, DriverError."""
+        guest that the cloud does not place here or that never ran here or is being moved,
+        NetworkError, DriverError."""
 
     @call(timeout=LONG, allow=SELF)
     def stop_here(self, uuid: Uuid, shutdown_timeout_s: Seconds) -> GuestInfo:  # type: ignore[empty-body]
         """As `stop`, on the word of a person at this machine; it is reported to the controller when that
         answers. Raises InstanceNotFound, DriverError."""
+
+    @call(timeout=LONG, allow=SELF)
+    def reboot_here(self, uuid: Uuid, shutdown_timeout_s: Seconds) -> GuestInfo:  # type: ignore[empty-body]
+        """`stop_here` and `start_here` as one; with 0 a power cycle. What `start_here` refuses is not stopped."""
 
     @call(timeout=NORMAL, allow=(CONTROLLER, SELF), repeatable=True)
     def inventory(self) -> dict[Word, list[Line]]:  # type: ignore[empty-body]
@@ -160,7 +214,7 @@ class ComputeAPI(Surface):
         """A ticket for that node to fetch an image from this host, where it lies verified and with that digest.
         Raises ImageUnusable where it does not."""
 
-    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    @call(timeout=SHORT, allow=(CONTROLLER, SELF), repeatable=True)
     def console_log(self, uuid: Uuid, most_bytes: Count) -> bytes:  # type: ignore[empty-body]
         """The last `most_bytes` of the guest's serial log. Raises InstanceNotFound, NotSupported."""
 

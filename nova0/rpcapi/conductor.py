@@ -9,7 +9,7 @@ from msgspec import Meta
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
 from nova0.objects.diagnostics import Nics
 from nova0.objects.fields import Base64, Count, Generation, Line, PageMark, Uuid
-from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
+from nova0.objects.host import MOST_LOCAL_ACTIONS, GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPieces
 from nova0.objects.states import PowerState
@@ -62,6 +62,11 @@ class ConductorAPI(Surface):
         each of these by a call of its own; the answer alone lets a host remove no more than a few."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def replay(self, uuid: Uuid, actions: Annotated[list[LocalAction], Meta(max_length=MOST_LOCAL_ACTIONS)]) -> None:
+        """What persons did to a guest at the calling host becomes actions of its server, each once. Ignored unless it
+        is placed there."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def networks_after(self, after: PageMark) -> NetworkPieces:  # type: ignore[empty-body]
         """Some of the views of all networks with a port on the calling host: "" for the first, then as each answer
         says. All of them are the whole desired state."""
@@ -70,7 +75,8 @@ class ConductorAPI(Surface):
     def host_leaves(self) -> list[Uuid]:  # type: ignore[empty-body]
         """The calling host leaves the cluster for good and removes its guests as soon as this is answered: its
         servers end in ERROR with a fault that says so, and it is forgotten. Asked again it goes on where it was.
-        Returns the uuids of those servers. Raises NotAllowed for the controller's own machine."""
+        Returns the uuids of those servers. Raises NotAllowed for the controller's own machine, Busy while a
+        guest migrates live from or to it."""
 
     @cast(allow=HOST)
     def power_changed(self, uuid: Uuid, generation: Generation, power_state: PowerState, reason: Line = "") -> None:

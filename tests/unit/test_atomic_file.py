@@ -21,7 +21,7 @@ ROOT = Path(__file__).parents[2]
 # (file, function) -> why it may write by itself. Everything else goes through nova0.atomic_file.
 ALLOWED = {
     ("nova0/cli/operations/importing.py", "copied"): "a copy that goes when it is uploaded",
-    ("nova0/host/operations/disks.py", "_move"): "renames a whole disk, and syncs file and folder itself",
+    ("nova0/host/operations/disks.py", "move"): "renames a whole disk, and syncs file and folder itself",
     ("nova0/mesh/trust/keys.py", "only_one"): "a lock: holds nothing",
     ("nova0/mesh/trust/tokens.py", "TokenStore._open"): "a lock: holds nothing",
     ("nova0/mesh/trust/identity.py", "_writing"): "a lock: holds nothing",

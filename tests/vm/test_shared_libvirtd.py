@@ -122,7 +122,7 @@ def test_a_guest_that_was_started_runs_and_reaches_its_login_line_small_and_soon
 
 def _is_closed(driver, uuid):
     """Its screen is a socket for the hypervisor's user alone, and so are its files; nothing of it is on TCP."""
-    text = driver._on_guest("looking at", uuid, lambda domain: domain.XMLDesc())
+    text = driver.on_guest("looking at", uuid, lambda domain: domain.XMLDesc())
     graphics = ET.fromstring(text).find("devices/graphics")
     screen = Path(graphics.find("listen").get("socket"))
     assert stat.S_ISSOCK(screen.lstat().st_mode) and graphics.get("port") is None
@@ -144,7 +144,7 @@ def test_a_guest_with_its_screen_on_tcp_has_a_socket_from_its_next_start_on(driv
     driver.start(made.uuid)
     driver.close()
     driver.open()
-    assert "127.0.0.1" in driver._on_guest("looking at", made.uuid, lambda domain: domain.XMLDesc()), "it runs on"
+    assert "127.0.0.1" in driver.on_guest("looking at", made.uuid, lambda domain: domain.XMLDesc()), "it runs on"
     driver.reset(made.uuid)
     _is_closed(driver, made.uuid)
 

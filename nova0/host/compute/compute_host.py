@@ -148,6 +148,7 @@ class ComputeHost:
         self.upkeep.close()
         self.adoption.close()
         self.power.close()
+        self.guests.close()
         self.networks.close()
         self.driver.close()
 

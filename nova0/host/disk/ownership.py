@@ -38,6 +38,14 @@ class Owner:
             if _is_a_file(descriptor):
                 self._take(descriptor, FILE)
 
+    def read(self, path: Path, most_bytes: int) -> bytes:
+        """The beginning of a file that is this user's. Raises OSError."""
+        with _opened(path, 0) as descriptor:
+            if not _is_a_file(descriptor) or os.fstat(descriptor).st_uid != self.uid:
+                raise PermissionError(f"{path} is no file of the hypervisor's user")
+            with open(descriptor, "rb", closefd=False) as file:
+                return file.read(most_bytes)
+
     def everything(self, path: Path) -> None:
         """A folder and all that is in it, made by an earlier version or by another program."""
         if not path.exists():

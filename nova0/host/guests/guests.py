@@ -12,9 +12,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import gevent
 from gevent.event import Event
 from gevent.lock import BoundedSemaphore
 
+from nova0.host.guests.live_migrations import Incoming, Outgoing
 from nova0.host.guests.locks import Locks
 from nova0.host.guests.networks import Networks
 from nova0.host.guests.records import Record, Records, checked_uuid
@@ -56,8 +58,14 @@ class Guests:
         self.unassigned = UnassignedGuests(records)
         self.locks = Locks()
         self.builds = BoundedSemaphore(builds_at_once)
+        self.incoming: dict[str, Incoming] = {}  # by uuid
+        self.outgoing: dict[str, Outgoing] = {}
         self._overtaking: dict[str, int] = {}  # uuid -> generation of a delete or hard reboot that waits for its lock
         self._waiters: dict[str, set[Event]] = {}
+
+    def close(self) -> None:
+        """Guests that are being sent stay here."""
+        gevent.killall([one.sending for one in self.outgoing.values()])
 
     @contextmanager
     def work_on(self, uuid: str, generation: int) -> Iterator[None]:

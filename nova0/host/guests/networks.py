@@ -126,6 +126,13 @@ class Networks:
         with self._lock, self._disk(f"plug {port.tap}"):
             self.driver.plug(port)
 
+    def redirect(self, port: Port, tunnel_address: str | None) -> None:
+        """See NetworkDriver.redirect. Where that fails its frames find their way with the next view."""
+        try:
+            self.driver.redirect(port, tunnel_address)
+        except NetworkError as error:
+            LOG.warning("%s: frames of %s are not passed on: %s", self.host, port.tap, error)
+
     def unplug(self, port_id: str) -> None:
         with self._lock, self._disk(f"unplug port {port_id}"):
             self.driver.unplug(port_id)

@@ -19,6 +19,7 @@ from nova0 import atomic_file
 from nova0.mesh.errors import BadArguments
 from nova0.native import offload
 from nova0.objects.errors import DriverError
+from nova0.objects.host import LocalAction
 from nova0.objects.instance import Instance
 
 LOG = logging.getLogger(__name__)
@@ -37,6 +38,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     by_person: bool = False  # asked by a person at this machine, and the controller has not decided since
     started_at: float | None = None  # seconds since the epoch, for show
     bases: dict[str, str] = {}  # disk -> the image under it, for disks that are here though `instance` names another
+    journal: list[LocalAction] = []  # what persons did here, until the controller has it
 
     @property
     def uuid(self) -> str:

@@ -5,10 +5,12 @@ They only carry frames: the host has no address on them. What has one is in gate
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from nova0.host.network import links
 from nova0.host.network.nft import VXLAN_PORT
 from nova0.objects.fields import reachable
-from nova0.objects.network import NetworkView, Port
+from nova0.objects.network import Neighbour, NetworkView, Port
 
 # nf_call_iptables: what is bridged here, and only here, passes the stateful rules
 BRIDGE = {"stp_state": 0, "forward_delay": 0, "mcast_snooping": 0, "nf_call_iptables": 1}
@@ -19,6 +21,8 @@ class Bridges:
 
     def __init__(self, host: str, cluster_id: str, tunnel_address: str) -> None:
         self.host, self.cluster_id, self.tunnel_address = host, cluster_id, tunnel_address
+        self._moved: dict[str, dict[Neighbour, str]] = {}  # network -> a port as its view has it -> where it is
+        self._passing_on: dict[str, str] = {}  # port id -> the tunnel that sends back out what comes for it
 
     def build(self, view: NetworkView, seen: links.Seen) -> None:
         """Bridge, tunnel, entries for what is elsewhere; taps that are there are put on it."""
@@ -64,10 +68,35 @@ class Bridges:
         gone = [
             d.name for d in links.devices(self.host, self.cluster_id).values() if d.kind == "port" and d.id in port_ids
         ]
-        links.change_where_possible(self.host, "ip", [f"link del dev {name}" for name in gone])
+        links.change_where_possible(
+            self.host, "ip", [*(f"link del dev {name}" for name in gone), *self._hairpins_off(port_ids)]
+        )
+
+    def is_redirected(self, port: Port) -> bool:
+        return bool(self._moved.get(port.network_id)) or port.id in self._passing_on
+
+    def redirect(self, view: NetworkView, port: Port, tunnel_address: str | None) -> None:
+        """See NetworkDriver.redirect. A bridge sends nothing back out where it came in, unless that is a hairpin."""
+        known = next((one for one in view.neighbours if one.mac == port.mac), None)
+        if not self.tunnel_address or known is None or tunnel_address == "":
+            return
+        before, lines = self._far(view), self._hairpins_off({port.id})
+        self._moved.setdefault(view.id, {}).pop(known, None)
+        if tunnel_address is not None:
+            self._moved[view.id][known] = tunnel_address
+        if tunnel_address not in (None, self.tunnel_address):
+            self._passing_on[port.id] = view.vxlan
+            lines.append(f"link set dev {view.vxlan} type bridge_slave hairpin on")
+        for program, batch in [*self._entries(view, before, set(before[0]), self._far(view)), ("ip", lines)]:
+            links.change(self.host, f"following {port.tap}", program, batch)
+
+    def _hairpins_off(self, port_ids: set[str]) -> list[str]:
+        tunnels = {self._passing_on.pop(port_id) for port_id in port_ids & self._passing_on.keys()}
+        return [f"link set dev {name} type bridge_slave hairpin off" for name in tunnels - {*self._passing_on.values()}]
 
     def remove(self, network_id: str) -> None:
         """Bridge, tunnel, the pairs into its namespace and whatever of ours hangs on the bridge."""
+        self._moved.pop(network_id, None)
         known = links.devices(self.host, self.cluster_id)
         bridges = {d.name for d in known.values() if d.kind == "network" and d.id == network_id}
         own = [d for d in known.values() if d.kind in ("tunnel", "door", "uplink") and d.id == network_id]
@@ -113,11 +142,24 @@ class Bridges:
             for program, lines in self._entries(new, before, set(before[0]), after):
                 links.change(self.host, f"updating network {new.name}", program, lines)
 
+    def applied(self, view: NetworkView) -> None:
+        """What was redirected ends with the first view that has the port elsewhere than it was, or not bound here."""
+        if self._moved.get(view.id):
+            self._moved[view.id] = self._moved_in(view)
+
+    def _moved_in(self, view: NetworkView) -> dict[Neighbour, str]:
+        moved, bound = self._moved[view.id], {port.mac for port in view.ports}
+        return {known: moved[known] for known in view.neighbours if known in moved and known.mac in bound}
+
     def _far(self, view: NetworkView) -> tuple[dict[str, str], dict[str, str]]:
         """What the tunnel must know: MAC -> host's tunnel address, and address -> MAC."""
+        neighbours = view.neighbours
+        if self._moved.get(view.id):
+            moved = self._moved_in(view)
+            neighbours = tuple(replace(n, host="", tunnel_address=moved[n]) if n in moved else n for n in neighbours)
         far = [
             n
-            for n in view.neighbours
+            for n in neighbours
             if n.host != self.host
             and n.tunnel_address not in ("", self.tunnel_address)
             and reachable(n.tunnel_address, self.tunnel_address)  # else the whole batch would be refused
@@ -148,6 +190,12 @@ class Bridges:
             if answered.get(ip) != mac:
                 answers.append(f"neigh replace {ip} lladdr {mac} dev {view.vxlan} nud permanent")
         return [("bridge", forwarding), ("ip", answers)]
+
+
+def same_network(one: NetworkView, other: NetworkView) -> bool:
+    """Whether only revision, ports and neighbours differ."""
+    blank = {"revision": 0, "ports": (), "neighbours": ()}
+    return replace(one, **blank) == replace(other, **blank)
 
 
 def _own_mac(view: NetworkView) -> str:

@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import _socket
 import contextlib
-import ipaddress
 import logging
 import os
 import shutil
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -21,7 +20,7 @@ from gevent.lock import RLock
 
 from nova0 import atomic_file
 from nova0.host.network import links, nft, requirements
-from nova0.host.network.bridge import Bridges
+from nova0.host.network.bridge import Bridges, same_network
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.gateway import UPLINKS, Gateways
 from nova0.host.network.kernel_events import KernelEvents
@@ -83,7 +82,7 @@ class LinuxNetworkDriver(NetworkDriver):
                 elif view.id in there:  # else the machine was restarted: asked for again
                     self._views[view.id] = view
             with contextlib.suppress(OSError):
-                self._members = _ipv4((self.directory / MEMBERS).read_text().split())
+                self._members = nft.ipv4_of((self.directory / MEMBERS).read_text().split())
             if self._views:
                 try:
                     self._load_rules()
@@ -102,7 +101,7 @@ class LinuxNetworkDriver(NetworkDriver):
             if known == view == self._built.get(view.id) and view.id not in self._broken:
                 return True  # `tend` sees to it that it stays so
             built = self._built.pop(view.id, None)
-            small = built is not None and built.revision < view.revision and _same_network(built, view)
+            small = built is not None and built.revision < view.revision and same_network(built, view)
             if built is not None and small and self._place(view) is not None:
                 self._bridges.update(built, view)
                 gone = {port.id for port in built.ports} - {port.id for port in view.ports}
@@ -111,6 +110,7 @@ class LinuxNetworkDriver(NetworkDriver):
             else:  # first time, another shape, or asked again for the same: look at everything
                 self._build(view)
                 self._unplug_others(view)
+            self._bridges.applied(view)
             # the view is recorded before what follows: a crash in between is mended by tend() or asked again
             self._views[view.id] = view
             self._keep(view)
@@ -136,11 +136,18 @@ class LinuxNetworkDriver(NetworkDriver):
                 self._change_ports(view, (*view.ports, port))
             self._bridges.plug(port, view.bridge)
 
+    def redirect(self, port: Port, tunnel_address: str | None) -> None:
+        if tunnel_address is not None or self._bridges.is_redirected(port):
+            with self._lock:
+                if view := self._views.get(port.network_id):
+                    self._bridges.redirect(view, port, tunnel_address)
+
     def unplug(self, port_id: str) -> None:
         with self._lock:
             self._bridges.unplug({port_id})
             for view in list(self._views.values()):
-                if any(port.id == port_id for port in view.ports):
+                if gone := next((port for port in view.ports if port.id == port_id), None):
+                    self.redirect(gone, None)
                     self._change_ports(view, tuple(port for port in view.ports if port.id != port_id))
 
     def forget(self, network_id: str) -> None:
@@ -164,7 +171,7 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def shield(self, addresses: frozenset[str]) -> None:
         with self._lock:
-            members = _ipv4(addresses)
+            members = nft.ipv4_of(addresses)
             if members == self._members:
                 return
             before, self._members = self._members, members
@@ -407,7 +414,7 @@ class LinuxNetworkDriver(NetworkDriver):
     def _load_rules(self) -> None:
         views = sorted(self._views.values(), key=lambda view: view.id)
         carried = [nft.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
-        ends = _ipv4(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
+        ends = nft.ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
         ways = nft.Ways(self.guest_nat, self._members | ends, self._forwarding.ours_alone())
         if self._kernel_events is not None:
             self._kernel_events.rules()  # what was changed before is replaced
@@ -432,18 +439,3 @@ class LinuxNetworkDriver(NetworkDriver):
         else:
             del self._views[network_id]
             (self.directory / network_id / "view.json").unlink(missing_ok=True)
-
-
-def _ipv4(texts: Iterable[str]) -> frozenset[str]:
-    """Those that are IPv4 addresses."""
-    found = set()
-    for text in texts:
-        with contextlib.suppress(ValueError):
-            found.add(str(ipaddress.IPv4Address(text)))
-    return frozenset(found)
-
-
-def _same_network(one: NetworkView, other: NetworkView) -> bool:
-    """Whether only revision, ports and neighbours differ."""
-    blank = {"revision": 0, "ports": (), "neighbours": ()}
-    return msgspec.structs.replace(one, **blank) == msgspec.structs.replace(other, **blank)

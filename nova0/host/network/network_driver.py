@@ -47,6 +47,10 @@ class NetworkDriver(ABC):
     def unplug(self, port_id: str) -> None:
         """Remove tap, rules, DHCP entry and lease. Idempotent: returns normally when there is nothing to remove."""
 
+    def redirect(self, port: Port, tunnel_address: str | None) -> None:  # noqa: B027  (without devices no frames go)
+        """The port's guest has moved to the host of that address, which may be this one: its frames go there, also
+        those that other hosts still send here, until a view knows of it. None: the view is right after all."""
+
     @abstractmethod
     def forget(self, network_id: str) -> None:
         """Stop carrying the network: bridge, namespace, tunnel, dnsmasq, rules gone. Idempotent: returns normally when

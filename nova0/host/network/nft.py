@@ -8,9 +8,10 @@ from uplinks out into the world. Loading is one transaction. One small table mor
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from nova0 import programs
@@ -25,6 +26,9 @@ LINK_LOCAL = "169.254.0.0/16"
 VXLAN_PORT = 4789
 # Newer kernels let rules of a bridge read the packet inside of a PPPoE frame, which security groups never see.
 _PLAIN_FRAMES = "ether type != { ip, arp } drop"
+# The mark of a frame for a guest that has just migrated away. Its new host judges it: this one sees half of each
+# connection, and would take the rest for invalid.
+PASSED_ON = 0x6E300001
 GATEWAY_TABLE = "nova0"  # in each network's namespace
 ZONES_FROM = 0x4000  # zones of connection tracking below are left to others
 ALL, INTERNET, NONE = "all", "internet", "none"  # the option guest_nat
@@ -119,6 +123,15 @@ def loaded(cluster_id: str) -> bool:
     return {f"table bridge {name}", f"table ip {name}"} <= lines
 
 
+def ipv4_of(texts: Iterable[str]) -> frozenset[str]:
+    """Those that are IPv4 addresses."""
+    found = set()
+    for text in texts:
+        with contextlib.suppress(ValueError):
+            found.add(str(ipaddress.IPv4Address(text)))
+    return frozenset(found)
+
+
 def _word(port: Port) -> str:
     return port.id.replace("-", "")
 
@@ -181,6 +194,7 @@ def _bridge_table(name: str, views: list[NetworkView]) -> str:
             "oifname . arp daddr ip @gateways drop",
             "oifname . ether saddr @tunnel_macs drop",
             "oifname @tunnels udp dport { 67, 68 } drop",
+            f"iifname @tunnels oifname @tunnels meta mark set {PASSED_ON:#x}",
             "oifname vmap @to_ports",
         ],
     )
@@ -282,6 +296,7 @@ def _ip_table(name: str, carried: list[Carried], ways: Ways) -> str:
     text += _chain(
         "within",  # a frame from one port of a bridge to another; guests reach their gateway whatever their rules
         [
+            f"meta mark {PASSED_ON:#x} meta mark set 0 accept",
             "ct state established,related accept",
             "ct state invalid drop",
             "ip daddr 255.255.255.255 udp sport 68 udp dport 67 accept",

@@ -114,7 +114,7 @@ def adopt(guests: Guests, resume: bool = False) -> None:
             if record.run and guests.records.deleted_at_generation(record.uuid) < record.generation:
                 again = partial(_start_again, guests, record)
                 if record.by_person and record.uuid in placed:  # the store may not have heard that it is to run
-                    again = partial(by_person.start, guests, record.uuid)
+                    again = partial(by_person.start, guests, record.uuid, None)
                 _alone(guests, record.uuid, "resume", again)
     reconcile(guests)
     try:
@@ -151,6 +151,7 @@ def reconcile(guests: Guests) -> None:
     """Report the guests here to the controller, and remove what it does not place here, unless that is too much at once
     (unassigned_guests.py). Raises the mesh's errors, DriverError."""
     finish_deletes(guests)
+    by_person.replay(guests)
     held = guests.all_and_unfinished()
     generations = {guest.uuid: guest.generation for guest in held}
     unassigned = guests.conductor().reconcile_guests(held)

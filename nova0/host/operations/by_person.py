@@ -1,33 +1,34 @@
-"""Start and stop a guest on the word of a person at this machine, whether or not a controller answers.
+"""Start, stop and reboot a guest on the word of a person at this machine, whether or not a controller answers.
 
 No permission is asked for: a guest that ran here is run nowhere else until it was handed over or deleted, or this
 host was evicted. What was wished is remembered, and reported with each comparison until the controller decides again.
+What was done is kept in a journal, and becomes the server's actions when the controller answers.
 """
 
 from __future__ import annotations
 
 import time
+from contextlib import suppress
+from typing import Literal
+from uuid import uuid4
 
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import Record, checked_uuid
 from nova0.host.operations.power_off import shut_down
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import InstanceNotFound, NetworkError, StartRefused
-from nova0.objects.host import GuestInfo
+from nova0.objects.errors import DriverError, InstanceNotFound, NetworkError, StartRefused
+from nova0.objects.host import MOST_LOCAL_ACTIONS, GuestInfo, LocalAction
 from nova0.objects.states import PowerState
 
+Action = Literal["start", "stop", "reboot"]
 
-def start(guests: Guests, uuid: str) -> GuestInfo:
-    """See ComputeAPI.start_here."""
-    generation = _known(guests, uuid).generation
+
+def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestInfo:
+    """See ComputeAPI.start_here. `action`: as the journal has it."""
+    generation = _startable(guests, uuid).generation
     with guests.work_on(uuid, generation):
         record = guests.record(uuid, generation)
-        if uuid in guests.unassigned.kept():
-            raise StartRefused(
-                f"{guests.host}: the cloud does not place {uuid} here: see `nova0 guests`; nothing was started"
-            )
-        if not record.leased:
-            raise StartRefused(f"{guests.host}: {uuid} never ran here as it is now: this start is the controller's")
+        _startable(guests, uuid)
         if guests.info(uuid).power_state not in (*OFF, PowerState.SUSPENDED):
             return guests.info(uuid)
         for port in record.instance.ports:
@@ -40,7 +41,7 @@ def start(guests: Guests, uuid: str) -> GuestInfo:
                     f"{guests.host}: its network {port.network_name} is not known here until the controller answers "
                     f"({error.message}); nothing was started"
                 ) from error
-        _wish(guests, record, run=True)
+        _wish(guests, record, action, run=True)
         guests.driver.start(uuid)
         return guests.info(uuid)
 
@@ -49,10 +50,46 @@ def stop(guests: Guests, uuid: str, shutdown_timeout_s: float) -> GuestInfo:
     """See ComputeAPI.stop_here."""
     generation = _known(guests, uuid).generation
     with guests.work_on(uuid, generation):
-        _wish(guests, guests.record(uuid, generation), run=False)
+        _wish(guests, guests.record(uuid, generation), "stop", run=False)
         if not shut_down(guests, uuid, generation, shutdown_timeout_s):
             guests.driver.cut_power(uuid)
         return guests.info(uuid)
+
+
+def reboot(guests: Guests, uuid: str, shutdown_timeout_s: float) -> GuestInfo:
+    """See ComputeAPI.reboot_here."""
+    generation = _startable(guests, uuid).generation
+    with guests.work_on(uuid, generation):
+        _startable(guests, uuid)
+        if not shut_down(guests, uuid, generation, shutdown_timeout_s):
+            guests.driver.cut_power(uuid)
+        return start(guests, uuid, "reboot")
+
+
+def replay(guests: Guests) -> None:
+    """Hand the journals to the controller. Raises the mesh's errors when it does not answer."""
+    for record in [record for record in guests.records.all() if record.journal]:
+        sent = list(record.journal)
+        guests.conductor().replay(record.uuid, sent)
+        if not guests.locks.held(record.uuid):  # else they are sent again, and are known by then
+            with guests.locks.hold(record.uuid), suppress(DriverError):  # so, too, with a full disk
+                if now := guests.records.get(record.uuid):
+                    now.journal = [one for one in now.journal if one not in sent]
+                    guests.records.keep(now)
+
+
+def _startable(guests: Guests, uuid: str) -> Record:
+    record = _known(guests, uuid)
+    if uuid in guests.unassigned.kept():
+        raise StartRefused(
+            f"{guests.host}: the cloud does not place {uuid} here: see `nova0 guests`; nothing was started"
+        )
+    if not record.leased:
+        raise StartRefused(
+            f"{guests.host}: {uuid} never ran here as it is now, or a move of it has begun: this start is the "
+            "controller's"
+        )
+    return record
 
 
 def _known(guests: Guests, uuid: str) -> Record:
@@ -62,7 +99,10 @@ def _known(guests: Guests, uuid: str) -> Record:
     return record
 
 
-def _wish(guests: Guests, record: Record, *, run: bool) -> None:
+def _wish(guests: Guests, record: Record, action: Action | None, *, run: bool) -> None:
+    if action:
+        done = LocalAction(id=str(uuid4()), action=action, at=time.time())
+        record.journal = [*record.journal, done][-MOST_LOCAL_ACTIONS:]
     record.run, record.by_person = run, True
     if run:
         record.started_at = time.time()

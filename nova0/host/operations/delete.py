@@ -34,6 +34,9 @@ def remove(guests: Guests, uuid: str) -> None:
     record, so that the next attempt (a repeated delete, a restart) finds it. Raises DriverError."""
     record = guests.records.get(uuid)
     ports = record.instance.ports if record else ()
+    if coming := guests.incoming.pop(uuid, None):
+        coming.close()
+    guests.outgoing.pop(uuid, None)
     guests.driver.remove(uuid)  # raises: nothing is taken from under a guest that may still run
     failed: list[str] = []
     for port in ports:

@@ -32,8 +32,8 @@ from nova0.objects.instance import Instance
 def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> str:
     """See ComputeAPI.export_disk."""
     driver = guests.driver
-    with guests.work_on(uuid, generation), _files(guests, uuid):
-        instance, whole = guests.record(uuid, generation).instance, _transfer(guests, uuid, copy)
+    with guests.work_on(uuid, generation), file_errors(guests, uuid):
+        instance, whole = guests.record(uuid, generation).instance, transfer(guests, uuid, copy)
         if not whole.exists():
             _drop_transfer(guests, uuid, copy)
             part = whole.with_suffix(".out")
@@ -47,14 +47,14 @@ def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> 
                 _drop_transfer(guests, uuid, copy)
                 raise
             crash_point("host.export.copied")
-            offload(_move, part, whole)
+            offload(move, part, whole)
         return driver.export_format
 
 
 def offer(guests: Guests, files: Files, uuid: str, copy: str, peer: str) -> FileOffer:
     """See ComputeAPI.offer_disk."""
-    with _files(guests, uuid):
-        return files.offer(_transfer(guests, uuid, copy), peer=peer)
+    with file_errors(guests, uuid):
+        return files.offer(transfer(guests, uuid, copy), peer=peer)
 
 
 def receive(
@@ -73,9 +73,9 @@ def receive(
             shown = percent
             progress({"stage": "disk", "percent": percent})
 
-    with guests.work_on(uuid, instance.generation), _files(guests, uuid):
+    with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
         remember(guests, instance)
-        copy, disk = _transfer(guests, uuid, instance.disk), guests.files(uuid) / disk_name(instance.disk)
+        copy, disk = transfer(guests, uuid, instance.disk), guests.files(uuid) / disk_name(instance.disk)
         if disk.exists():
             return
         if not copy.exists():
@@ -86,12 +86,12 @@ def receive(
         driver.owner().file(copy)
         driver.grow_disk(copy, instance.flavor.root_gb)
         driver.owner().folder(disk.parent)
-        offload(_move, copy, disk)
+        offload(move, copy, disk)
 
 
 def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
     """See ComputeAPI.drop_disk."""
-    with guests.overtaking(checked_uuid(uuid), generation), guests.locks.hold(uuid), _files(guests, uuid):
+    with guests.overtaking(checked_uuid(uuid), generation), guests.locks.hold(uuid), file_errors(guests, uuid):
         _drop_transfer(guests, uuid, disk)
         record = guests.records.get(uuid)
         if record and record.instance.disk == disk and generation // STRIDE < record.generation // STRIDE:
@@ -104,20 +104,21 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
             guests.records.keep(record)
 
 
-def _transfer(guests: Guests, uuid: str, copy: str) -> Path:
+def transfer(guests: Guests, uuid: str, copy: str) -> Path:
+    """Where such a file is on its way; it goes with its server."""
     ownership.passage(guests.transfers)
     return guests.transfers / f"{checked_uuid(uuid)}-{copy}"
 
 
 def _drop_transfer(guests: Guests, uuid: str, copy: str) -> None:
-    whole = _transfer(guests, uuid, copy)
+    whole = transfer(guests, uuid, copy)
     if whole.with_suffix(".out").exists() and guests.driver.find(uuid):
         guests.driver.abort_export(uuid)
     for path in (whole, whole.with_suffix(".out"), whole.with_suffix(".part")):
         offload(path.unlink, missing_ok=True)
 
 
-def _move(source: Path, target: Path) -> None:
+def move(source: Path, target: Path) -> None:
     """On a real thread; on disk when it returns."""
     with open(source, "rb") as file:
         os.fsync(file.fileno())
@@ -133,7 +134,8 @@ def _move(source: Path, target: Path) -> None:
 
 
 @contextmanager
-def _files(guests: Guests, uuid: str) -> Iterator[None]:
+def file_errors(guests: Guests, uuid: str) -> Iterator[None]:
+    """Make NoSpace or DriverError of an OSError."""
     try:
         yield
     except OSError as error:

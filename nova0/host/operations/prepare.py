@@ -100,7 +100,7 @@ def remember(guests: Guests, instance: Instance) -> None:
     record = Record(instance=without_password(instance), generation=instance.generation)
     if known is not None:
         record.started_at = known.started_at
-        record.run = known.run
+        record.run, record.journal = known.run, known.journal
         record.leased = known.leased and (known.generation == instance.generation or _runs(guests, instance.uuid))
         record.bases = dict(known.bases)
         if known.instance.image and known.instance.disk != instance.disk:

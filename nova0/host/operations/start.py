@@ -50,6 +50,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     guests.records.keep(record)
     for port in record.instance.ports:
         guests.networks.plug(port)
+        guests.networks.redirect(port, None)  # after a live migration that was taken back
     guests.check(uuid, generation)
     late_ms = (time.monotonic() - asked_at) * 1000 - lease_ms
     if late_ms >= 0:

@@ -16,6 +16,7 @@ from typing import ClassVar
 from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
+from nova0.host.virt.live_migration import LiveMigration
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
@@ -178,6 +179,9 @@ class Driver(ABC):
     def grow_disk(self, copy: Path, size_gb: int) -> None:
         """Check a copy that any host exported, and grow it to that size (0: as it is)."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot take in a server's disk")
+
+    def live_migration(self) -> LiveMigration:
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot migrate a server while it runs")
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         """To its definition, and to the guest if it runs. The tap is there."""

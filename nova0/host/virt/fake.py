@@ -20,19 +20,23 @@ from oslo_config import cfg
 
 from nova0 import atomic_file
 from nova0.config import CONF, declare
-from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
+from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent, disk_name
+from nova0.host.virt.live_migration import LiveMigration, Monitor
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
-from nova0.objects.host import HostState
+from nova0.objects.host import HostState, MigrationProgress
 from nova0.objects.instance import Instance
 from nova0.objects.network import Port
-from nova0.objects.states import PowerState
+from nova0.objects.states import PowerState, SourceState
+from nova0.relay import End
 
 LOG = logging.getLogger(__name__)
 STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",
-          "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi")  # fmt: skip
+          "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi",
+          "migrate")  # fmt: skip
 NO_SPACE = "paused since its disk found no space: free some on this host, then it goes on by itself"
 DISK_FAILS = "paused by an I/O error of its disk: see this host's kernel log; it is tried again every few minutes"
+MONITOR_S = 0.02
 FAIL_KEY = "nova0:fail"  # server property: the stage that shall fail, e.g. nova0:fail=start
 
 declare(
@@ -78,6 +82,7 @@ class FakeGuest(msgspec.Struct, gc=False):
     vcpus: int = 1
     memory_mb: int = 0
     macs: dict[str, str] = {}  # by tap
+    migration: str = ""  # "sent": it is off since it has left; "held": it has come, and not run yet
 
 
 _guests = msgspec.json.Decoder(dict[str, FakeGuest])
@@ -207,6 +212,9 @@ class FakeDriver(Driver):
     def grow_disk(self, copy: Path, size_gb: int) -> None:
         gevent.sleep(float(CONF.fake.delays.get("grow_disk", 0)))
 
+    def live_migration(self) -> LiveMigration:
+        return FakeMigration(self)
+
     def attach_interface(self, instance: Instance, port: Port) -> None:
         guest = self._guest(instance.uuid)
         self._work("attach_interface", guest)
@@ -284,6 +292,9 @@ class FakeDriver(Driver):
         delay_s = float(CONF.fake.delays.get(stage, 0))
         if delay_s > 0:
             gevent.sleep(delay_s)
+        self._fail_as_ordered(stage, guest)
+
+    def _fail_as_ordered(self, stage: str, guest: FakeGuest) -> None:
         pattern = CONF.fake.fail.get(stage, "")
         if guest.fail == stage or (pattern and fnmatch.fnmatchcase(guest.name, pattern)):
             raise DriverError(
@@ -300,13 +311,13 @@ class FakeDriver(Driver):
         if self._all.get(uuid) is guest and guest.power == PowerState.RUNNING:
             self._become(uuid, PowerState.SHUTDOWN, "stopped")
 
-    def _become(self, uuid: str, power: PowerState, kind: str, reason: str = "") -> None:
+    def _become(self, uuid: str, power: PowerState, kind: str, reason: str = "", migration: str = "") -> None:
         guest = self._guest(uuid)
         if guest.power == power:
             return
         if power == PowerState.RUNNING and guest.power not in (PowerState.PAUSED, PowerState.SUSPENDED):
             guest.boots += 1
-        guest.power, guest.reason = power, reason
+        guest.power, guest.reason, guest.migration = power, reason, migration
         self._save()
         self.on_event(GuestEvent(uuid=uuid, kind=kind))
 
@@ -319,6 +330,63 @@ class FakeDriver(Driver):
             raise DriverError(
                 f"{self.host}: keeping fake guests: {error}: free space, or set persist=false in [fake]"
             ) from error
+
+
+class FakeMigration(LiveMigration):
+    """The bytes of the disk's file travel, and an answer. As with libvirt, a source that gets no answer runs on."""
+
+    streams = ("guest",)
+
+    def __init__(self, driver: FakeDriver) -> None:
+        self._driver = driver
+
+    def send(self, instance: Instance, streams: dict[str, End], monitor: Monitor, off_here: Callable[[], None]) -> None:
+        """It takes the delay of `migrate`, unless the guest is paused meanwhile."""
+        driver, stream = self._driver, streams["guest"]
+        guest, began = driver._guest(instance.uuid), time.monotonic()
+        power, total, delay_s = guest.power, guest.memory_mb << 20, float(CONF.fake.delays.get("migrate", 0))
+        while (share := (time.monotonic() - began) / delay_s if delay_s else 1) < 1 and guest.power == power:
+            sent = int(total * share)
+            monitor(MigrationProgress(memory_total=total, memory_processed=sent, memory_remaining=total - sent))
+            gevent.sleep(MONITOR_S)
+        driver._fail_as_ordered("migrate", guest)
+        if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
+            raise DriverError(f"{driver.host}: migrate {guest.domain}: it does not run any more")
+        disk = Path(guest.directory) / disk_name(instance.disk)
+        stream.send(b"disk" + (disk.read_bytes() if disk.exists() else b""))
+        stream.end()
+        if not stream.recv():
+            raise DriverError(f"{driver.host}: migrate {guest.domain}: its target has hung up")
+        driver._become(instance.uuid, PowerState.SHUTDOWN, "stopped", migration="sent")
+        off_here()
+
+    def outcome(self, uuid: str) -> SourceState:
+        guest = self._driver._all.get(uuid)
+        if guest is None or guest.power == PowerState.CRASHED:
+            return SourceState.LOST
+        if guest.power == PowerState.SHUTDOWN:
+            return SourceState.LEFT if guest.migration == "sent" else SourceState.STOPPED
+        return SourceState.RUNS
+
+    def make_disk(self, instance: Instance, disk: Path) -> None:
+        """A fake disk has no file until something writes one."""
+
+    def receive(self, instance: Instance, disk: Path, name: str, stream: End) -> None:
+        if content := b"".join(iter(stream.recv, b"")):
+            atomic_file.write(disk, content.removeprefix(b"disk"), sync=False)
+            self._driver._guest(instance.uuid).boots = 1
+            self._driver._become(instance.uuid, PowerState.PAUSED, "paused", migration="held")
+            stream.send(b"whole")
+
+    def is_whole(self, uuid: str) -> bool:
+        return uuid in self._driver._all and self._driver._all[uuid].migration == "held"
+
+    def resume(self, uuid: str, run: bool) -> None:
+        if self.is_whole(uuid) and run:
+            self._driver.unpause(uuid)
+        elif self.is_whole(uuid):
+            self._driver._guest(uuid).migration = ""
+            self._driver._save()
 
 
 def _found(uuid: str, guest: FakeGuest) -> Found:

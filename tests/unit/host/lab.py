@@ -148,6 +148,7 @@ def kill_host(machine: ComputeHost) -> None:
     machine.adoption.close()
     machine.upkeep.close()
     machine.power.close()
+    machine.guests.close()
     machine.networks._keeper.kill()
     machine.networks._shielder.kill()
 

@@ -13,8 +13,9 @@ import pytest
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE, HostCapabilities, guest_xml, metadata_xml, with_own_screen
 from nova0.objects.flavor import Flavor
+from nova0.objects.host import Hardware
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import Instance, Rescue
+from nova0.objects.instance import GuestCpu, Instance, Rescue
 from nova0.objects.network import FixedIpv4, Port
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -62,7 +63,11 @@ def rescued(**properties: str) -> Instance:
 CASES = {
     "rescue": (rescued(), FROM_DISK, MACHINE),
     "stable_rescue": (rescued(hw_rescue_device="cdrom", hw_rescue_bus="scsi"), FROM_DISK, MACHINE),
-    "from_disk": (INSTANCE, FROM_DISK, dataclasses.replace(MACHINE, virt_type="kvm", host_cpu=True)),
+    "from_disk": (
+        INSTANCE,
+        FROM_DISK,
+        dataclasses.replace(MACHINE, virt_type="kvm", hardware=Hardware(cpu_mode="host-model")),
+    ),
     "direct_kernel_config_drive": (
         with_properties(hw_machine_type="q35", hw_cdrom_bus="virtio", os_command_line="console=ttyS0 quiet"),
         dataclasses.replace(DIRECT, config_drive=DIRECTORY / "disk.config"),
@@ -143,3 +148,47 @@ def test_a_guest_with_neither_image_nor_root_disk_has_no_disk():
     bare = msgspec.structs.replace(INSTANCE, image=None, flavor=flavor)
     disks = GuestDisks(directory=DIRECTORY, base=None, base_format="raw")
     assert ET.fromstring(guest_xml(bare, disks, MACHINE)).find("devices/disk") is None
+
+
+BOX = Hardware(
+    cpu_mode="baseline",
+    cpu_models=("Haswell", "Nehalem"),
+    cpu_features=("aes", "avx2"),
+    machine_types={"": "pc-i440fx-8.0", "q35": "pc-q35-8.0"}
+    | {name: name for name in ("pc-i440fx-8.0", "pc-i440fx-7.2", "pc-q35-8.0")},
+)
+
+
+@pytest.mark.parametrize(
+    ("pinned", "asked", "machine", "cdrom_bus"),
+    [
+        ("pc-i440fx-7.2", None, "pc-i440fx-7.2", "ide"),
+        ("pc-i440fx-2.0", None, "pc-i440fx-8.0", "ide"),
+        ("pc-i440fx-7.2", "q35", "pc-q35-8.0", "sata"),
+        ("pc-i440fx-7.2", "pc-i440fx-8.0", "pc-i440fx-8.0", "ide"),
+    ],
+)
+def test_a_machine_type_stays_unless_the_image_or_the_host_has_another(pinned, asked, machine, cdrom_bus):
+    instance = msgspec.structs.replace(
+        with_properties(**{"hw_machine_type": asked} if asked else {}), machine_type=pinned
+    )
+    disks = dataclasses.replace(FROM_DISK, config_drive=DIRECTORY / "drive")
+    domain = ET.fromstring(guest_xml(instance, disks, dataclasses.replace(MACHINE, hardware=BOX)))
+    assert domain.find("os/type").get("machine") == machine
+    assert domain.find("devices/disk[@device='cdrom']/target").get("bus") == cdrom_bus
+
+
+@pytest.mark.parametrize(
+    ("host", "recorded", "cpu"),
+    [
+        ({}, GuestCpu(model="Nehalem", features=("aes",)), ["custom", "Nehalem", "aes"]),
+        ({}, GuestCpu(model="Nehalem", features=("amx",)), ["host-model"]),
+        ({}, None, ["host-model"]),
+        ({"cpu_mode": "host-passthrough"}, GuestCpu(model="Nehalem"), ["host-passthrough"]),
+        ({"cpu_mode": "custom", "cpu_model": "Haswell"}, GuestCpu(model="Nehalem"), ["custom", "Haswell"]),
+    ],
+)
+def test_its_processor_is_the_recorded_baseline_or_what_its_hosts_options_say(host, recorded, cpu):
+    machine = dataclasses.replace(MACHINE, hardware=msgspec.structs.replace(BOX, **host))
+    found = ET.fromstring(guest_xml(msgspec.structs.replace(INSTANCE, cpu=recorded), FROM_DISK, machine)).find("cpu")
+    assert [found.get("mode"), *(part.text or part.get("name") for part in found)] == cpu

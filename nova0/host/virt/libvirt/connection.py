@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar, cast
+from urllib.parse import parse_qs, urlsplit
 
 import gevent
 from gevent.lock import RLock
@@ -18,7 +19,7 @@ from gevent.lock import RLock
 from nova0 import native
 from nova0.host.virt.libvirt import libvirt, require_library
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon
-from nova0.objects.errors import DriverError
+from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 
@@ -163,6 +164,16 @@ class Connection:
         if self._conn is not None and self.uses_own and not self.daemon.socket.exists():
             LOG.warning("%s: the socket of nova0's own libvirtd was deleted: it is started again", self.host)
             self.daemon.stop()  # word of its end opens the connection again
+
+    def socket(self) -> Path:
+        """That of the libvirtd. Raises NotSupported where it is another machine's, or a user's own."""
+        uri = urlsplit(self.daemon.uri if self.uses_own else self._uri or SYSTEM)
+        paths = parse_qs(uri.query).get("socket") or [path for path in SYSTEM_SOCKETS if Path(path).exists()]
+        if uri.scheme not in ("qemu", "qemu+unix") or uri.netloc or uri.path != "/system" or not paths:
+            raise NotSupported(
+                f"{self.host}: live migration needs the machine's own libvirtd: see libvirt.connection_uri"
+            )
+        return Path(paths[0])
 
     def troubles(self) -> list[Trouble]:
         """Whether it is lost for now."""

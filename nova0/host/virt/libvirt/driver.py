@@ -34,9 +34,10 @@ from nova0.host.virt.libvirt import (
 )
 from nova0.host.virt.libvirt.checks import guests, machine
 from nova0.host.virt.libvirt.connection import Connection
-from nova0.host.virt.libvirt.domain import backup, counters, guest_agent, interfaces, lookup, numa, power
+from nova0.host.virt.libvirt.domain import backup, counters, guest_agent, hardware, interfaces, lookup, numa, power
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
+from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
 from nova0.objects.host import HostState, Trouble
@@ -133,7 +134,7 @@ class LibvirtDriver(Driver):
             emulator=emulator,
             arch=arch,
             vnc=self._vnc,
-            host_cpu=virt_type == "kvm",
+            hardware=self._call("reading its processor", lambda conn: hardware.read(conn, emulator, arch, virt_type)),
         )
         self.notes = [note] if note else []
         self._owner = self._call("asking whose guests are", capacity.owner)
@@ -152,6 +153,7 @@ class LibvirtDriver(Driver):
         virt_type = self._opened().virt_type
         state = self._call("reading its capacity", lambda c: capacity.read(c, self.host, self.state_dir, virt_type))
         state.address, state.tunnel_address, state.notes = self.address, self.tunnel_address, list(self.notes)
+        state.hardware = self._opened().hardware
         described = self._call("reading its capacity", lambda conn: conn.getCapabilities())
         state.numa, state.resources = numa.capacity(numa.cells_of(described, self._dedicated))
         consoles = (self.state_dir / "instances").glob(f"*/{guest_xml.CONSOLE_LOG}")
@@ -209,30 +211,30 @@ class LibvirtDriver(Driver):
             ownership.close_socket(self._screen(domain, uuid))
 
         self._give_files("starting", uuid)
-        self._on_guest("starting", uuid, work)
+        self.on_guest("starting", uuid, work)
 
     def shut_down(self, uuid: str) -> None:
-        self._on_guest("shutting down", uuid, power.shut_down)
+        self.on_guest("shutting down", uuid, power.shut_down)
 
     def cut_power(self, uuid: str) -> None:
-        self._on_guest("cutting the power of", uuid, power.cut)
+        self.on_guest("cutting the power of", uuid, power.cut)
 
     def reset(self, uuid: str) -> None:
         self.cut_power(uuid)
         self.start(uuid)
 
     def pause(self, uuid: str) -> None:
-        self._on_guest("pausing", uuid, power.pause)
+        self.on_guest("pausing", uuid, power.pause)
 
     def unpause(self, uuid: str) -> None:
-        self._on_guest("unpausing", uuid, power.unpause)
+        self.on_guest("unpausing", uuid, power.unpause)
 
     def suspend(self, uuid: str) -> None:
         with self._slow:
-            self._on_guest("suspending", uuid, power.suspend)
+            self.on_guest("suspending", uuid, power.suspend)
 
     def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
-        on_domain = partial(self._on_guest, "copying the disk of", instance.uuid)
+        on_domain = partial(self.on_guest, "copying the disk of", instance.uuid)
         with self._errors_of(f"copying the disk of guest {instance.uuid}"):
             if on_domain(lambda domain: domain.isActive()):
                 backup.copy(
@@ -245,30 +247,33 @@ class LibvirtDriver(Driver):
 
     def abort_export(self, uuid: str) -> None:
         with self._slow:
-            self._on_guest("ending the copy of", uuid, backup.abort)
+            self.on_guest("ending the copy of", uuid, backup.abort)
 
     def grow_disk(self, copy: Path, size_gb: int) -> None:
         with self._errors_of("taking in a disk"):
             copies.grow(copy, size_gb, self._owner)
 
+    def live_migration(self) -> PeerToPeer:
+        return PeerToPeer(self)
+
     def attach_interface(self, instance: Instance, port: Port) -> None:
         element = guest_xml.interface(port, instance.image_properties)
-        self._on_guest("attaching to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element))
+        self.on_guest("attaching to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element))
 
     def detach_interface(self, uuid: str, port: Port) -> None:
-        self._on_guest("detaching from", uuid, lambda domain: interfaces.detach(domain, port.mac))
+        self.on_guest("detaching from", uuid, lambda domain: interfaces.detach(domain, port.mac))
 
     def set_password(self, uuid: str, user: str, password: str) -> None:
         with self._slow:
-            self._on_guest(
+            self.on_guest(
                 "setting a password in", uuid, lambda domain: guest_agent.set_password(domain, user, password)
             )
 
     def inject_nmi(self, uuid: str) -> None:
-        self._on_guest("interrupting", uuid, lambda domain: domain.injectNMI())
+        self.on_guest("interrupting", uuid, lambda domain: domain.injectNMI())
 
     def diagnostics(self, uuid: str) -> Diagnostics:
-        return self._on_guest("looking at", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
+        return self.on_guest("looking at", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
 
     def remove(self, uuid: str) -> None:
         def work(conn: Any) -> str | None:
@@ -296,7 +301,7 @@ class LibvirtDriver(Driver):
         return (self._directory(uuid) / guest_xml.CONSOLE_LOG).exists() and self._has_screen(uuid)
 
     def mend(self, uuid: str, taps: list[str]) -> list[str]:
-        text = self._on_guest("mending", uuid, lambda domain: domain.XMLDesc())
+        text = self.on_guest("mending", uuid, lambda domain: domain.XMLDesc())
         lacks = []
         if taps:
             try:
@@ -307,7 +312,7 @@ class LibvirtDriver(Driver):
             lacks.append("its console log was deleted: what it writes there is lost")
         if not self._has_screen(uuid) and guest_xml.has_screen(text):
             try:
-                self._on_guest(
+                self.on_guest(
                     "giving a screen to", uuid, lambda domain: screen.give(domain, self._screen(domain, uuid))
                 )
             except DriverError as error:
@@ -338,7 +343,7 @@ class LibvirtDriver(Driver):
         return ours
 
     def console_log(self, uuid: str, most_bytes: int) -> bytes:
-        about: dict[str, str] = self._on_guest("reading the console of", uuid, lambda domain: self._about(domain) or {})
+        about: dict[str, str] = self.on_guest("reading the console of", uuid, lambda domain: self._about(domain) or {})
         directory = Path(about.get("directory") or self._directory(uuid))
         return native.offload(console_log.tail, directory / guest_xml.CONSOLE_LOG, most_bytes)
 
@@ -386,7 +391,7 @@ class LibvirtDriver(Driver):
             about = self._about(domain) or {}
             return domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE), about.get("directory", "")
 
-        found = self._on_guest(doing, uuid, work)
+        found = self.on_guest(doing, uuid, work)
         if found is not None:
             folder = Path(found[1] or self._directory(uuid))
             try:
@@ -420,7 +425,7 @@ class LibvirtDriver(Driver):
                 raise
             raise type(error)(f"{self.host}: {step}: {error.message}") from error
 
-    def _on_guest(self, doing: str, uuid: str, work: Callable[[Any], T]) -> T:
+    def on_guest(self, doing: str, uuid: str, work: Callable[[Any], T]) -> T:
         """`work(domain)` on a real thread, if the guest is there and ours."""
 
         def find_and_work(conn: Any) -> T:

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import re
 import xml.etree.ElementTree as ET
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.objects.errors import DriverError
+from nova0.objects.host import Hardware
 from nova0.objects.instance import Instance
 from nova0.objects.network import Port
 
@@ -37,7 +38,7 @@ class HostCapabilities:
     emulator: str  # path of qemu-system-…
     arch: str = "x86_64"
     vnc: bool = True
-    host_cpu: bool = False  # give guests the host's processor model (KVM only)
+    hardware: Hardware = field(default_factory=Hardware)
 
 
 def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilities) -> str:
@@ -54,8 +55,8 @@ def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilit
     features = ET.SubElement(domain, "features")
     ET.SubElement(features, "acpi")
     ET.SubElement(features, "apic")
-    if capabilities.virt_type == "kvm" and capabilities.host_cpu:
-        ET.SubElement(domain, "cpu", mode="host-model")
+    if capabilities.hardware.cpu_mode != "none":
+        domain.append(_cpu(instance, capabilities.hardware))
     ET.SubElement(domain, "clock", offset="utc")
     _text(domain, "on_poweroff", "destroy")
     _text(domain, "on_reboot", "restart")
@@ -118,11 +119,22 @@ def _sysinfo(instance: Instance) -> ET.Element:
     return sysinfo
 
 
+def _cpu(instance: Instance, hardware: Hardware) -> ET.Element:
+    given = hardware.cpu_for(instance)
+    if not given.model:
+        return ET.Element("cpu", mode="host-passthrough" if hardware.cpu_mode == "host-passthrough" else "host-model")
+    cpu = ET.Element("cpu", mode="custom", match="exact")
+    _text(cpu, "model", given.model, fallback="forbid")
+    for name in given.features:
+        ET.SubElement(cpu, "feature", policy="require", name=name)
+    return cpu
+
+
 def _os(
     instance: Instance, disks: GuestDisks, properties: dict[str, str], capabilities: HostCapabilities
 ) -> ET.Element:
     os = ET.Element("os")
-    _text(os, "type", "hvm", arch=capabilities.arch, machine=_board(properties, capabilities))
+    _text(os, "type", "hvm", arch=capabilities.arch, machine=_board(instance, properties, capabilities))
     if disks.kernel is not None:
         _text(os, "kernel", disks.kernel)
         if disks.ramdisk is not None:
@@ -134,8 +146,9 @@ def _os(
     return os
 
 
-def _board(properties: dict[str, str], capabilities: HostCapabilities) -> str:
-    return _word(properties, "hw_machine_type", "pc" if capabilities.arch == "x86_64" else "virt")
+def _board(instance: Instance, properties: dict[str, str], capabilities: HostCapabilities) -> str:
+    asked = _word(properties, "hw_machine_type", "pc" if capabilities.arch == "x86_64" else "virt")
+    return capabilities.hardware.machine_type_for(instance, properties) or asked
 
 
 def _devices(
@@ -143,8 +156,9 @@ def _devices(
 ) -> ET.Element:
     devices = ET.Element("devices")
     _text(devices, "emulator", capabilities.emulator)
-    board = _board(properties, capabilities)
-    usual = "ide" if board.startswith("pc") else "sata" if capabilities.arch == "x86_64" else "virtio"
+    board = _board(instance, properties, capabilities)
+    has_ide = board.startswith("pc") and "q35" not in board
+    usual = "ide" if has_ide else "sata" if capabilities.arch == "x86_64" else "virtio"
     _add_disks(devices, instance, disks, _word(properties, "hw_cdrom_bus", usual))
     buses = {target.get("bus") for target in devices.iterfind("disk/target")}
     ET.SubElement(devices, "controller", type="usb", model="qemu-xhci" if "usb" in buses else "none")

@@ -24,7 +24,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def hold(uuid: str, uid: int, taps: dict[str, bool]) -> None:
     """`uid`: the user that guests run as. `taps`: those to be held again, in the order of the guest's interfaces, and
     whether each is virtio's. Raises OSError saying why it can't be. On a real thread."""
-    pid = _process(uuid, uid)
+    pid = process_of(uuid, uid)
     free = _free(pid)
     if not free:
         return  # it holds what it has: who asks saw it start
@@ -47,8 +47,9 @@ def hold(uuid: str, uid: int, taps: dict[str, bool]) -> None:
         os.close(process)
 
 
-def _process(uuid: str, uid: int) -> int:
-    """Any user may name a guest on a program's line: only of the hypervisor's user it is its QEMU."""
+def process_of(uuid: str, uid: int) -> int:
+    """Its QEMU's pid. Raises OSError. Any user may name a guest on a program's line: only of the hypervisor's user
+    it is its QEMU."""
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             named = f"\0-uuid\0{uuid}\0".encode() in path.read_bytes()

@@ -1,0 +1,162 @@
+"""The target of a live migration: it takes a guest from one host, holds it paused, and lets it run only when it is off
+there. Whether it ran here is decided under the instance's lock, and is on disk first (`Record.leased`). Decision 38."""
+
+from __future__ import annotations
+
+import logging
+import time
+from functools import partial
+
+from nova0 import atomic_file
+from nova0.crashpoints import crash_point
+from nova0.host.guests.guests import OFF, Guests
+from nova0.host.guests.live_migrations import (
+    ARRIVED,
+    CONFIG_DRIVE,
+    CONTROL,
+    MOST_CONFIG_DRIVE_BYTES,
+    OFF_HERE,
+    Incoming,
+)
+from nova0.host.guests.records import Record
+from nova0.host.operations import disks
+from nova0.host.operations.prepare import redefine, remember
+from nova0.host.virt.driver import config_drive_name, disk_name
+from nova0.mesh.bus import Bus
+from nova0.mesh.errors import BadArguments
+from nova0.mesh.streams.stream import Stream
+from nova0.mesh.streams.tickets import Ticket
+from nova0.native import offload
+from nova0.objects.errors import DriverError, Stale
+from nova0.objects.instance import Instance
+from nova0.objects.network import NetworkView
+from nova0.objects.states import TargetOrder, TargetState
+
+LOG = logging.getLogger(__name__)
+
+
+def prepare(guests: Guests, instance: Instance, networks: list[NetworkView]) -> None:
+    """See ComputeAPI.prepare_incoming."""
+    uuid, migration = instance.uuid, guests.driver.live_migration()
+    with guests.work_on(uuid, instance.generation), disks.file_errors(guests, uuid):
+        known, found = guests.records.get(uuid), guests.driver.find(uuid)
+        runs = found is not None and found.power_state not in OFF
+        if known and known.instance.disk == instance.disk and (runs or known.leased or uuid in guests.incoming):
+            return  # this call is late: the guest is coming, or has come
+        if runs:
+            guests.driver.cut_power(uuid)
+        if earlier := guests.incoming.pop(uuid, None):
+            earlier.close()
+        remember(guests, instance)
+        guests.driver.owner().folder(guests.files(uuid))
+        migration.make_disk(instance, guests.files(uuid) / disk_name(instance.disk))
+        redefine(guests, instance, networks)
+
+
+def offer(guests: Guests, bus: Bus, uuid: str, generation: int, source: str, run: bool) -> dict[str, Ticket]:
+    """See ComputeAPI.offer_incoming."""
+    with guests.work_on(uuid, generation):
+        instance = guests.record(uuid, generation).instance
+        if instance.generation != generation:
+            raise Stale(f"{guests.host}: {uuid} was prepared for generation {instance.generation}, not {generation}")
+        incoming = guests.incoming.setdefault(uuid, Incoming(generation))
+        return {
+            name: bus.offer_stream(
+                f"migration {name}", partial(_serve, guests, instance, incoming, name, run), peer=source
+            )
+            for name in (CONTROL, CONFIG_DRIVE, *guests.driver.live_migration().streams)
+        }
+
+
+def end(guests: Guests, uuid: str, generation: int, order: TargetOrder, run: bool) -> TargetState:
+    """See ComputeAPI.end_incoming. The streams are closed before the look: of a guest that is not whole then, the
+    source will never hear that it is."""
+    with guests.work_on(uuid, generation):
+        record = guests.records.get(uuid)
+        if record is None:
+            if guests.info(uuid).power_state not in OFF:
+                raise DriverError(f"{guests.host} has a guest {uuid} and no record of it: see `nova0 doctor` there")
+            return TargetState.NOTHING
+        incoming = guests.incoming.get(uuid)
+        if incoming:
+            incoming.close(keep_control=True)
+        if record.generation < generation:
+            record.generation = generation
+            guests.records.keep(record)
+        whole = guests.driver.live_migration().is_whole(uuid)
+        if whole and not record.leased and order == TargetOrder.HOLD:
+            return TargetState.HELD
+        guests.incoming.pop(uuid, None)
+        if record.leased or (whole and order == TargetOrder.RESUME):
+            _arrive(guests, record, run)
+            return TargetState.ARRIVED
+        if guests.driver.find(uuid):
+            guests.driver.cut_power(uuid)
+        return TargetState.NOTHING
+
+
+def _serve(guests: Guests, instance: Instance, incoming: Incoming, name: str, run: bool, stream: Stream) -> None:
+    if not incoming.takes or name in incoming.used:
+        raise Stale(f"{guests.host}: the move of {instance.uuid} takes no stream {name} any more")
+    incoming.used.add(name)
+    incoming.streams[name] = stream
+    try:
+        with disks.file_errors(guests, instance.uuid):
+            if name == CONTROL:
+                _await_word(guests, instance.uuid, incoming, run, stream)
+            elif name == CONFIG_DRIVE:
+                _take_config_drive(guests, instance, stream)
+            else:
+                disk = guests.files(instance.uuid) / disk_name(instance.disk)
+                guests.driver.live_migration().receive(instance, disk, name, stream)
+    finally:
+        del incoming.streams[name]
+
+
+def _await_word(guests: Guests, uuid: str, incoming: Incoming, run: bool, stream: Stream) -> None:
+    if stream.recv() != OFF_HERE:
+        return
+    crash_point("host.incoming.told")
+    with guests.locks.hold(uuid):
+        record = guests.records.get(uuid)
+        if record is None or guests.incoming.get(uuid) is not incoming:
+            raise Stale(f"{guests.host}: the controller has settled the move of {uuid}")
+        if not guests.driver.live_migration().is_whole(uuid):
+            raise BadArguments(f"{guests.host}: not all of {uuid} has come")
+        _arrive(guests, record, run)
+    stream.send(ARRIVED)
+
+
+def _arrive(guests: Guests, record: Record, run: bool) -> None:
+    """Asked again it does what a crash has left undone."""
+    migration = guests.driver.live_migration()
+    if not record.leased:
+        record.leased, record.run, record.started_at = True, True, time.time()
+        try:
+            guests.records.keep(record)
+        except Exception:
+            record.leased = record.run = False
+            raise
+    crash_point("host.incoming.recorded")
+    try:
+        migration.resume(record.uuid, run)
+    except DriverError as error:
+        guests.driver.find(record.uuid)  # raises where the hypervisor is away: then this is asked again
+        LOG.error("%s; it is this host's all the same, and is reported as it is", error.message)
+    for port in record.instance.ports:
+        guests.networks.redirect(port, guests.driver.tunnel_address)
+
+
+def _take_config_drive(guests: Guests, instance: Instance, stream: Stream) -> None:
+    """The guest may have it mounted, so it gets the very bytes that it had."""
+    content = bytearray()
+    for piece in stream:
+        content += piece
+        if len(content) > MOST_CONFIG_DRIVE_BYTES or not instance.config_drive:
+            raise BadArguments(f"{guests.host}: {instance.uuid} has no config drive of that size")
+    if content:
+        with guests.work_on(instance.uuid, instance.generation):
+            aside = disks.transfer(guests, instance.uuid, instance.disk)
+            offload(atomic_file.write, aside, bytes(content))
+            guests.driver.owner().file(aside)
+            offload(disks.move, aside, guests.files(instance.uuid) / config_drive_name(instance.disk))

@@ -1,0 +1,198 @@
+"""The source of a live migration: it sends its guest, and tells the target when the guest is off here. From its
+beginning until the guest is known to stay, no person here can start it. Decision 38."""
+
+from __future__ import annotations
+
+import logging
+import time
+from contextlib import ExitStack
+from dataclasses import dataclass
+
+import gevent
+from msgspec.structs import replace
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.crashpoints import crash_point
+from nova0.host.guests.guests import Guests
+from nova0.host.guests.live_migrations import (
+    ARRIVED,
+    CONFIG_DRIVE,
+    CONTROL,
+    MOST_CONFIG_DRIVE_BYTES,
+    OFF_HERE,
+    Outgoing,
+)
+from nova0.host.guests.records import Record, checked_uuid
+from nova0.host.operations.disks import file_errors
+from nova0.host.virt.driver import config_drive_name
+from nova0.mesh.bus import Bus
+from nova0.mesh.errors import BadArguments, MeshError, StreamBroken
+from nova0.mesh.streams.stream import Stream
+from nova0.mesh.streams.tickets import Ticket
+from nova0.mesh.surface import Role
+from nova0.native import offload
+from nova0.objects.errors import DriverError
+from nova0.objects.fields import one_line
+from nova0.objects.host import MigrationProgress
+from nova0.objects.states import MigrationWish, PowerState, SourceState
+
+LOG = logging.getLogger(__name__)
+WATCH_S = 0.5
+ANSWER_S = 10.0  # for the target to take the config drive, and to say that the guest runs
+GIB = 1 << 30
+
+declare(
+    [
+        cfg.IntOpt(
+            "live_migration_completion_timeout",
+            default=800,
+            min=0,
+            help="Seconds that a live migration may take for each GiB of memory and disk, of which at least 2 are "
+            "counted. 0: no limit.",
+        ),
+        cfg.StrOpt(
+            "live_migration_timeout_action",
+            default="abort",
+            choices=["abort", "force_complete"],
+            help="What becomes of one that takes longer. force_complete pauses the guest until it has arrived.",
+        ),
+    ],
+    group="libvirt",
+)
+
+
+@dataclass(frozen=True)
+class Target:
+    """The host that a guest goes to."""
+
+    bus: Bus
+    host: str
+    tunnel_address: str
+    tickets: dict[str, Ticket]
+
+    def open(self, name: str) -> Stream:
+        if name not in self.tickets:
+            raise BadArguments(f"{self.host} offers no stream {name}: does it have the same driver and nova0?")
+        return self.bus.open_stream(self.tickets[name], of=self.host, roles=(Role.HOST,))
+
+
+def begin(guests: Guests, uuid: str, generation: int, target: Target) -> None:
+    """See ComputeAPI.begin_outgoing."""
+    guests.driver.live_migration()
+    if _of(guests, uuid, generation):
+        return
+    with guests.work_on(uuid, generation):
+        record = guests.record(uuid, generation)
+        if _of(guests, uuid, generation):
+            return
+        state = guests.info(uuid).power_state
+        if state not in (PowerState.RUNNING, PowerState.PAUSED):
+            raise DriverError(f"{guests.host}: guest {uuid} does not run: start it, or migrate it cold")
+        record.leased = False
+        guests.records.keep(record)
+        outgoing = guests.outgoing[uuid] = Outgoing(generation)
+        outgoing.sending = gevent.spawn(_send, guests, record, outgoing, target, state == PowerState.RUNNING)
+
+
+def watch(guests: Guests, uuid: str, generation: int, wish: MigrationWish) -> MigrationProgress:
+    """See ComputeAPI.watch_outgoing."""
+    outgoing = _of(guests, uuid, generation)
+    if outgoing is None:
+        return MigrationProgress(ended=True, error=f"nova0 on {guests.host} was started again while it sent the guest")
+    outgoing.wish = wish or outgoing.wish
+    outgoing.sending.join(WATCH_S)
+    return replace(outgoing.progress, ended=outgoing.sending.dead)
+
+
+def end(guests: Guests, uuid: str, generation: int, run: bool) -> SourceState:
+    """See ComputeAPI.end_outgoing."""
+    with guests.overtaking(checked_uuid(uuid), generation), guests.work_on(uuid, generation):
+        guests.outgoing.pop(uuid, None)
+        record = guests.records.get(uuid)
+        if record is None:
+            raise DriverError(f"{guests.host} has no record of {uuid}: see `nova0 doctor` there")
+        if record.generation < generation:
+            record.generation = generation
+            guests.records.keep(record)
+        return _settle(guests, record, run)
+
+
+def _of(guests: Guests, uuid: str, generation: int) -> Outgoing | None:
+    outgoing = guests.outgoing.get(uuid)
+    return outgoing if outgoing and outgoing.generation == generation else None
+
+
+def _settle(guests: Guests, record: Record, run: bool) -> SourceState:
+    state = guests.driver.live_migration().outcome(record.uuid)
+    if state == SourceState.RUNS and not record.leased:
+        if run:
+            guests.driver.unpause(record.uuid)
+        record.leased = True
+        guests.records.keep(record)
+    return state
+
+
+def _send(guests: Guests, record: Record, outgoing: Outgoing, target: Target, run: bool) -> None:
+    try:
+        with guests.work_on(record.uuid, outgoing.generation):
+            try:
+                _transfer(guests, record, outgoing, target)
+            except Exception:
+                _settle(guests, record, run)  # the controller may be away
+                raise
+    except Exception as error:
+        why = getattr(error, "message", "") or f"{guests.host}: {type(error).__name__}: {error}"
+        LOG.warning("live migration of %s: %s", record.uuid, why, exc_info=not isinstance(error, MeshError))
+        outgoing.progress = replace(outgoing.progress, error=one_line(why))
+
+
+def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target) -> None:
+    uuid, migration, began = record.uuid, guests.driver.live_migration(), time.monotonic()
+    paused, gib = False, 2.0
+
+    def monitor(progress: MigrationProgress) -> None:
+        nonlocal paused, gib
+        if progress.memory_total or progress.disk_total:  # else its hypervisor is between two phases
+            outgoing.progress = progress
+        guests.check(uuid, outgoing.generation)
+        gib = max(gib, (progress.memory_total + progress.disk_total) / GIB)
+        allowed_s = CONF.libvirt.live_migration_completion_timeout * gib
+        late = 0 < allowed_s < time.monotonic() - began
+        if outgoing.wish == MigrationWish.ABORT:
+            raise DriverError("it was aborted")
+        if paused:
+            return
+        if outgoing.wish or (late and CONF.libvirt.live_migration_timeout_action == MigrationWish.FORCE_COMPLETE):
+            guests.driver.pause(uuid)
+            paused = True
+        elif late:
+            raise DriverError(
+                f"{guests.host}: not complete after {allowed_s:.0f} s, for the guest changes too much or the network "
+                "is too slow: try again, and force it to complete"
+            )
+
+    def off_here() -> None:
+        crash_point("host.outgoing.off")
+        try:
+            with gevent.Timeout(ANSWER_S, StreamBroken(f"{target.host} does not answer")):
+                streams[CONTROL].send(OFF_HERE)
+                arrived = streams[CONTROL].recv() == ARRIVED
+        except MeshError as error:
+            LOG.warning("%s: %s hears from the controller that %s has left: %s", guests.host, target.host, uuid, error)
+            return
+        for port in record.instance.ports if arrived else ():
+            guests.networks.redirect(port, target.tunnel_address)
+
+    with ExitStack() as opened, file_errors(guests, uuid):
+        streams: dict[str, Stream] = {}
+        for name in (CONTROL, CONFIG_DRIVE, *migration.streams):
+            streams[name] = target.open(name)
+            opened.callback(streams[name].close)
+        drive = guests.files(uuid) / config_drive_name(record.instance.disk)
+        with gevent.Timeout(ANSWER_S, StreamBroken(f"{target.host} does not take the config drive")):
+            if drive.exists():
+                streams[CONFIG_DRIVE].send(offload(guests.driver.owner().read, drive, MOST_CONFIG_DRIVE_BYTES))
+            streams[CONFIG_DRIVE].finish()
+        crash_point("host.outgoing.begun")
+        migration.send(record.instance, {name: streams[name] for name in migration.streams}, monitor, off_here)

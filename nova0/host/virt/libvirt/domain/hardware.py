@@ -1,0 +1,75 @@
+"""Which processors and machine types libvirt can give guests here, and which of them the options choose."""
+
+from __future__ import annotations
+
+import xml.etree.ElementTree as ET
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.host.virt.libvirt import libvirt
+from nova0.objects.errors import DriverError
+from nova0.objects.host import Hardware
+
+declare(
+    [
+        cfg.StrOpt(
+            "cpu_mode",
+            default="auto",
+            choices=["auto", "baseline", "host-model", "host-passthrough", "custom", "none"],
+            help="The processor of guests. baseline: what all hosts have when a server is made, so that it can migrate "
+            "to each; host-model and host-passthrough: all of this host's; custom: see cpu_models; none: QEMU's "
+            "default. auto: baseline with KVM on x86_64, host-passthrough with KVM on others, else none.",
+        ),
+        cfg.ListOpt("cpu_models", default=[], help="For the cpu_mode custom: the first of these that this host has."),
+    ],
+    group="libvirt",
+)
+
+
+def read(conn: Any, emulator: str, arch: str, virt_type: str) -> Hardware:
+    """On a real thread. Raises DriverError where the options ask for what is not here."""
+    mode, types = CONF.libvirt.cpu_mode, machine_types(conn.getCapabilities(), arch)
+    if mode == "auto":
+        mode = "none" if virt_type != "kvm" else "baseline" if arch == "x86_64" else "host-passthrough"
+    if mode == "none":
+        return Hardware(machine_types=types)
+    cpu = ET.fromstring(conn.getDomainCapabilities(emulator, arch, None, virt_type))  # noqa: S314  libvirt's own answer
+    own = cpu.find("cpu/mode[@name='host-model'][@supported='yes']")
+    features_of = partial(_features, conn, emulator, arch, virt_type)
+    features = () if own is None else features_of(*own)
+    if mode == "baseline" and not features:
+        raise DriverError("libvirt does not know this host's processor: set libvirt.cpu_mode to host-passthrough")
+    usable = {}
+    for model in cpu.iterfind("cpu/mode/model[@usable='yes']"):
+        with suppress(libvirt.libvirtError):  # one that it has a name for, and no description
+            usable[str(model.text)] = features_of(model)
+    of_64_bits = [name for name in usable if arch != "x86_64" or "lm" in usable[name]]
+    models = tuple(sorted(of_64_bits, key=lambda name: (-len(usable[name]), name)))
+    chosen = next((name for name in CONF.libvirt.cpu_models if name in models), "") if mode == "custom" else ""
+    if mode == "custom" and not chosen:
+        raise DriverError(f"libvirt.cpu_models names no model that this host has: use one of {', '.join(models)}")
+    return Hardware(cpu_mode=mode, cpu_model=chosen, cpu_models=models, cpu_features=features, machine_types=types)
+
+
+def machine_types(capabilities: str, arch: str) -> dict[str, str]:
+    """As Hardware has them."""
+    machines = ET.fromstring(capabilities).iterfind(f"guest/arch[@name='{arch}']/machine")  # noqa: S314
+    found = {str(machine.text): machine.get("canonical") or str(machine.text) for machine in machines}
+    usual = "pc" if arch == "x86_64" else "virt"
+    return found | {"": found.get(usual, usual)}
+
+
+def _features(conn: Any, emulator: str, arch: str, virt_type: str, *parts: ET.Element) -> tuple[str, ...]:
+    """All of a model and the features named beside it, but those that bind a guest to its host."""
+    if arch != "x86_64":  # libvirt compares no others
+        return ()
+    cpu = ET.Element("cpu", match="exact")
+    cpu.extend([part for part in parts if part.tag in ("model", "feature")])
+    flags = libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES | libvirt.VIR_CONNECT_BASELINE_CPU_MIGRATABLE
+    text = conn.baselineHypervisorCPU(emulator, arch, None, virt_type, [ET.tostring(cpu, encoding="unicode")], flags)
+    expanded = ET.fromstring(text)  # noqa: S314
+    return tuple(sorted(one.attrib["name"] for one in expanded.iterfind("feature[@policy='require']")))

@@ -1,0 +1,303 @@
+"""Both ends of libvirt's peer-to-peer migration. The source's libvirtd takes three UNIX sockets of ours for the
+target's libvirtd, QEMU and NBD server; each is carried there by a stream. Nothing listens on a network."""
+
+from __future__ import annotations
+
+import logging
+import os
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import gevent
+from gevent import socket
+from gevent.event import Event
+from gevent.pool import Group
+from gevent.util import wrap_errors
+from oslo_config import cfg
+
+from nova0 import native
+from nova0.config import CONF, declare
+from nova0.host.disk import copies, overlay, ownership
+from nova0.host.disk.ownership import Owner
+from nova0.host.virt.libvirt import confinement, guest_xml, libvirt, tap_grip
+from nova0.host.virt.libvirt.connection import Connection
+from nova0.host.virt.libvirt.domain.backup import ROOT
+from nova0.host.virt.libvirt.migration import incoming_xml, rpc, sockets
+from nova0.host.virt.live_migration import LiveMigration, Monitor
+from nova0.mesh.errors import MeshError, NotAllowed
+from nova0.objects.errors import DriverError, InstanceNotFound, NoSpace
+from nova0.objects.host import MigrationProgress
+from nova0.objects.instance import Instance
+from nova0.objects.states import SourceState
+from nova0.relay import End, relay
+
+LOG = logging.getLogger(__name__)
+RPC, MEMORY, DISK = "rpc", "ram", "nbd"  # the streams, and the names of their sockets: short, for a path's sake
+CONNECTED = b"+"  # the first byte on each: the target's sockets are there only once libvirt asks for them
+LOOK_S = 0.2
+ABORT_S = 1.0  # then its streams are closed
+ENDS_WITHIN_S = 30.0  # a job that was aborted
+
+declare(
+    [
+        cfg.IntOpt("live_migration_bandwidth", default=0, min=0, help="MiB a second for memory, and for disk. 0: all."),
+        cfg.IntOpt(
+            "live_migration_downtime",
+            default=300,
+            min=10,
+            help="Milliseconds for which a guest may stand still while the last of its memory is sent. Less makes a "
+            "migration longer, or endless.",
+        ),
+        cfg.BoolOpt(
+            "live_migration_permit_auto_converge",
+            default=True,
+            help="Slow down a guest that changes its memory faster than it is sent.",
+        ),
+    ],
+    group="libvirt",
+)
+
+
+class Hypervisor(Protocol):
+    """What is needed of the driver."""
+
+    host: str
+    state_dir: Path
+    connection: Connection
+
+    def owner(self) -> Owner: ...
+
+    def on_guest(self, doing: str, uuid: str, work: Callable[[Any], Any]) -> Any: ...
+
+
+class PeerToPeer(LiveMigration):
+    streams = (RPC, MEMORY, DISK)
+
+    def __init__(self, driver: Hypervisor) -> None:
+        self._driver, self._host = driver, driver.host
+
+    # the source
+
+    def send(self, instance: Instance, streams: dict[str, End], monitor: Monitor, off_here: Callable[[], None]) -> None:
+        on_domain = partial(self._driver.on_guest, "migrating", instance.uuid)
+        paths, whole, relays = self._sockets(instance.uuid), Event(), Group()
+        ownership.passage(paths[RPC].parent)
+        answers = partial(rpc.of_target, cookie=incoming_xml.cookie, finished=whole.set)
+        ends = streams | {RPC: rpc.Filtered(streams[RPC], answers)}
+        broken: list[Exception] = []
+        with ExitStack() as until_its_end:
+            process = self._process(instance.uuid, until_its_end)
+            for name, path in paths.items():
+                listener = sockets.listen(path, self._driver.owner() if name == DISK else ownership.ours())
+                until_its_end.enter_context(listener)
+                until_its_end.callback(path.unlink, missing_ok=True)
+                relays.spawn(self._carry, listener, name, ends[name], broken)
+            until_its_end.callback(relays.kill)
+            job = gevent.spawn(wrap_errors(Exception, on_domain), partial(_migrate, paths))
+            # Apart, for libvirt answers no question while it ends a QEMU, which may take seconds.
+            watching = gevent.spawn(wrap_errors(Exception, _watch), lambda: monitor(on_domain(_progress)))
+            until_its_end.callback(watching.kill)
+            if gevent.wait([job, whole, watching], count=1) == [watching] and not whole.is_set():
+                aborting = relays.spawn(wrap_errors(Exception, on_domain), _abort)
+                gevent.wait([job, whole], timeout=ABORT_S, count=1)  # it tells the target, where that answers
+                aborting.kill()
+                if not whole.is_set():  # else it was too late, and the guest arrives
+                    raise watching.get()
+            watching.kill()
+            # The guest would stand still for that long, too: so the end of its QEMU is not learned from libvirt.
+            told = whole.is_set() and process is not None and _ends_first(process, job)
+            if told:
+                off_here()
+            if (error := job.get()) is not None:
+                raise broken[0] if broken else error
+            if not told:
+                off_here()
+
+    def outcome(self, uuid: str) -> SourceState:
+        for path in self._sockets(uuid).values():
+            with suppress(OSError):  # they are there after a kill only
+                path.unlink()
+        deadline = time.monotonic() + ENDS_WITHIN_S
+        with suppress(InstanceNotFound):
+            while (state := self._driver.on_guest("ending the migration of", uuid, _outcome)) is None:
+                if time.monotonic() > deadline:
+                    raise DriverError(f"{self._host}: libvirt does not end its migration of {uuid}: see its log")
+                gevent.sleep(LOOK_S)  # libvirt has no event for the end of a job that failed
+            return SourceState(state)
+        return SourceState.LOST
+
+    def _sockets(self, uuid: str) -> dict[str, Path]:
+        return {name: self._driver.state_dir / "images" / "_transfers" / f"{uuid}-{name}" for name in self.streams}
+
+    def _process(self, uuid: str, until_its_end: ExitStack) -> int | None:
+        """A descriptor that can be read once its QEMU has ended; None where this user does not see that."""
+        try:
+            descriptor = os.pidfd_open(native.offload(tap_grip.process_of, uuid, self._driver.owner().uid))
+        except OSError as error:
+            LOG.info("%s: guest %s: %s: its target resumes it a moment later", self._host, uuid, error)
+            return None
+        until_its_end.callback(os.close, descriptor)
+        return descriptor
+
+    def _carry(self, listener: socket.socket, name: str, stream: End, broken: list[Exception]) -> None:
+        """One connection, and no second."""
+        near = sockets.SocketEnd(listener.accept()[0], f"{self._host}: its stream {name}")
+        listener.close()
+        try:
+            stream.send(CONNECTED)
+            relay(near, stream)
+        except MeshError as error:
+            if not isinstance(error, DriverError):  # else a hypervisor has hung up, and libvirt knows why
+                broken.append(error)
+        finally:
+            near.close()
+
+    # the target
+
+    def make_disk(self, instance: Instance, disk: Path) -> None:
+        sockets.checked(disk.with_name(MEMORY))
+        self._driver.connection.socket()
+        self._empty(disk, max(1, instance.flavor.root_gb) * overlay.GIB)
+
+    def receive(self, instance: Instance, disk: Path, name: str, stream: End) -> None:
+        first = stream.recv()
+        if not first:
+            return
+        far, about = _After(stream, first[1:]), f"{self._host}: its stream {name}"
+        if name != RPC:
+            relay(far, sockets.connect(disk.with_name(name), about, self._driver.owner()))
+            return
+        checks = rpc.TargetFilter(instance.domain_name, partial(self._prepare, instance, disk), incoming_xml.cookie)
+
+        def look(message: rpc.Message) -> rpc.Message:
+            try:
+                return checks(message)
+            except NotAllowed as error:
+                raise NotAllowed(f"{self._host} refuses {instance.domain_name}: {error.message}") from None
+
+        relay(rpc.Filtered(far, look), sockets.connect(self._driver.connection.socket(), about))
+
+    def is_whole(self, uuid: str) -> bool:
+        """While it comes libvirt has it paused for another reason."""
+        with suppress(InstanceNotFound):
+            state = self._driver.on_guest("looking at", uuid, lambda domain: domain.state()[:2])
+            return list(state) == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]
+        return False
+
+    def resume(self, uuid: str, run: bool) -> None:
+        def work(domain: Any) -> None:
+            if run and domain.state()[0] == libvirt.VIR_DOMAIN_PAUSED:
+                domain.resume()
+            confinement.bound(domain)
+
+        with suppress(InstanceNotFound):  # somebody has removed it
+            self._driver.on_guest("resuming", uuid, work)
+        folder = self._driver.state_dir / "instances" / uuid
+        ownership.close_socket(folder / guest_xml.SCREEN)
+        for name in (MEMORY, DISK):
+            with suppress(OSError):  # QEMU removes them itself
+                (folder / name).unlink()
+
+    def _prepare(self, instance: Instance, disk: Path, xml: bytes, cookie: bytes) -> tuple[dict[str, str], bytes]:
+        whole = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE
+        ours = self._driver.on_guest("taking in", instance.uuid, lambda domain: domain.XMLDesc(whole))
+        domain, size = incoming_xml.domain(xml, ours), incoming_xml.disk_bytes(cookie, ROOT)
+        if not instance.flavor.root_gb and size > shutil.disk_usage(disk.parent).free:
+            raise NoSpace(f"{self._host} has no room for a disk of {size} bytes: free space there")
+        if 0 < instance.flavor.root_gb * overlay.GIB < size:
+            raise NotAllowed(f"its disk has {size} bytes, and {instance.flavor.root_gb} GiB were ordered")
+        if size != max(1, instance.flavor.root_gb) * overlay.GIB:
+            self._empty(disk, size)
+        places = _addresses({name: disk.with_name(name) for name in (MEMORY, DISK)})
+        return {"destination_xml": domain, **places}, incoming_xml.cookie(cookie)
+
+    def _empty(self, disk: Path, size_bytes: int) -> None:
+        self._driver.owner().file(disk)
+        copies.make_empty(disk, size_bytes, self._driver.owner())
+
+
+class _After:
+    """A stream of which a piece was read already."""
+
+    def __init__(self, stream: End, first: bytes) -> None:
+        self._stream, self._first = stream, first
+
+    def recv(self) -> bytes:
+        first, self._first = self._first, b""
+        return first or self._stream.recv()
+
+    def send(self, data: bytes) -> None:
+        self._stream.send(data)
+
+    def end(self) -> None:
+        self._stream.end()
+
+    def close(self, error: BaseException | None = None) -> None:
+        self._stream.close(error)
+
+
+def _watch(look: Callable[[], None]) -> None:
+    while True:
+        gevent.sleep(LOOK_S)  # libvirt has no events for progress
+        look()
+
+
+def _ends_first(process: int, job: gevent.Greenlet) -> bool:
+    ended = gevent.spawn(socket.wait_read, process)
+    try:
+        gevent.wait([ended, job], count=1)
+        return ended.successful()
+    finally:
+        ended.kill()
+
+
+def _addresses(paths: dict[str, Path]) -> dict[str, str]:
+    return {"migrate_uri": f"unix://{paths[MEMORY]}", "disks_uri": f"unix://{paths[DISK]}", "migrate_disks": ROOT}
+
+
+def _migrate(paths: dict[str, Path], domain: Any) -> None:
+    """On a real thread, as the next three."""
+    options = CONF.libvirt
+    domain.migrateSetMaxDowntime(options.live_migration_downtime)
+    parameters: dict[str, Any] = {**_addresses(paths), "migrate_disks": [ROOT]}
+    if options.live_migration_bandwidth:
+        parameters["bandwidth"] = options.live_migration_bandwidth
+    flags = rpc.FLAGS | (rpc.AUTO_CONVERGE if options.live_migration_permit_auto_converge else 0)
+    domain.migrateToURI3(f"qemu+unix:///system?socket={paths[RPC]}", parameters, flags)
+
+
+def _progress(domain: Any) -> MigrationProgress:
+    try:
+        stats = domain.jobStats()
+    except libvirt.libvirtError:  # between two of its phases
+        stats = {}
+    names = (f"{what}_{part}" for what in ("memory", "disk") for part in ("total", "processed", "remaining"))
+    return MigrationProgress(**{name: stats.get(name, 0) for name in names})
+
+
+def _abort(domain: Any) -> None:
+    with suppress(libvirt.libvirtError):  # it has not begun, or has ended; its streams are closed anyway
+        domain.abortJob()
+
+
+def _outcome(domain: Any) -> SourceState | None:
+    """None while libvirt is at it."""
+    with suppress(libvirt.libvirtError):  # it has no jobs once it is off
+        if domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE:
+            _abort(domain)
+            return None
+        if domain.isActive():
+            return SourceState.RUNS
+    state, why = domain.state()[:2]
+    if state != libvirt.VIR_DOMAIN_SHUTOFF:
+        return None
+    known = {
+        libvirt.VIR_DOMAIN_SHUTOFF_MIGRATED: SourceState.LEFT,
+        libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN: SourceState.STOPPED,
+    }
+    return known.get(why, SourceState.LOST)
