@@ -31,7 +31,7 @@ from nova0.native import let_others
 from nova0.objects.diagnostics import Nics
 from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
 from nova0.objects.fields import checked
-from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
+from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkPieces
 from nova0.objects.states import PowerState, VmState
@@ -96,6 +96,11 @@ class ConductorAgent(ConductorAPI):
         host = self._host()
         with suppress(InstanceNotFound):  # it has just left
             self.store.write(lambda: usage.count_bandwidth(_placed(uuid, host), nics))
+
+    def replay(self, uuid: str, actions: list[LocalAction]) -> None:
+        host = self._host()
+        with suppress(InstanceNotFound):
+            self.store.write(lambda: reports.replay(_placed(uuid, host), actions))
 
     def instances_after(self, number: int) -> list[Instance]:
         host, cluster_id = self._host(), self.controller.cluster_id

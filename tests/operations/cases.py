@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from tests.operations.client import Asked, Client
+from tests.operations.client import HOST, Asked, Client
 
 Ask = Callable[[Client, str], Asked]
 OPTIONS = {"reclaim_instance_interval": 3600, "shelved_offload_time": -1}  # under which each is one operation
@@ -16,13 +16,16 @@ OPTIONS = {"reclaim_instance_interval": 3600, "shelved_offload_time": -1}  # und
 @dataclass(frozen=True)
 class Case:
     """`after`: rows that bring an ACTIVE server to where this one begins. `fails_at`: the last call to a host whose
-    failure has it go back."""
+    failure has it go back. `outlives_hosts`: it is done also where a host dies and is back at once. `drawn`: the
+    explorer's clients ask for it."""
 
     kind: str
     ask: Ask
     ends: str = "ACTIVE"
     after: tuple[str, ...] = ()
     fails_at: str = ""
+    outlives_hosts: bool = True
+    drawn: bool = True
 
 
 def action(name: str, body: Any = None) -> Ask:
@@ -47,6 +50,12 @@ def _detach(cloud: Client, server: str) -> Asked:
     return cloud.ask(server, "detach", "DELETE", f"/os-interface/{ports[-1][0]}")
 
 
+def _evacuate(cloud: Client, server: str) -> Asked:
+    cloud.fence(cloud.show(server)[HOST])
+    return cloud.ask(server, "evacuate", "POST", "/action", {"evacuate": {}}, version="2.94")
+
+
+LIVE = {"host": None, "block_migration": "auto"}
 CASES = {
     "boot": Case("boot", lambda cloud, server: cloud.create(), fails_at="prepare"),
     "delete": Case("delete", action("forceDelete"), "gone"),
@@ -80,6 +89,11 @@ CASES = {
     "migrate": Case("migrate", action("migrate"), "VERIFY_RESIZE", fails_at="redefine"),
     "confirm": Case("confirm_resize", action("confirmResize"), after=("migrate",), fails_at="inspect"),
     "revert": Case("revert_resize", action("revertResize"), after=("migrate",), fails_at="redefine"),
+    "live": Case("live_migrate", action("os-migrateLive", LIVE), fails_at="offer_incoming", outlives_hosts=False),
+    "live-paused": Case(
+        "live_migrate", action("os-migrateLive", LIVE), "PAUSED", ("pause",), "prepare_incoming", outlives_hosts=False
+    ),
+    "evacuate": Case("evacuate", _evacuate, fails_at="prepare", drawn=False),
 }
 
 

@@ -92,8 +92,9 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
         "OR vm_state = 'building'",
         "actions without an end": "SELECT action FROM instance_action WHERE finish_time IS NULL",
         "migrations in mid-move": "SELECT uuid, status FROM migration WHERE more_vcpus + more_memory_mb > 0 "
-        "OR status NOT IN ('finished', 'confirmed', 'reverted', 'error')",
+        "OR status NOT IN ('finished', 'confirmed', 'reverted', 'error', 'completed', 'cancelled', 'done', 'failed')",
         "addresses without a port": "SELECT ip_address FROM fixed_address WHERE port_id NOT IN (SELECT id FROM port)",
+        "start permissions of moves": "SELECT host FROM start_permission WHERE after IS NOT NULL",
         "secrets": "SELECT kind FROM operation WHERE data LIKE '%\"secret\"%'",
         "sums that are not those of the claims": "SELECT host FROM host WHERE memory_mb_used != "
         "(SELECT coalesce(sum(memory_mb), 0) FROM claim WHERE claim.host = host.host)",
@@ -167,7 +168,8 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
         yield from _differ(f"disks of {uuid}", {one.name for one in folder.glob(f"instances/{uuid}/disk*")} - files, [])
         for disk in disks[uuid]:
             yield from _data(cloud, folder / "instances" / uuid / disk_name(disk), server)
-        if guest["power"] != (POWER.get(server["vm_state"], guest["power"]) if server["host"] == host else 4):
+        power = 4 if guest["power"] == 6 else guest["power"]  # one that crashed is off
+        if power != (POWER.get(server["vm_state"], power) if server["host"] == host else 4):
             yield f"{uuid} is {server['vm_state']} on {server['host']}, and here in power state {guest['power']}"
         if guest["power"] == 1:
             yield from _differ(

@@ -55,15 +55,16 @@ class Client:
     def __init__(self) -> None:
         self.history: list[Asked] = []
         self.violations: list[str] = []
+        self.fenced: set[str] = set()  # whatever runs there counts as switched off
         self.names = (f"s{number}" for number in itertools.count())
 
     def request(self, method: str, path: str, body: Any = None, version: str = "2.100") -> requests.Response:
         headers = {"X-OpenStack-Nova-API-Version": version}
         return self.session.request(method, self.url + path, json=body, headers=headers, timeout=90)
 
-    def ask(self, server: str, what: str, method: str, path: str, body: Any = None) -> Asked:
+    def ask(self, server: str, what: str, method: str, path: str, body: Any = None, version: str = "2.100") -> Asked:
         try:
-            answer = self.request(method, f"/v2.1/servers/{server}{path}", body)
+            answer = self.request(method, f"/v2.1/servers/{server}{path}", body, version)
         except requests.RequestException:
             asked = Asked(server, what, None)
         else:
@@ -118,8 +119,15 @@ class Client:
     def wait_idle(self) -> None:
         until(lambda: not self.unfinished(), self.unfinished, self.timeout_s, self.pause_s)
 
+    def fence(self, host: str, fenced: bool = True) -> None:
+        self.fenced = self.fenced | {host} if fenced else self.fenced - {host}
+        body = {"host": host, "binary": "nova-compute", "forced_down": fenced}
+        assert self.request("PUT", "/v2.1/os-services/force-down", body, "2.11").ok
+
     def clear(self) -> None:
-        """Delete all servers and snapshots."""
+        """Delete all servers and snapshots, and let fenced hosts back in."""
+        for host in self.fenced:
+            self.fence(host, False)
         for (uuid,) in self.sql("SELECT uuid FROM instance WHERE deleted_at IS NULL"):
             assert self.act(uuid, "forceDelete").status in (202, 404)
         self.wait_idle()

@@ -21,6 +21,7 @@ def _world(tmp_path_factory):
 def world(_world):
     yield _world
     _world.on_point = lambda *point: None
+    _world.on_bytes = lambda *message: None
     _world.heal()
     _world.only(*HOSTS)
     try:

@@ -29,7 +29,7 @@ def explore(cloud: Client, seed: int, operations: int, faults: list[Fault], serv
             if not uuid:
                 name = "boot"
             elif rng.random() < 0.05:  # whether it fits or not: a delete or a hard reboot ends what is under way
-                name = rng.choice([name for name in CASES if name != "boot"])
+                name = rng.choice([name for name, case in CASES.items() if name != "boot" and case.drawn])
             else:
                 name = "" if task else rng.choice(_fitting(vm_state))
             if name and CASES[name].ask(cloud, uuid).status in (200, 202, 204):
@@ -57,4 +57,4 @@ def _fitting(vm_state: str) -> list[str]:
         rules = [task.allowed for action in kinds.known()[kind].actions for task in action.tasks().values()]
         return any(vm_state in (rule.vm_states or ("error",)) for rule in rules) if rules else vm_state == "active"
 
-    return [name for name, case in CASES.items() if name != "boot" and fits(case.kind)] or ["delete"]
+    return [name for name, case in CASES.items() if name != "boot" and case.drawn and fits(case.kind)] or ["delete"]

@@ -18,7 +18,13 @@ VICTIMS = {  # by moment: whether it is the controller, and whether it is back a
     "within": [(False, True), (False, False)],
     "after": [(True, True), (False, True), (False, False)],
 }
-AWAITS_ITS_HOST = ("settle", "await_host")  # steps of boot and delete; their users wait for neither
+
+
+def awaits_its_host(world: World, kind: str, state: str, step: str, server: str) -> bool:
+    """Its user does not wait for that: the server is gone, or shows ERROR."""
+    if kind == "live_migrate":
+        return world.sql("SELECT vm_state FROM instance WHERE uuid = ?", server) == [("error",)]
+    return step in ("settle", "await_host")
 
 
 def run(
@@ -44,14 +50,12 @@ def run(
 
     world.on_point = on_point
     asked = case.ask(world, server)
-    until(
-        lambda: all(step in AWAITS_ITS_HOST for _, _, step, _ in world.unfinished()), world.unfinished, world.timeout_s
-    )
+    until(lambda: all(awaits_its_host(world, *one) for one in world.unfinished()), world.unfinished, world.timeout_s)
     world.on_point = lambda *point: None
     world.heal()
     checker.settle(world)
     state, error = world.outcome(asked)
-    if not back and returns:
+    if not back and returns and (controller or case.outlives_hosts):
         assert state == "done", error
     if state == "done":
         assert world.show(asked.server)["status"] == case.ends

@@ -9,8 +9,9 @@ import pytest
 
 from nova0.controller.conductor.operation import Operation
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.operations import attach_interface, delete, staged
+from nova0.controller.operations import attach_interface, delete, evacuate, live_migrate, staged
 from nova0.controller.scheduler.hosts import claims
+from nova0.objects.states import PowerState
 from tests.operations import checker
 from tests.operations.explorer import explore
 from tests.operations.world import CONTROLLER, HOSTS
@@ -22,7 +23,13 @@ def explored(world, option, monkeypatch, seed, operations):
     option("reclaim_instance_interval", 3600)
     option("shelved_offload_time", -(seed % 2))
     monkeypatch.setitem(Operation.ask.__kwdefaults__, "timeout_s", LONGEST_S / 2)
-    for module, name in ((delete, "TIMEOUT_S"), (staged, "TRANSFER_TIMEOUT_S"), (attach_interface, "UNDO_TIMEOUT_S")):
+    for module, name in (
+        (delete, "TIMEOUT_S"),
+        (staged, "TRANSFER_TIMEOUT_S"),
+        (attach_interface, "UNDO_TIMEOUT_S"),
+        (live_migrate, "SETTLE_TIMEOUT_S"),
+        (evacuate, "UNDO_TIMEOUT_S"),
+    ):
         monkeypatch.setattr(module, name, LONGEST_S / 8)
     real = time.time
 
@@ -40,7 +47,24 @@ def explored(world, option, monkeypatch, seed, operations):
         monkeypatch.setattr(time, "time", lambda: real() + offset)
         world.log_in()  # a token of another time is refused
 
+    def death(rng):
+        """A host loses its power, is fenced and evacuated, and comes back."""
+        host = rng.choice(HOSTS)
+        driver = world.machines[host].driver
+        world.kill(host)
+        for guest in driver.found():
+            if guest.power_state in (PowerState.RUNNING, PowerState.PAUSED):
+                driver.crash(guest.uuid)
+        world.fence(host)
+        for (server,) in world.sql("SELECT uuid FROM instance WHERE host = ? AND deleted_at IS NULL", host):
+            world.ask(server, "evacuate", "POST", "/action", {"evacuate": {}}, version="2.94")
+        gevent.sleep(rng.uniform(0, LONGEST_S))
+        world.fence(host, False)
+        world.start(host)
+
     faults = [
+        death,
+        lasting(HOSTS, world.apart.add, world.apart.remove),
         lasting(HOSTS, world.kill, world.start),
         lasting([CONTROLLER], world.kill, world.start),
         lasting(HOSTS, world.cut.add, world.cut.remove),

@@ -82,12 +82,17 @@ def test_a_lock_stops_its_owner_and_strangers_find_nothing(world):
     admin = world.session.headers["X-Auth-Token"]
     for user, status in ((world.users.demo, 409), (world.users.stranger, 404), (world.users.reader, 403)):
         world.session.headers["X-Auth-Token"] = user.token
-        answers = {name: case.ask(world, server).status for name, case in CASES.items() if name != "boot"}
+        answers = {
+            name: case.ask(world, server).status for name, case in CASES.items() if name != "boot" and case.drawn
+        }
+        answers["evacuate"] = world.act(server, "evacuate", {}).status
         world.session.headers["X-Auth-Token"] = admin
         world.wait_idle()
         if status == 409:  # a copy changes nothing
             assert answers.pop("snapshot") == 202 and answers.pop("backup") in (202, 409)
-        assert answers == dict.fromkeys(answers, status) | {"migrate": 403, "offload": 403}
+        assert answers == dict.fromkeys(answers, status) | dict.fromkeys(
+            ("migrate", "offload", "live", "live-paused", "evacuate"), 403
+        )
 
 
 def test_a_rebuild_that_fails_keeps_the_old_disk_and_says_where_and_what_to_do(world):

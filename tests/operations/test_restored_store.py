@@ -104,3 +104,17 @@ def test_a_resize_that_was_reverted_since_is_not_confirmed(world):
     world.compare()
     assert world.act(server, "confirmResize").status == 409
     assert world.do(server, "reboot", {"type": "HARD"})["status"] == "ACTIVE" and disks(world, server) == before
+
+
+def test_a_live_migration_that_its_hosts_have_long_finished_ends_and_drops_nothing(world):
+    server = world.boot(host="lab1", networks="none")
+    with world.held("watch_outgoing") as reached:
+        world.act(server, "os-migrateLive", {"host": "lab2", "block_migration": "auto"})
+        reached()
+        restore = back_up(world, server)
+    world.wait_idle()
+    before = disks(world, server)
+    restore()
+    world.compare()
+    assert "from a backup" in world.sql("SELECT error FROM operation WHERE kind = 'live_migrate'")[0][0]
+    assert disks(world, server) == before and world.guests("lab2")[server]["power"] == 1

@@ -30,13 +30,13 @@ from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.flavors import flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.image import catalogue
-from nova0.controller.operations import boot, delete, staged
+from nova0.controller.operations import boot, delete, live_migrate, staged
 from nova0.host.guests import records
-from nova0.host.operations import adopt, disks, interfaces, prepare, start
+from nova0.host.operations import adopt, disks, incoming, interfaces, outgoing, prepare, start
 from nova0.host.operations import delete as host_delete
 from nova0.host.virt.driver import disk_name
 from nova0.host.virt.fake import FakeDriver
-from nova0.mesh.errors import CallTimeout, MeshError, Unreachable
+from nova0.mesh.errors import CallTimeout, MeshError, StreamBroken, Unreachable
 from nova0.objects.instance import Instance
 from tests import stores
 from tests.api.served import PASSWORD, Cloud, Http
@@ -50,12 +50,15 @@ SHORTER = (
     (engine, "LOOK_S", 0.02), (execution, "UNDO_PAUSE_S", 0.01), (operation, "ASK_AGAIN_S", 0.01),
     (boot, "SETTLE_LOOK_S", 0.02), (delete, "LOOK_S", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
     (staged, "TRANSFER_PAUSE_S", 0.01), (staged, "TRANSFER_TRIES", 3),
+    (live_migrate, "QUEUED_S", 0.02), (live_migrate, "UNSETTLED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),
+    (outgoing, "WATCH_S", 0.05),
 )  # fmt: skip
 
 
 class World(Client):
     """`on_point(moment, what, host)` is called at each `commit` of the conductor, `before` and `after` each of its
-    calls to a host, and `within` at a host's crash points. `cut`, `slow` (seconds) and `full` are by machine."""
+    calls to a host, and `within` at a host's crash points. `cut`, `slow` (seconds) and `full` are by machine;
+    those `apart` reach no other host, and `on_bytes` is called for each message of a migration's streams."""
 
     marks_disks = True
 
@@ -65,6 +68,8 @@ class World(Client):
         self.net, self.store = LocalNet(timers=False), stores.open_store(folder / "store.sqlite")
         self.on_point: Callable[[str, str, str], None] = lambda *point: None
         self.cut, self.full, self.slow, self.late = set[str](), set[str](), dict[str, float](), gevent.pool.Group()
+        self.apart: set[str] = set()
+        self.on_bytes: Callable[[str, Any], None] = lambda purpose, message: None
         self.machines: dict[str, Any] = {}
         self.crashes = gevent.pool.Group()
         self.services: Any = None
@@ -140,7 +145,7 @@ class World(Client):
     def heal(self) -> None:
         """Every fault is over."""
         self.crashes.join(raise_error=True)
-        for faults in (self.cut, self.slow, self.full):
+        for faults in (self.cut, self.slow, self.full, self.apart):
             faults.clear()
         for name in (CONTROLLER, *HOSTS):
             if name not in self.machines:
@@ -205,7 +210,7 @@ class World(Client):
             patch.setattr(module, name, value)
         for module in (records, disks, host_delete):  # a thread would write on after its host was killed
             patch.setattr(module, "offload", lambda function, *args, **named: function(*args, **named))
-        for module in (prepare, start, disks, interfaces, host_delete):
+        for module in (prepare, start, disks, interfaces, incoming, outgoing, host_delete):
             patch.setattr(module, "crash_point", self._within)
 
         def around(owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
@@ -214,7 +219,9 @@ class World(Client):
 
         around(self.store, "write", self._commit)
         around(LocalBus, "_send_call", self._call)
+        around(LocalBus, "open_stream", self._stream)
         around(FakeDriver, "start", self._started)
+        around(FakeDriver, "unpause", self._started)
         around(prepare, "prepare", self._prepared)
         around(atomic_file, "write", self._written)
         around(atomic_file, "append", self._written)
@@ -235,7 +242,8 @@ class World(Client):
 
     def _within(self, name: str) -> None:
         for host, machine in list(self.machines.items()):
-            if gevent.getcurrent() in machine.bus._greenlets:
+            sending = [one.sending for one in machine.guests.outgoing.values()] if host != CONTROLLER else []
+            if gevent.getcurrent() in (*machine.bus._greenlets, *machine.bus.streams._handlers, *sending):
                 self.on_point("within", name, host)
 
     def _call(self, send: Callable[..., Any], bus: LocalBus, stub: Any, codec: Any, body: bytes) -> Any:
@@ -259,9 +267,28 @@ class World(Client):
             raise CallTimeout(f"the answer of {host} was lost")
         return answer
 
+    def _stream(self, open_stream: Callable[..., Any], bus: LocalBus, ticket: Any, **how: Any) -> Any:
+        """A cut between two hosts breaks a stream at the next bytes that would cross it."""
+        stream, ends = open_stream(bus, ticket, **how), {bus.host, ticket.node.partition("/")[0]}
+        if ticket.purpose.startswith("migration"):
+            pair = (stream, stream._carrier.other)
+
+            def crossing(received: Callable[..., None], message: Any) -> None:
+                self.on_bytes(ticket.purpose, message)
+                if ends & self.apart:
+                    for end in pair:
+                        end.broken(StreamBroken(f"{end}: cut"))
+                else:
+                    received(message)
+
+            for end in pair:
+                end.received = partial(crossing, end.received)
+        return stream
+
     def _started(self, start_guest: Callable[..., Any], driver: FakeDriver, uuid: str) -> None:
         start_guest(driver, uuid)
-        running = [host for host in HOSTS if self.guests(host).get(uuid, {}).get("power") in (1, 3)]
+        guests = {host: self.guests(host).get(uuid, {}) for host in HOSTS if host not in self.fenced}
+        running = [host for host, one in guests.items() if one.get("power") in (1, 3) and one["migration"] != "held"]
         if len(running) > 1:
             self.violations.append(f"{uuid} runs on {running}")
 

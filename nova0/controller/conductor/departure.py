@@ -24,6 +24,7 @@ from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
+from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
 
 AT_ONCE = 50  # servers settled in one transaction, for which other commits wait
@@ -31,7 +32,8 @@ AT_ONCE = 50  # servers settled in one transaction, for which other commits wait
 
 def leave(context: OperationContext, host: str) -> list[str]:
     """Settle everything of `host` and forget it; the uuids of the servers that end in ERROR. Asked again it goes on
-    where it was. The caller sees to it that the host runs nothing new meanwhile."""
+    where it was. The caller sees to it that the host runs nothing new meanwhile. Raises Busy during a live
+    migration."""
     context.store.write(lambda: _close(host))
     settled: list[str] = []
     while some := context.store.write(lambda: _settle(context, host)):
@@ -52,7 +54,8 @@ def forget_evicted(store: Store, evicted: Collection[str]) -> list[str]:
     def with_nothing() -> list[str]:
         known: Any = HostRow.select(HostRow.host)
         out = [host for (host,) in known.tuples() if host in evicted]
-        return [host for host in out if not InstanceRow.select().where(InstanceRow.host == host).exists()]
+        empty = [host for host in out if not InstanceRow.select().where(InstanceRow.host == host).exists()]
+        return [host for host in empty if not migrations.is_sending(host)]
 
     gone = store.read(with_nothing)
     for host in gone:
@@ -62,6 +65,8 @@ def forget_evicted(store: Store, evicted: Collection[str]) -> list[str]:
 
 def _close(host: str) -> None:
     """In a transaction: nothing more is placed there, and nothing waits for its word."""
+    if migrations.is_sending(host):
+        raise Busy(f"{host} may have the only disk of a server that migrates live: `nova0 up` there, and let that end")
     if HostRow.change({"host": host}, disabled=True, disabled_reason="leaves the cluster", forced_down=True):
         notify(Topic.HOSTS, host)
 

@@ -55,6 +55,7 @@ class Awaited:
 
     status: int
     until: str = ""
+    before: str = "2.999"  # the microversion from which it is answered at once
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,6 +66,9 @@ class ServerAction:
     task: Task | dict[str, Task]  # where it depends on an attribute of the body: by its value, in upper case
     chosen_by: str = ""  # the name of that attribute
     body: dict[str, Any] = field(default_factory=dict)  # JSON schema, or {first microversion: schema}
+    normalised: Callable[[Any], Any] | None = (
+        None  # the body of the API's request, where microversions mean it otherwise
+    )
     keeps: tuple[str, ...] = ()  # attributes of the body that the operation finds in its `data`
     needs: str = "member"  # the role
     since: str = "2.1"  # microversions in which it exists

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 from enum import Enum, auto
 from typing import Any
@@ -19,7 +20,7 @@ from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.fields import STRIDE
-from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
+from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.states import AT_ITS_HOST, PowerState, TaskState, VmState
 
 log = logging.getLogger(__name__)
@@ -185,10 +186,10 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
     if row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.SUSPENDED) and gone:
         _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "by itself")
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
-        _happened("stop", row, reason or f"it stopped by itself on {row.host}")
+        if not by_person:  # else its host's journal has it
+            _happened("stop", row, reason or f"it stopped by itself on {row.host}")
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING and by_person:
         InstanceRow.update(vm_state=VmState.ACTIVE, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
-        _happened("start", row, reason)
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING:
         _log(logging.WARNING, "server %s runs on %s though it should be stopped: stopping it", row.uuid, row.host)
         InstanceRow.update(task_state=TaskState.POWERING_OFF).where(InstanceRow.uuid == row.uuid).execute()
@@ -209,6 +210,18 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         _log(logging.WARNING, "server %s: %s", row.uuid, reason)
         InstanceRow.update(vm_state=VmState.PAUSED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         _happened("pause", row, reason)
+
+
+def replay(row: InstanceRow, actions: list[LocalAction]) -> None:
+    """In a transaction: what persons did at the server's host. Their times are that host's, as far as they can be."""
+    for one in actions:
+        context = dataclasses.replace(system_context(row), request_id=f"req-{one.id}")
+        if not ActionRow.get_or_none(request_id=context.request_id, instance_uuid=row.uuid):
+            recorded = instance_actions.record_action(one.action, row.uuid, context, finished=True)
+            done = {"start": "started", "stop": "stopped", "reboot": "rebooted"}[one.action]
+            at = min(max(one.at, row.created_at), now())
+            message = f"{row.host}: a person there {done} it"
+            ActionRow.change({"id": recorded.id}, message=message, start_time=at, finish_time=at)
 
 
 def _happened(action: str, row: InstanceRow, message: str) -> None:

@@ -4,7 +4,7 @@ Before it is granted the server can be placed elsewhere at any time; afterwards 
 and the permission stays until that is known to have ended.
 
 A move gives its target one ahead (`give_ahead`), so that everything is ready there: it counts only once the other host
-has said that the server is off there.
+has said that the server is off there. The source may say so to the target directly, so it gets none meanwhile.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
             raise StartRefused(f"{host}: server {uuid} may still run on {ahead.after}")
         if row.host != host and (ahead is None or not ahead.after):
             raise StartRefused(f"{host}: server {uuid} is placed on {row.host or 'no host'}")
-        if target := next((other.host for other in others.values() if other.is_off), None):
+        if target := next((other.host for other in others.values() if other.after == host), None):
             raise StartRefused(f"{host}: server {uuid} may run on {target} by now")
         under_way = [kind for (kind,) in DATABASE.rows(_UNDER_WAY, (uuid,))]
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
@@ -65,6 +65,13 @@ def give_ahead(uuid: str, host: str, after: str) -> None:
         StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after == after, ~StartPermissionRow.is_off
     ).execute()
     StartPermissionRow.put(instance_uuid=uuid, host=host, after=after)
+
+
+def take_back_ahead(uuid: str) -> None:
+    """In a transaction: the move is off, and the server does not run on its target."""
+    StartPermissionRow.delete().where(
+        StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after.is_null(False)
+    ).execute()
 
 
 def went_off(uuid: str, host: str, generation: int) -> None:

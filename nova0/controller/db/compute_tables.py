@@ -174,14 +174,14 @@ class StartPermissionRow(Table):
 
 
 class MigrationRow(Table):
-    """One move of a server, with what its revert needs: see `compute/migrations.py`."""
+    """One move of a server, with what its revert needs: see `hosts/migrations.py`."""
 
     id = AutoField()
     uuid = CharField(unique=True, default=new_id)
     instance_uuid = CharField(index=True)
     project_id = CharField(index=True)  # the server's
     user_id = CharField()  # who asked
-    migration_type = CharField()  # resize | migration
+    migration_type = CharField()  # resize | migration | live-migration | evacuation
     status = CharField()
     source_compute = CharField()
     dest_compute = CharField(null=True)
@@ -193,6 +193,8 @@ class MigrationRow(Table):
     old_vm_state = CharField()
     more_vcpus = IntegerField(default=0)  # of the quota, until the server has the flavor that it is about to have
     more_memory_mb = IntegerField(default=0)
+    progress = JsonField(null=True)  # of a live one: its bytes, as MigrationProgress
+    wish = CharField(null=True)  # of a live one: a MigrationWish
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 

@@ -3,6 +3,8 @@
 accepted, pre-migrating, migrating, post-migrating -> finished -> confirming -> confirmed
              |                                           '------> reverting  -> reverted
              '-> error
+live:        accepted, queued, preparing, running, post-migrating -> completed, cancelled or error
+evacuation:  accepted, pre-migrating -> done or failed
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from typing import Any
 
 from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, MigrationRow
+from nova0.controller.db.compute_tables import ClaimRow, FlavorRow, HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import after_commit
 from nova0.controller.hosts import debts, zones
 from nova0.controller.network import facade as networks
@@ -22,7 +24,7 @@ from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState
 
-MOVING = ("accepted", "pre-migrating", "migrating", "post-migrating")
+MOVING = ("accepted", "pre-migrating", "migrating", "post-migrating", "queued", "preparing", "running")
 UNCONFIRMED = ("finished", "confirming", "reverting")
 
 
@@ -31,11 +33,51 @@ def unconfirmed(uuid: str) -> MigrationRow | None:
     return next(iter(MigrationRow.where(f"instance_uuid = ? AND status IN {UNCONFIRMED}", uuid)), None)
 
 
+def is_live_and_under_way(row: MigrationRow) -> bool:
+    return row.migration_type == "live-migration" and row.status in MOVING
+
+
+def is_sending(host: str) -> bool:
+    """Whether a guest is on its way from or to that host, or has been and nobody knows yet where it runs."""
+    table = MigrationRow
+    unsettled = (table.migration_type == "live-migration") & table.status.in_(("running", "post-migrating"))
+    return bool(table.select().where(unsettled, (table.source_compute == host) | (table.dest_compute == host)).exists())
+
+
+def hosts_of(row: MigrationRow) -> dict[str, str | None]:
+    """As the API shows them to an administrator."""
+    source, target = row.source_compute, row.dest_compute
+    return {"source_compute": source, "source_node": source, "dest_compute": target, "dest_node": target,
+            "dest_host": row.dest_host}  # fmt: skip
+
+
 def set_status(migration_uuid: str, status: str, was: tuple[str, ...] = MOVING + UNCONFIRMED, **columns: Any) -> None:
     """Unless it is in none of `was`. Where it comes to rest it holds no quota any more."""
     free = {} if status in (*MOVING, "reverting") else {"more_vcpus": 0, "more_memory_mb": 0}
     which = (MigrationRow.uuid == migration_uuid) & MigrationRow.status.in_(was)
     MigrationRow.update(status=status, updated_at=now(), **free, **columns).where(which).execute()
+
+
+def record(row: InstanceRow, user_id: str, migration_type: str, flavor: Flavor) -> MigrationRow:
+    """A new one, of a server that is to have that flavor. Raises Forbidden."""
+    return MigrationRow.create(
+        instance_uuid=row.uuid,
+        project_id=row.project_id,
+        user_id=user_id,
+        migration_type=migration_type,
+        status="accepted",
+        source_compute=row.host,
+        old_flavor=row.spec.flavor,
+        old_instance_type_id=_number(row.spec.flavor),
+        new_instance_type_id=_number(flavor),
+        old_disk=row.spec.disk,
+        old_vm_state=row.vm_state,
+        **reserve(row, flavor),
+    )
+
+
+def set_target(migration_uuid: str, status: str, host: str) -> None:
+    set_status(migration_uuid, status, dest_compute=host, dest_host=HostRow.known("host", host).state.get("address"))
 
 
 def reserve(row: InstanceRow, flavor: Flavor) -> dict[str, Any]:
@@ -74,3 +116,8 @@ def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:
         leave(uuid, claim.host, scheduler)
     if migration := unconfirmed(uuid):
         set_status(migration.uuid, "confirmed")
+
+
+def _number(flavor: Flavor) -> int | None:
+    newest = FlavorRow.select(FlavorRow.id).where(FlavorRow.flavor_id == flavor.flavor_id).order_by(FlavorRow.id.desc())
+    return newest.scalar()

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from nova0.objects.errors import DriverError, NetworkError, NoSpace
 
-_WITHOUT_THE_GUEST = ("prepare", "redefine", "receive_disk", "start")  # methods in which no guest runs yet
+_WITHOUT_THE_GUEST = (
+    "prepare",
+    "redefine",
+    "receive_disk",
+    "prepare_incoming",
+    "start",
+)  # methods in which no guest runs yet
 
 
 def is_own_fault(method: str, error: Exception) -> bool:

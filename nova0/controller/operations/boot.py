@@ -99,6 +99,7 @@ class Boot(Operation):
             for request, host in zip(requests, chosen, strict=False)
         ]
 
+        pinned = {request.uuid: scheduler.pinned(request, host) for request, host, _, _ in places}
         self._unclaimed = turn, [(host, request.uuid) for request, host, _, _ in places]
 
         def commit() -> None:
@@ -113,7 +114,8 @@ class Boot(Operation):
                         continue
                     claims.claim(request.uuid, host, request.takes, limits)
                     claims.hold_to_group(request, host)
-                    set_instance(request.uuid, host=host, node=host, availability_zone=zone)
+                    spec = {"spec": msgspec.structs.replace(row.spec, **pinned[row.uuid])} if pinned[row.uuid] else {}
+                    set_instance(request.uuid, host=host, node=host, availability_zone=zone, **spec)
             except claims.ClaimLost as lost:
                 raise StepAgain from lost
             set_instance(self.uuid, task_state=TaskState.NETWORKING)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from typing import Any
+
+import msgspec
 from msgspec.structs import replace
 
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
@@ -16,10 +19,12 @@ from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.errors import NoValidHost
+from nova0.objects.server_spec import ServerSpec
 
 
 class Move(Replacement):
-    """In `data`: `host`, the one that was asked for; `avoid`, those that will not do."""
+    """In `data`: `host`, the one that was asked for; `avoid`, those that will not do; `forced`, that the scheduler's
+    filters have no say."""
 
     @staticmethod
     def check_host(host: str | None) -> None:
@@ -37,7 +42,8 @@ class Move(Replacement):
         def asked() -> Request:
             row = InstanceRow.known("uuid", self.uuid)
             self.changes(row, self.data)
-            return replace(Request.of(row, tried=avoid), forced_host=None, wanted_host=wanted)
+            forced = wanted if self.data.get("forced") else None
+            return replace(Request.of(row, tried=avoid), forced_host=forced, wanted_host=wanted)
 
         request = self.context.store.read(asked)
         try:
@@ -52,6 +58,7 @@ class Move(Replacement):
             raise
         host = self.data["target"] = fitting[0]
         limits = scheduler.limits(host)
+        self.data["spec"] |= msgspec.to_builtins(self.hardware(request, host))
 
         def commit() -> None:
             try:
@@ -63,6 +70,10 @@ class Move(Replacement):
             self.claimed()
 
         return Done(commit=commit)
+
+    def hardware(self, spec: ServerSpec, host: str) -> dict[str, Any]:
+        """What changes of its processor and machine type, as it boots there."""
+        return self.context.scheduler.pinned(spec, host)
 
     def step_ended(self) -> None:
         """Its claims are the store's alone: the scheduler reads them there."""

@@ -18,7 +18,7 @@ from nova0.controller.compute import create
 from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, RetryAfter, set_instance
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import FlavorRow, HostRow, InstanceRow, MigrationRow
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import debts, migrations
@@ -64,20 +64,7 @@ class Resize(Move):
     @classmethod
     def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
         """Write the migration's row; the operation's data. Raises Forbidden."""
-        migration = MigrationRow.create(
-            instance_uuid=row.uuid,
-            project_id=row.project_id,
-            user_id=context.user_id,
-            migration_type=migration_type,
-            status="accepted",
-            source_compute=row.host,
-            old_flavor=row.spec.flavor,
-            old_instance_type_id=_number(row.spec.flavor),
-            new_instance_type_id=_number(flavor),
-            old_disk=row.spec.disk,
-            old_vm_state=row.vm_state,
-            **migrations.reserve(row, flavor),
-        )
+        migration = migrations.record(row, context.user_id, migration_type, flavor)
         spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()}
         return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.ids_of(row.spec.image)}
 
@@ -91,8 +78,7 @@ class Resize(Move):
         return super().schedule()
 
     def claimed(self) -> None:
-        address = HostRow.known("host", self.target).state.get("address")
-        migrations.set_status(self.data["migration"], "pre-migrating", dest_compute=self.target, dest_host=address)
+        migrations.set_target(self.data["migration"], "pre-migrating", self.target)
 
     def exported(self) -> None:
         migrations.set_status(self.data["migration"], "migrating")
@@ -112,8 +98,3 @@ class Resize(Move):
         """Back, unless the target may be running it. Either way it is never confirmed but by a person."""
         set_instance(self.uuid, rests_since=None)
         self.follow_with("revertResize")
-
-
-def _number(flavor: Flavor) -> int | None:
-    newest = FlavorRow.select(FlavorRow.id).where(FlavorRow.flavor_id == flavor.flavor_id).order_by(FlavorRow.id.desc())
-    return newest.scalar()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import time
 from functools import partial
+from typing import Any
 
 import gevent
 from gevent.lock import RLock
@@ -23,12 +24,14 @@ from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.scheduler import options  # noqa: F401  (declares what is read here)
 from nova0.controller.scheduler.driver import SchedulerContext, dispatch
+from nova0.controller.scheduler.hosts import compatibility
 from nova0.controller.scheduler.hosts.host_state_cache import HostStateCache
 from nova0.controller.scheduler.hosts.host_view import HostView, Taken
 from nova0.controller.scheduler.policies import policy, policy_class
 from nova0.controller.scheduler.request import Request
 from nova0.controller.scheduler.selection import Trace
 from nova0.objects.errors import NotSupported, NoValidHost
+from nova0.objects.instance import GuestSpec
 
 ALTERNATES = 2  # hosts named besides the best one, for the tries that may follow
 LEASE = "placement"
@@ -182,6 +185,12 @@ class Scheduler:
     def limits(self, host: str) -> dict[str, float]:
         """What may be claimed on a host in all, ratios and reservations applied."""
         return self.host_states.view(host).limits
+
+    def pinned(self, spec: GuestSpec, host: str) -> dict[str, Any]:
+        """What is to be recorded of the processor and the machine type of a server that was just placed there."""
+        state = self.host_states.view(host).state
+        others = (view.state for view in self.views()) if state.hardware.cpu_mode == "baseline" else ()
+        return compatibility.pinned(spec, state, others)
 
     def zone(self, host: str) -> str:
         return self.host_states.view(host).zone

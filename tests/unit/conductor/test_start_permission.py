@@ -107,7 +107,7 @@ def test_the_target_of_a_move_may_start_it_only_once_the_other_host_says_it_is_o
     target, write = cloud.host("lab2"), cloud.store.write
     write(lambda: start_permission.give_ahead(uuid, "lab2", after="lab1"))
     assert leave(cloud, target, uuid) == f"lab2: server {uuid} may still run on lab1"
-    assert leave(cloud, host, uuid) > 0, "the move may still fail"
+    assert leave(cloud, host, uuid) == f"lab1: server {uuid} may run on lab2 by now"
     generation = cloud.row(uuid).generation
     with pytest.raises(Stale):  # the answer of an earlier move
         write(lambda: start_permission.went_off(uuid, "lab1", generation - 1))

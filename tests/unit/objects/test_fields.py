@@ -19,9 +19,18 @@ from nova0.mesh.mesh_api import MeshAPI
 from nova0.objects import fields
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.flavor import Flavor
-from nova0.objects.host import GuestInfo, HeldGuest, HostState, Trouble, UnassignedGuest
+from nova0.objects.host import (
+    GuestInfo,
+    Hardware,
+    HeldGuest,
+    HostState,
+    LocalAction,
+    MigrationProgress,
+    Trouble,
+    UnassignedGuest,
+)
 from nova0.objects.image import ImageHolders, ImageRef
-from nova0.objects.instance import Instance, Keypair, Rescue
+from nova0.objects.instance import GuestCpu, Instance, Keypair, Rescue
 from nova0.objects.network import FixedIpv4, FixedIpv6, Neighbour, NetworkPiece, NetworkPieces, NetworkView, Port, Rule
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
@@ -32,6 +41,7 @@ from nova0.rpcapi.notifications import NotificationsAPI
 RECORDS = (
     *(Flavor, HostState, Trouble, GuestInfo, UnassignedGuest, HeldGuest, ImageRef, ImageHolders, Keypair, Instance),
     *(Rule, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
+    *(Hardware, GuestCpu, MigrationProgress, LocalAction),
     *(Rescue, Diagnostics, DiskCounters, NicCounters),
 )
 SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI)

@@ -1,4 +1,4 @@
-"""Migrations: resizes and cold moves, the newest first. A manager sees those of the project, without hosts."""
+"""Migrations: resizes, moves and evacuations, the newest first. A manager sees those of the project, without hosts."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ from typing import Any
 
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
-from nova0.controller.api.compute.views import times
+from nova0.controller.api.compute.views import links, times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import MigrationRow
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.hosts import migrations
 
 _QUERY: dict[str, Any] = {
     name: v.TEXT for name in ("hidden", "host", "instance_uuid", "source_compute", "status", "migration_type")
@@ -39,8 +40,8 @@ def listed(request: Request) -> dict[str, Any]:
     conditions = _conditions(request)
     page, more = paging.cut(request.store.read(closure), limit)
     more = more and request.at_least("2.59")
-    links = paging.compute_links(request, "migrations", page, limit, more, page[-1].uuid if page else "")
-    return {"migrations": [_view(request, row) for row in page]} | links
+    next_page = paging.compute_links(request, "migrations", page, limit, more, page[-1].uuid if page else "")
+    return {"migrations": [_view(request, row) for row in page]} | next_page
 
 
 def _conditions(request: Request) -> list[Any]:
@@ -61,17 +62,15 @@ def _conditions(request: Request) -> list[Any]:
 
 
 def _view(request: Request, row: MigrationRow) -> dict[str, Any]:
-    hosts = {
-        "source_compute": row.source_compute,
-        "source_node": row.source_compute,
-        "dest_compute": row.dest_compute,
-        "dest_node": row.dest_compute,
-        "dest_host": row.dest_host,
-    }
+    hosts = migrations.hosts_of(row)
     names = ["id", "instance_uuid", "status", "old_instance_type_id", "new_instance_type_id"]
     for since, more in (("2.23", ["migration_type"]), ("2.59", ["uuid"]), ("2.80", ["user_id", "project_id"])):
         names += more if request.at_least(since) else []
+    linked = {}
+    if request.at_least("2.23") and migrations.is_live_and_under_way(row):
+        linked["links"] = links.pair(request, f"servers/{row.instance_uuid}/migrations", str(row.id))
     return {
+        **linked,
         **{name: getattr(row, name) for name in names},
         **(hosts if request.context.is_admin else dict.fromkeys(hosts)),
         "created_at": times.micro(row.created_at),

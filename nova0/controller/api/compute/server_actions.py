@@ -48,8 +48,9 @@ def _of_operation(action: ServerAction) -> Callable[[Request, str], Any]:
         since=action.since, until=action.until,
     )  # fmt: skip
     def act(request: Request, server_id: str) -> Any:
-        begun = request.store.write(lambda: server_actions.begin(action.name, server_id, request.context, request.body))
-        if begun and action.awaited:
+        body = action.normalised(request) if action.normalised else request.body
+        begun = request.store.write(lambda: server_actions.begin(action.name, server_id, request.context, body))
+        if begun and action.awaited and not request.at_least(action.awaited.before):
             wait_for(request, begun, action.awaited)
         return action.answer(request, begun) if begun and action.answer else None
 

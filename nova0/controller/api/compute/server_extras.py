@@ -64,20 +64,6 @@ def topology(request: Request, server_id: str) -> dict[str, Any]:
     return {"nodes": nodes, "pagesize_kb": wanted.page_kib or None}
 
 
-@route("GET", "/servers/<server_id>/migrations", needs="manager", since="2.23")
-def migrations(request: Request, server_id: str) -> dict[str, Any]:
-    _server(request, server_id)
-    return {"migrations": []}
-
-
-@route("GET", "/servers/<server_id>/migrations/<migration_id>", needs="admin", since="2.23")
-@route("DELETE", "/servers/<server_id>/migrations/<migration_id>", needs="manager", since="2.24")
-@route("POST", "/servers/<server_id>/migrations/<migration_id>/action", needs="manager", since="2.22")
-def migration(request: Request, server_id: str, migration_id: str) -> None:
-    _server(request, server_id)
-    raise NotFound(f"Migration {migration_id} for server {server_id} could not be found.")
-
-
 @route("GET", "/servers/<server_id>/shares", needs="reader", since="2.97")
 def shares(request: Request, server_id: str) -> dict[str, Any]:
     _server(request, server_id)

@@ -1,0 +1,2 @@
+ALTER TABLE "migration" ADD COLUMN "progress" TEXT;
+ALTER TABLE "migration" ADD COLUMN "wish" VARCHAR(255);
