@@ -14,7 +14,9 @@ from nova0.cli.table import wrapped
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
     "Every day": "up launch ps list ssh log start stop restart rm image",
     "Changing servers": "resize rebuild rescue unrescue snapshot shelve unshelve backup-plan import",
-    "Machines": "token join client agents doctor down leave destroy enable evict fence guests store backup restore",
+    "Moving servers": "migrate drain undrain fence evacuate-host",
+    "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
+    "upgrade-check",
     "Looking closer": "watch top ping schedule metrics config manage version completion",
     "Agents and keys": "call cast agent mesh node operator tunnel",
 }

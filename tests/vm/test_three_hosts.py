@@ -53,6 +53,7 @@ class Lab:
 
     def __init__(self, switch: Switch, cache: Path, image: Path, hosts: int = 3) -> None:
         self.hosts: dict[str, Host] = {}
+        self.options: dict[str, str] = {}  # more of every machine's environment
         for _ in range(hosts):
             host = switch.host(cache)
             self.hosts[host.name] = host
@@ -85,6 +86,7 @@ class Lab:
             "NOVA0_MY_IP": host.address,
             "NOVA0_LIBVIRT__CONNECTION_URI": "own",
             "NOVA0_LIBVIRT__VIRT_TYPE": "qemu",
+            **self.options,
         }
 
     def nova0(self, name: str, *words: str, check: bool = True, timeout_s: float = 60, said: str = "") -> str:

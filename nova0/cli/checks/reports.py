@@ -7,6 +7,7 @@ import msgspec
 
 from nova0.cli.failure import Failure
 from nova0.drivers.findings import WARNING, Finding, Look
+from nova0.objects.host import HostState
 
 MOST = 8  # troubles of one host that are shown
 
@@ -14,17 +15,17 @@ MOST = 8  # troubles of one host that are shown
 def check(look: Look) -> list[Finding]:
     """Where no store is, or none that this user may read, of this machine alone."""
     from nova0.cli.store import access
-    from nova0.objects.host import HostState
 
     try:
         with access.snapshot(look.state_path) as store:
             rows = store.rows("SELECT host, state FROM host ORDER BY host")
     except (Failure, OSError):
         rows = _own(look)
-    found = []
+    found, states = [], []
     for host, state in rows:
         try:
             host_state = msgspec.json.decode(state, type=HostState)
+            states.append(host_state)
             found += [
                 Finding("guests", WARNING, f"{host}: {one.what}", one.remedy) for one in host_state.troubles[:MOST]
             ]
@@ -34,7 +35,34 @@ def check(look: Look) -> list[Finding]:
             remedy = f"mend what {host} reports (see its log), and it comes back; gone for good: nova0 evict {host}"
             what = f"{host}: its report cannot be read ({error}): no server goes there"
             found.append(Finding("hosts", WARNING, what, remedy))
+    return found + unlike(states)
+
+
+def unlike(states: list[HostState]) -> list[Finding]:
+    """The odd boxes: those that keep guests from migrating, or keep features of the processor from all."""
+    from nova0.controller.scheduler.hosts import compatibility
+
+    families: dict[tuple[str, ...], list[HostState]] = {}
+    for state in states:
+        families.setdefault(compatibility.family(state), []).append(state)
+    found = []
+    for number, (family, hosts) in enumerate(sorted(families.items(), key=lambda item: -len(item[1]))):
+        if number:
+            what = f"{_names(hosts)}: {' '.join(filter(None, family))}, unlike most"
+            found.append(Finding("hosts", WARNING, what, "no live migration to or from others: nova0 migrate --cold"))
+        newest = max(hosts, key=lambda host: host.hypervisor_version)
+        if older := [host for host in hosts if compatibility.version(host) != compatibility.version(newest)]:
+            what = f"{_names(older)}: older than {compatibility.version(newest)} of {newest.host}"
+            found.append(Finding("hosts", WARNING, what, "no live migration from there to them: upgrade their QEMU"))
+        for odd, gain in compatibility.gains([host for host in hosts if host.hardware.cpu_mode == "baseline"]):
+            what = f"{_names(odd)}: without it new servers everywhere would have {compatibility.named(gain)}"
+            remedy = "to leave it out: cpu_mode = host-model in [libvirt] there; new servers then can't migrate to it"
+            found.append(Finding("processors", WARNING, what, remedy))
     return found
+
+
+def _names(hosts: list[HostState]) -> str:
+    return ", ".join(host.host for host in hosts[:MOST]) + (" and more" if len(hosts) > MOST else "")
 
 
 def _own(look: Look) -> list[tuple[str, bytes]]:

@@ -27,14 +27,15 @@ from nova0.cli.servers.acting import Outcome, tell
 from nova0.mesh.errors import MeshError
 
 SHUTDOWN_TIMEOUT_S = 60.0  # as a stop by the API has
+CONSOLE_BYTES = 100 << 10
 NO_CLIENT = "no client of the cloud is set up here"
 ANSWERS_WITHIN_S = 2.0
 _HEARD = ("up", "suspect")
 
 
-def listed(args: argparse.Namespace, why: NoCloud) -> int:
-    """Show them, as a table or, with `args.json`, as JSON. Exit code."""
-    with _node(args, why) as node:
+def listed(args: argparse.Namespace, why: NoCloud | None) -> int:
+    """Show them, as a table or, with `args.json`, as JSON; without `why` they were asked for. Exit code."""
+    with _node(args, why) if why else mesh_door.local_node(args, ("host",)) as node:
         guests = held_guests.all_of(node)
         host = node.members()[0]["host"]
     if args.json:
@@ -72,6 +73,26 @@ def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
     return _power(args, names, why, "stop_here", {"shutdown_timeout_s": SHUTDOWN_TIMEOUT_S}, "is stopped")
 
 
+def restart(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
+    """By a power cycle with `args.hard`. Else as `stop`."""
+    timeout_s = 0.0 if args.hard else SHUTDOWN_TIMEOUT_S
+    return _power(args, names, why, "reboot_here", {"shutdown_timeout_s": timeout_s}, "runs again")
+
+
+@contextmanager
+def console(args: argparse.Namespace, name: str, why: NoCloud) -> Iterator[Callable[[int | None], str]]:
+    """What reads the last lines (None: all) that this guest wrote to its serial console. Raises Failure."""
+    with _node(args, why) as node:
+        uuid, host = _find(held_guests.all_of(node), name)["uuid"], node.members()[0]["host"]
+
+        def read(lines: int | None) -> str:
+            written = node.call(f"compute@{host}", "console_log", {"uuid": uuid, "most_bytes": CONSOLE_BYTES})
+            text = written.decode(errors="replace")
+            return "".join(text.splitlines(keepends=True)[-lines:]) if lines else str(text)
+
+        yield read
+
+
 def explained(args: argparse.Namespace, why: NoCloud) -> str:
     """What a command says that needs the API and had none: on a joined machine what there is to do about that, for
     `nova0 up` starts no cloud there. Else what `why` says."""
@@ -94,8 +115,8 @@ def explained(args: argparse.Namespace, why: NoCloud) -> str:
     if answering:
         return f"{NO_CLIENT}: {_client(answering[0])}" if isinstance(why, NoClient) else why.message
     return (
-        f"{_who(controllers)} does not answer. Guests run on, and `nova0 ps`, `start` and `stop` work for those of "
-        "this host; `nova0 doctor` says what to do when it is gone for good"
+        f"{_who(controllers)} does not answer. Guests run on, and `nova0 ps`, `start`, `stop`, `restart` and "
+        "`log` work for those of this host; `nova0 doctor` says what to do when it is gone for good"
     )
 
 

@@ -1,7 +1,8 @@
 """Show what a server wrote to its serial console.
 
 What would steer the terminal (a guest writes what it likes: escape sequences, bells) is written out, as \\u001b; --raw
-prints it as it came, into a file or for a terminal that you trust the guest with.
+prints it as it came, into a file or for a terminal that you trust the guest with. While the controller does not
+answer, a machine of the cluster shows that of its own guests.
 
 Example:
     $ nova0 log first --lines 20
@@ -10,6 +11,7 @@ Example:
 
 import argparse
 import re
+from collections.abc import Callable
 
 from nova0.cli import number
 
@@ -24,19 +26,30 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.cluster import own_guests
+    from nova0.cli.failure import NoCloud
+    from nova0.cli.servers import servers
+
+    try:
+        cloud = Cloud.of(args)
+        server = servers.find(cloud, args.name)
+    except NoCloud as why:
+        with own_guests.console(args, args.name, why) as read:
+            return _show(args, read)
+    return _show(args, lambda lines: servers.console(cloud, server["id"], lines))
+
+
+def _show(args: argparse.Namespace, read: Callable[[int | None], str]) -> int:
     import sys
     import time
 
     from nova0.cli import terminal
-    from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import servers
 
-    cloud = Cloud.of(args)
-    server = servers.find(cloud, args.name)
     out = terminal.raw(sys.stdout) if args.raw else sys.stdout
 
     def wrote(lines: int | None = None) -> str:
-        text = servers.console(cloud, server["id"], lines)
+        text = read(lines)
         return text if args.raw else _ENDS.sub("\n", text).rstrip("\r")
 
     text = "" if args.lines == 0 else wrote(args.lines)

@@ -23,17 +23,21 @@ MOST_ASKED = 50  # servers whose reason is asked for, each by a request
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="servers of all projects (administrator)")
+    parser.add_argument("--local", action="store_true", help="the guests of this machine, without asking the cloud")
 
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import NoCloud
 
-    try:
-        return _servers(args)
-    except NoCloud as why:
-        from nova0.cli.cluster import own_guests
+    why = None
+    if not args.local:
+        try:
+            return _servers(args)
+        except NoCloud as error:
+            why = error
+    from nova0.cli.cluster import own_guests
 
-        return own_guests.listed(args, why)
+    return own_guests.listed(args, why)
 
 
 def _servers(args: argparse.Namespace) -> int:

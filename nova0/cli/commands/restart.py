@@ -1,5 +1,7 @@
 """Restart servers, and wait until they run again.
 
+While the controller does not answer, a machine of the cluster restarts its own guests.
+
 Example:
     $ nova0 restart web1
     web1 runs again
@@ -19,8 +21,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.cluster import own_guests
     from nova0.cli.servers import acting
 
-    outcomes = acting.restart(Cloud.of(args), args.names, args.hard, wait=not args.no_wait)
-    return acting.tell(outcomes, f"restarting {' '.join(args.names)} ...", args.json)
+    return own_guests.unless_asked(
+        args, lambda cloud, names, wait: acting.restart(cloud, names, args.hard, wait), own_guests.restart, "restarting"
+    )

@@ -38,6 +38,8 @@ def run(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], action: 
                     why = next((one["details"] for one in asked["events"] if one["details"]), "something else ended it")
                     raise Failure(f"{server['name']} is {now['status']}: {why}")
                 break
+            if now["status"] == "ERROR" and now["OS-EXT-STS:task_state"] == "migrating":
+                raise Failure(f"{server['name']} is ERROR: {servers.reason(cloud, now)}")
             for step in [one["event"] for one in asked["events"] if not one["finish_time"]][:1]:
                 percent = now.get("progress") or 0
                 progress.stage(step.replace("_", " "), f"{percent} %" if 0 < percent < 100 else "")

@@ -21,7 +21,7 @@ from nova0.cli.machine import settings
 from nova0.cli.machine.person import caller
 from nova0.cli.servers import servers
 
-_RUNS = ("ACTIVE", "RESCUE", "VERIFY_RESIZE", "PASSWORD")
+_RUNS = ("ACTIVE", "RESCUE", "VERIFY_RESIZE", "PASSWORD", "MIGRATING")
 _USER = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,63}")
 
 
@@ -61,9 +61,9 @@ def options(identity: Path, alias: str) -> list[str]:
 
 def _alias(cloud: Cloud, server: dict[str, Any]) -> str:
     """Its id, and the request that made the disk it boots from: each disk has a host key of its own."""
-    made_by = "rescue" if server["status"] == "RESCUE" else "rebuild"
+    made_by = ["rescue"] if server["status"] == "RESCUE" else ["rebuild", "evacuate"]
     actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
-    return "-".join([server["id"], *[one["request_id"] for one in actions if one["action"] == made_by][:1]])
+    return "-".join([server["id"], *[one["request_id"] for one in actions if one["action"] in made_by][:1]])
 
 
 def _proxy(args: argparse.Namespace, server_id: str) -> str:

@@ -332,7 +332,10 @@ def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
     assert [(row["name"], row["host"]) for row in second.json("ps")] == [("there", "two")]
     assert "another.example" in second.run("ps", code=1, OS_CLOUD="another.example").stderr
 
-    for word, state in (("stop", 4), ("start", 1), ("stop", 4)):
+    assert "there login:" in second.run("log", "there", "--lines", "1").stdout
+    local = second.run("ps", "--local")
+    assert ("there" in local.stdout, local.stderr) == (True, "")
+    for word, state in (("stop", 4), ("start", 1), ("restart", 1), ("stop", 4)):
         assert "reported to its cloud when that answers" in second.run(word, "there").stdout
         assert second.json("ps")[0]["power_state"] == state
     first.run("up", "--daemon")

@@ -1,0 +1,125 @@
+"""Empty a host for maintenance: nothing new is placed there, and its servers move to others.
+
+Those that run are migrated live, stopped ones cold, shelved ones are offloaded. What could not move is named with the
+reason, and the exit code is 1. Run it again after an interrupt, or when there is room: it goes on with what is left,
+and confirms no migration that it finds. `nova0 undrain` ends it. For an administrator.
+
+Example:
+    $ nova0 drain lab2
+    web1 is on lab3
+    db1 is on lab1
+    lab2 is empty: `nova0 undrain lab2` lets servers onto it again
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from nova0.cli.cloud.cloud import Cloud
+
+JSON = True
+BUSY_S = 3600.0  # for what is being done to a server already
+_UNDER_WAY = ("queued", "preparing", "running", "pre-migrating", "migrating", "post-migrating", "finished", "reverting")
+_FIRST = {  # what only its user can decide
+    "VERIFY_RESIZE": "`nova0 resize --confirm` or `--revert`",
+    "RESCUE": "`nova0 unrescue`",
+    "SUSPENDED": "`nova0 start`",
+    "ERROR": "`nova0 restart --hard` or `nova0 rm`",
+    "SOFT_DELETED": "`openstack server restore` or `openstack server delete --force`",
+}
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
+    parser.add_argument("--restart", action="store_true", help="what can't move live is shut down, and boots elsewhere")
+    parser.set_defaults(no_wait=False)
+
+
+def run(args: argparse.Namespace) -> int:
+    from functools import partial
+
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import moving
+
+    cloud = moving.administrator(args)
+    service = moving.service_of(cloud, args.host)
+    if service["state"] != "up":
+        raise Failure(f"{args.host} is down or fenced: start it, or if it is dead see `nova0 evacuate-host --help`")
+    if service["status"] == "enabled":
+        moving.set_service(cloud, args.host, "disable-log-reason", disabled_reason=moving.DRAINED)
+    left = moving.report(
+        args, (moving.attempt(one, partial(_move, cloud, args, one["id"])) for one in _each(cloud, args.host))
+    )
+    if left:
+        count = "1 server stays" if len(left) == 1 else f"{len(left)} servers stay"
+        raise Failure(f"{args.host} is not empty: {count}. It takes no new ones")
+    if not args.json:
+        print(f"{args.host} is empty: `nova0 undrain {args.host}` lets servers onto it again")
+    return 0
+
+
+def _each(cloud: Cloud, host: str) -> Iterator[dict[str, Any]]:
+    """Once each server that is there, has an old disk there, or is on its way there, until no other is found."""
+    from nova0.cli.operations import moving
+
+    seen: set[str] = set()
+    while True:
+        moves = [one for status in _UNDER_WAY for one in moving.migrations(cloud, host=host, status=status)]
+        found = {one["instance_uuid"]: {"id": one["instance_uuid"], "name": one["instance_uuid"]} for one in moves}
+        for query in ({}, {"status": "SOFT_DELETED"}):
+            found |= {one["id"]: one for one in moving.servers_on(cloud, host, **query)}
+        if found.keys() <= seen:
+            return
+        yield from (server for id, server in found.items() if id not in seen)
+        seen |= found.keys()
+
+
+def _move(cloud: Cloud, args: argparse.Namespace, server_id: str) -> str:
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import following, moving
+
+    server = _at_rest(cloud, server_id)
+    status = server["status"]
+    if server[moving.HOST] != args.host and status != "VERIFY_RESIZE" and not server["OS-EXT-STS:task_state"]:
+        return f"is on {server[moving.HOST] or 'no host'}"
+    if status == "SHELVED":
+        following.run(cloud, args, server, "shelveOffload")
+        return "is offloaded"
+    if status == "SHUTOFF":
+        moving.cold(cloud, args, server, None)
+    elif status in ("ACTIVE", "PAUSED"):
+        try:
+            moving.live(cloud, args, server, None)
+        except Failure as failure:
+            if failure.code == 130 or status == "PAUSED" or moving.shown(cloud, server_id)["status"] != "ACTIVE":
+                raise
+            if not args.restart:
+                raise Failure(f"{failure.message}. With --restart it is shut down and moved") from failure
+            moving.cold(cloud, args, server, None)
+            return f"has booted again on {moving.shown(cloud, server_id)[moving.HOST]}"
+    else:
+        raise Failure(f"it is {status}: {_FIRST.get(status, '`nova0 ps --all`')} first")
+    return f"is on {moving.shown(cloud, server_id)[moving.HOST]}"
+
+
+def _at_rest(cloud: Cloud, server_id: str) -> dict[str, Any]:
+    """Or in ERROR, or as it is after BUSY_S."""
+    import time
+
+    from nova0.cli.operations import moving
+    from nova0.cli.output import Passing
+
+    deadline, line = time.monotonic() + BUSY_S, Passing()
+    try:
+        while True:
+            server = moving.shown(cloud, server_id)
+            task = server["OS-EXT-STS:task_state"]
+            if not task or server["status"] == "ERROR" or time.monotonic() > deadline:
+                return server
+            line.draw(f"{server['name']} is at {task} ...")
+            time.sleep(0.5)  # polling: the compute API has no notifications
+    finally:
+        line.clear()

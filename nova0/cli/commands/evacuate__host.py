@@ -1,0 +1,56 @@
+"""Make the servers of a dead host again on others: with their names and addresses, and new disks of their images.
+
+What was on their disks is lost, also if the host comes back: it then removes them. If it may be mended, wait for that
+instead. Switch it off and `nova0 fence` it first. For an administrator.
+
+Example:
+    $ nova0 fence lab2
+    $ nova0 evacuate-host lab2
+    The disks of web1, db1 are made from their images again: all that was on them is lost. Evacuate lab2? [y/N] y
+    web1 is on lab3
+    db1 is on lab1
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
+    parser.add_argument("names", nargs="*", metavar="SERVER", help="only these; default: all of that host")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.set_defaults(no_wait=False)
+
+
+def run(args: argparse.Namespace) -> int:
+    from functools import partial
+    from typing import Any
+
+    from nova0.cli import asking
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import following, moving
+    from nova0.cli.servers import servers
+
+    cloud = moving.administrator(args)
+    service = moving.service_of(cloud, args.host)
+    if service["state"] == "up":
+        raise Failure(f"{args.host} is up: `nova0 drain {args.host}` moves its servers with their disks")
+    if not service["forced_down"]:
+        raise Failure(
+            f"{args.host} is silent, and may still run its servers: switch it off, then `nova0 fence {args.host}`"
+        )
+    there = moving.servers_on(cloud, args.host)
+    chosen = [servers.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
+    if chosen:
+        names = ", ".join(server["name"] for server in chosen)
+        lost = f"The disks of {names} are made from their images again: all that was on them is lost."
+        asking.confirm(f"{lost} Evacuate {args.host}?", args.yes)
+    elif not args.json:
+        print(f"{args.host} has no servers")
+
+    def evacuate(server: dict[str, Any]) -> str:
+        following.run(cloud, args, server, "evacuate", {})
+        return f"is on {moving.shown(cloud, server['id'])[moving.HOST]}"
+
+    return 1 if moving.report(args, (moving.attempt(one, partial(evacuate, one)) for one in chosen)) else 0

@@ -1,0 +1,23 @@
+"""Let servers be placed on a host again that was drained or disabled. Those that left stay where they are.
+
+Example:
+    $ nova0 undrain lab2
+    lab2 takes servers again
+"""
+
+import argparse
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.operations import moving
+
+    cloud = moving.administrator(args)
+    service = moving.service_of(cloud, args.host)
+    moving.set_service(cloud, args.host, "enable")
+    when = f" after `nova0 fence --undo {args.host}`" if service["forced_down"] else ""
+    print(f"{args.host} takes servers again{when or ('' if service['state'] == 'up' else ' once it is up')}")
+    return 0
