@@ -65,7 +65,7 @@ def crashed(cloud, process, name, point, fails=""):
         until(process.died, f"a crash at {point}")
         process.start()
         asking.get()
-        until(lambda: len(cloud.up()) == 2, "both hosts are back", pause_s=0.03)
+        until(lambda: len(cloud.up()) + len(client.fenced) == 2, "both hosts are back", pause_s=0.03)
         checker.settle(client)
         [(state, server)] = client.sql(
             "SELECT state, subject FROM operation WHERE kind = ? ORDER BY id DESC LIMIT 1", case.kind
