@@ -8,8 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.controller.conductor import departure
+from nova0.controller.hosts import debts
 from nova0.controller.operations import live_migrate
-from nova0.host.operations import by_person, delete, outgoing
+from nova0.host.operations import adopt, by_person, delete, outgoing
 from nova0.host.virt.fake import FakeDriver
 from nova0.mesh import wire
 from nova0.mesh.errors import Busy, StreamRefused
@@ -18,7 +19,7 @@ from nova0.objects.host import Hardware
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from tests.operations import checker
-from tests.operations.cases import LIVE
+from tests.operations.cases import CASES, LIVE
 from tests.operations.client import HOST, until
 from tests.operations.world import CONTROLLER, HOSTS
 
@@ -393,3 +394,29 @@ def test_a_host_that_reports_a_useless_processor_gives_it_to_nobody(world, monke
     useless = replace(NEW, cpu_models=("486",), cpu_features=())
     with boxes(world, monkeypatch, lab1={"hardware": NEW}, lab2={"hardware": useless}):
         assert world.record(world.boot(host="lab1")).cpu.model == "Haswell"
+
+
+@pytest.mark.parametrize("left_by", ["an attempt that failed", "the source", "an evacuation"])
+def test_a_disk_that_a_silent_host_kept_goes_also_if_the_server_comes_there_first(world, server, monkeypatch, left_by):
+    def not_now(*args, **named):
+        raise Busy("it has not come to that yet")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(debts, "pay", not_now)
+        patch.setattr(adopt, "reconcile", lambda guests: None)
+        if left_by == "an attempt that failed":
+            when(world, "guest", b"whole", lambda: world.apart.add("lab2"))
+            world.act(server, "os-migrateLive", TO_LAB2)
+            assert world.rested(server)[HOST] == "lab1"
+            world.on_bytes = lambda *message: None
+            world.apart.clear()
+        elif left_by == "the source":
+            world.do(server, "os-migrateLive", TO_LAB2)
+        else:
+            CASES["evacuate"].ask(world, server)
+            world.rested(server)
+            world.fence("lab1", False)
+        back = "lab2" if world.show(server)[HOST] == "lab1" else "lab1"
+        world.do(server, "os-migrateLive", LIVE | {"host": back})
+        assert world.show(server)[HOST] == back
+    checker.settle(world)

@@ -100,14 +100,17 @@ def arrive(old: InstanceRow, host: str) -> None:
     InstanceRow.change({"uuid": old.uuid}, power_state=PowerState.SHUTDOWN, updated_at=now(), **place)
 
 
-def leave(uuid: str, host: str, scheduler: Scheduler) -> None:
-    """The server needs nothing any more of what it has on that host for a move."""
+def leave(uuid: str, host: str, scheduler: Scheduler, disk: str | None = None) -> None:
+    """The server needs nothing any more of what it has on that host for a move. `disk` goes by its name, too: the
+    host refuses the delete if the server has come there again before it."""
     row = InstanceRow.known("uuid", uuid)
     claims.free(uuid, host, claims.MOVE)
     after_commit(partial(scheduler.refused, host, uuid))
     if host != row.host:
         networks.drop_binding(uuid, host)
         debts.owe(host, "delete", uuid, row.generation)
+        if disk is not None:
+            debts.owe(host, "drop_disk", uuid, row.generation, disk)
 
 
 def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:

@@ -120,7 +120,7 @@ class Evacuate(Move):
         if not _is_fenced(source):
             raise Failed(f"{source} is not fenced any more, and keeps the server")
         super().switched(old)
-        migrations.leave(self.uuid, source, self.context.scheduler)
+        migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
         migrations.set_status(self.data["migration"], "done")
 
     def give_back(self, row: InstanceRow) -> None:

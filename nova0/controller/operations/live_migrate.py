@@ -334,7 +334,7 @@ class LiveMigrate(Move):
         def commit() -> None:
             old_disk = MigrationRow.known("uuid", self.data["migration"]).old_disk
             debts.owe(self.target, "drop_disk", self.uuid, instance.generation, old_disk)  # and learn its generation
-            migrations.leave(self.uuid, self.source, self.context.scheduler)
+            migrations.leave(self.uuid, self.source, self.context.scheduler, old_disk)
 
         return Done(commit=commit)
 
@@ -352,7 +352,7 @@ class LiveMigrate(Move):
             debts.owe(self.source, "end_outgoing", self.uuid, row.generation, self.data["run"])
         if "target" in self.data:
             start_permission.take_back_ahead(self.uuid)
-            migrations.leave(self.uuid, self.target, self.context.scheduler)
+            migrations.leave(self.uuid, self.target, self.context.scheduler, self.data["disk"])
         if "unsettled" in self.data:
             self._as_before()
 
