@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 
 import gevent
 import pytest
@@ -175,8 +176,10 @@ def test_giving_up_reaches_the_worker(two, way):
         asked.kill()
     else:
         while f"{way} begins" not in two.agent.saw:  # a slow machine may start nothing within a second
-            with pytest.raises(CallTimeout), gevent.Timeout(1.0 if "around" in way else None, CallTimeout("around")):
-                two.work(timeout_s=60.0 if "around" in way else 1.0).hold(way)
+            with suppress(CallTimeout), gevent.Timeout(1.0 if "around" in way else None, CallTimeout("around")):
+                answer = two.work(timeout_s=60.0 if "around" in way else 1.0).hold(way)
+                # Its own time-out ends at both sides at once, so the worker's answer may be first.
+                assert (way, answer) == ("time-out of its own", "left off")
     until(lambda: f"{way} is not wanted" in two.agent.saw, 20)
 
 
