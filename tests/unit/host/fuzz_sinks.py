@@ -75,7 +75,7 @@ WORDS = {  # of nft, in a line of ours; names and numbers apart
     "servers", "uplinks", "pairs", "insides", "members", "leaving", "goto", "raw", "zoning", "unchanged_there",
     "unchanged_back", "dnat", "snat", "ether_addr", "new", "nova0", "up", "-", "htype", "ptype", "hlen", "plen",
     "operation", "request", "reply", "router-advertisement", "destination-unreachable", "source-quench",
-    "time-exceeded", "parameter-problem", "arriving", "fib", "local",
+    "time-exceeded", "parameter-problem", "arriving", "fib", "local", "meta", "mark", f"{nft.PASSED_ON:#x}",
 }  # fmt: skip
 
 
