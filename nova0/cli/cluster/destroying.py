@@ -167,7 +167,7 @@ def _delete_servers(args: argparse.Namespace, state_path: Path, facts: dict[str,
     deadline = time.monotonic() + SERVERS_GONE_WITHIN_S
     left = _all(admin)
     while time.monotonic() < deadline and any(s["id"] not in refused and _is_going(s) for s in left):
-        time.sleep(0.2)  # polling: the compute API has no notifications
+        time.sleep(0.2)  # polling: as any client of the compute API
         left = _all(admin)
     gone = {server["id"] for server in servers} - {server["id"] for server in left}
     if servers:

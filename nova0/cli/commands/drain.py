@@ -120,6 +120,6 @@ def _at_rest(cloud: Cloud, server_id: str) -> dict[str, Any]:
             if not task or server["status"] == "ERROR" or time.monotonic() > deadline:
                 return server
             line.draw(f"{server['name']} is at {task} ...")
-            time.sleep(0.5)  # polling: the compute API has no notifications
+            time.sleep(0.5)  # polling: as any client of the compute API
     finally:
         line.clear()

@@ -131,7 +131,7 @@ def _each(
                 del under_way[server["id"]]
                 yield Outcome(server["name"], server["id"], said, error)
         if under_way:
-            time.sleep(servers.POLL_S)  # polling: the compute API has no notifications
+            time.sleep(servers.POLL_S)  # polling: as any client of the compute API
 
 
 def _ask(cloud: Cloud, server: Server, action: str, how: Any = None) -> None:

@@ -150,7 +150,7 @@ def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float) ->
             return server
         progress.stage(STAGE_OF_TASK.get(server.get("OS-EXT-STS:task_state"), "booting"))
         _check(deadline, server, timeout_s)
-        time.sleep(servers.POLL_S)  # polling: the compute API has no notifications
+        time.sleep(servers.POLL_S)  # polling: as any client of the compute API
 
 
 def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progress, timeout_s: float) -> dict[str, Any]:
@@ -164,7 +164,7 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
     progress.stage("ready", "the guest boots")
     while not is_ready(console := servers.console(cloud, server_id)):
         _check(deadline, server, timeout_s)
-        time.sleep(servers.POLL_S)  # polling: the compute API has no notifications
+        time.sleep(servers.POLL_S)  # polling: as any client of the compute API
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
         if server["status"] != "ACTIVE":
             why = servers.reason(cloud, server) or "somebody asked for that"

@@ -1,6 +1,6 @@
 """What happens to servers, as the API shows it: created, active, stopped, deleted, failed, with name and host.
 
-The compute API has no notifications, so it is polled each second for what changed since.
+The compute API is polled each second for what changed since.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class ServerEvents:
                     self.networks, self.unnamed = {network["id"]: network["name"] for network in found}, False
             except Failure:
                 pass  # it is asked again
-            time.sleep(EACH_S)  # polling: the compute API has no notifications
+            time.sleep(EACH_S)  # polling: as any client of the compute API
 
     def _changes(self) -> Iterator[dict[str, Any]]:
         query = self._query | ({"changes-since": self._since} if self._since else {})
