@@ -31,7 +31,7 @@ from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.diagnostics import Diagnostics
-from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationProgress
+from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
@@ -99,23 +99,35 @@ class ComputeAgent(ComputeAPI):
         progress = current_call().progress  # it is called from the greenlets of the stream
         disks.receive(self._guests, self._files, instance, disk_format, offer, progress)
 
+    def link_disk(self, instance: Instance, host: str, disk: str) -> None:
+        disks.link(self._guests, instance, host, disk)
+
+    def unlink_disk(self, uuid: str, host: str, disk: str) -> None:
+        disks.unlink(self._guests, uuid, host, disk)
+
     def drop_disk(self, uuid: str, generation: int, disk: str) -> None:
         disks.drop(self._guests, uuid, generation, disk)
 
-    def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece]) -> None:
-        incoming.prepare(self._guests, instance, self._views(networks))
+    def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece], mode: MigrationMode) -> None:
+        incoming.prepare(self._guests, instance, self._views(networks), mode)
 
-    def offer_incoming(self, uuid: str, generation: int, source: str, run: bool) -> dict[str, Ticket]:
-        return incoming.offer(self._guests, self.machine.bus, uuid, generation, source, run)
+    def offer_incoming(self, uuid: str, generation: int, source: str, mode: MigrationMode) -> dict[str, Ticket]:
+        return incoming.offer(self._guests, self.machine.bus, uuid, generation, source, mode)
 
     def end_incoming(self, uuid: str, generation: int, order: TargetOrder, run: bool) -> TargetState:
         return incoming.end(self._guests, uuid, generation, order, run)
 
     def begin_outgoing(
-        self, uuid: str, generation: int, target: str, tunnel_address: str, tickets: dict[str, Ticket]
+        self,
+        uuid: str,
+        generation: int,
+        target: str,
+        tunnel_address: str,
+        tickets: dict[str, Ticket],
+        mode: MigrationMode,
     ) -> None:
         to = outgoing.Target(self.machine.bus, target, tunnel_address, tickets)
-        outgoing.begin(self._guests, uuid, generation, to)
+        outgoing.begin(self._guests, uuid, generation, to, mode)
 
     def watch_outgoing(self, uuid: str, generation: int, wish: MigrationWish) -> MigrationProgress:
         return outgoing.watch(self._guests, uuid, generation, wish)
@@ -181,6 +193,12 @@ class ComputeAgent(ComputeAPI):
 
     def host_state(self) -> HostState:
         return self.machine.resources.state()
+
+    def vote(self) -> None:
+        self.machine.self_fence.vote_for(self.machine.bus.caller().host)
+
+    def since_vote(self, host: str) -> float:
+        return self.machine.self_fence.since_vote(host)
 
     def offer_image(self, image_id: str, digest: bytes, peer: str) -> Ticket:
         return self.machine.images.offer(image_id, digest, peer)

@@ -19,7 +19,7 @@ from nova0.controller.conductor.reports import Reported
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
-from nova0.controller.hosts import fitting
+from nova0.controller.hosts import auto_evacuation, fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
 from nova0.controller.notifications import usage
@@ -31,7 +31,7 @@ from nova0.native import let_others
 from nova0.objects.diagnostics import Nics
 from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
 from nova0.objects.fields import checked
-from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
+from nova0.objects.host import GuestInfo, HostState, LocalAction, SelfFence, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkPieces
 from nova0.objects.states import PowerState, VmState
@@ -68,6 +68,10 @@ class ConductorAgent(ConductorAPI):
             self.controller.scheduler.stale(host)
         elif reported is Reported.CHANGED:
             self.controller.scheduler.reported(host)
+
+    def renew_lease(self, promise: SelfFence) -> tuple[str, ...]:
+        host = self._host()
+        return self.store.write(lambda: auto_evacuation.renew_lease(host, promise, self.store.clock.now()))
 
     def instance(self, uuid: str) -> Instance:
         host = self._host()
@@ -229,6 +233,11 @@ class ConductorAgent(ConductorAPI):
     @every(60)
     def run_backup_plans(self) -> str:
         return backup_plans.run_due(self.store)
+
+    @every(5)
+    def evacuate_dead_hosts(self) -> str:
+        """Servers that opt in leave a host that is known to run them no more."""
+        return self.controller.auto_evacuation.look()
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
         return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -67,6 +68,21 @@ def writing(path: Path, mode: int = 0o600, *, sync: bool = True, replace: bool =
         raise
     if sync:
         sync_folder(path.parent)
+
+
+def move(source: Path, target: Path) -> None:
+    """Also to another file system; on disk when it returns. Raises OSError."""
+    with open(source, "rb") as file:
+        os.fsync(file.fileno())
+        try:
+            source.replace(target)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+            with writing(target) as written:
+                shutil.copyfileobj(file, written)
+            source.unlink()
+    sync_folder(target.parent)
 
 
 def write_all(descriptor: int, body: bytes) -> None:

@@ -17,6 +17,7 @@ from nova0.controller.conductor.removals import Removals
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.store import Store
+from nova0.controller.hosts.auto_evacuation import AutoEvacuation
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
@@ -63,6 +64,7 @@ class Controller:
         self.engine = Engine(self.context, owner)
         self.publisher = Publisher(store, bus)
         self.removals = Removals(self.context)
+        self.auto_evacuation = AutoEvacuation(self.context)
         self.upkeep = Upkeep(store, state_dir)
         self.services = Services(
             store=store,
@@ -90,6 +92,7 @@ class Controller:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
         self.upkeep.stop()
         self.removals.stop()
+        self.auto_evacuation.stop()
         self.engine.stop(timeout_s)
         self.publisher.stop()
         self.networks.stop()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Annotated, Literal
 
 import msgspec
@@ -19,7 +20,9 @@ from nova0.objects.fields import (
     Measure,
     Name,
     Ratio,
+    Seconds,
     Size,
+    StorageId,
     Uuid,
     Word,
     one_machines,
@@ -31,6 +34,8 @@ from nova0.objects.states import PowerState
 MOST = 1024  # entries of each list and mapping in a report
 MOST_NOTES = 64
 MOST_TROUBLES = 64
+MOST_SELF_FENCED = 4096
+MOST_VOTERS = 6
 MOST_LOCAL_ACTIONS = 32  # of one guest that wait to be reported: the newest
 
 
@@ -106,6 +111,11 @@ class HostState(msgspec.Struct, kw_only=True):
     # (arch, hypervisor type, vm mode)
     supported: Annotated[list[tuple[Word, Word, Word]], Meta(max_length=MOST)] = []
     disk_free_gb: Size = 0
+    shared_storage: StorageId = ""  # where it makes root disks; its `disk_gb` is of that
+    auto_evacuate: bool = False  # its servers opt in, unless they say otherwise
+    need_fencing: Count = 0  # servers that opt in, where it does not fence itself
+    permits_post_copy: bool = False
+    run_id: Word = ""  # another whenever its agent was started
     booted_at: Instant | None = None  # the machine, by its own clock
     metrics: Annotated[dict[Word, Measure], Meta(max_length=MOST)] = {}
     notes: Annotated[list[Line], Meta(max_length=MOST_NOTES)] = []  # e.g. "KVM does not answer; emulating"
@@ -130,6 +140,14 @@ class GuestInfo(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     disk: DiskId = ""  # the root disk that it was last defined with
 
 
+class MigrationMode(msgspec.Struct, frozen=True, kw_only=True):
+    """How a guest travels in a live migration. The controller tells both hosts the same."""
+
+    run: bool = True  # it is not paused, and is to run when it has arrived
+    block: bool = True  # its root disk is sent; else both hosts have it on shared storage
+    post_copy: bool = False  # forced to complete, it runs at its target before all its memory is there
+
+
 class MigrationProgress(msgspec.Struct, frozen=True, kw_only=True):
     """How far the source of a live migration is, in bytes. What the guest changes meanwhile is sent again, so processed
     may exceed total."""
@@ -142,11 +160,26 @@ class MigrationProgress(msgspec.Struct, frozen=True, kw_only=True):
     disk_remaining: Size = 0
     ended: bool = False
     error: Line = ""  # why it ended early
+    cut: bool = False  # that was a broken stream, or a restart of the source's agent
 
     @property
     def percent(self) -> int:
         total = self.memory_total + self.disk_total
         return min(99, max(0, 100 - 100 * (self.memory_remaining + self.disk_remaining) // total)) if total else 0
+
+
+class SelfFence(msgspec.Struct, frozen=True, kw_only=True):
+    """A host's promise: these servers lose their power when for `seconds` neither the controller has answered it, nor
+    so many `voters` that they are a majority with it. Decision 39."""
+
+    seconds: Seconds
+    servers: Annotated[tuple[Uuid, ...], Meta(max_length=MOST_SELF_FENCED)] = ()
+    voters: Annotated[tuple[HostName, ...], Meta(max_length=MOST_VOTERS)] = ()  # other hosts
+
+    def is_majority(self, hosts: Collection[str]) -> bool:
+        """Whether those of these that are voters are one, with the host itself."""
+        voters = set(self.voters)
+        return 2 * (len(voters.intersection(hosts)) + 1) > len(voters) + 1
 
 
 class LocalAction(msgspec.Struct, frozen=True, kw_only=True):

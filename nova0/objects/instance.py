@@ -12,6 +12,22 @@ from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
 
 
+def storage_of(disk: str) -> str:
+    """The shared storage on which the disk with that id lies; "" where it is on its host's own."""
+    return disk.partition("-")[2]
+
+
+def disk_on(storage: str, disk: str) -> str:
+    """The id that a disk which is not made yet has on that shared storage, or with "" on a host's own."""
+    own = disk.partition("-")[0]
+    return f"{own or 0}-{storage}" if storage else own
+
+
+def opts_in(metadata: dict[str, str], by_default: bool) -> bool:
+    """Whether a server with these properties asks to be evacuated automatically. The name is Masakari's."""
+    return metadata.get("HA_Enabled", str(by_default)).lower() in ("yes", "true", "1", "on")
+
+
 class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The public half of a user's key, which the guest takes from its metadata. `public_key`: a line as in
     authorized_keys for type ssh, a certificate in PEM for x509."""

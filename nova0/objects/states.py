@@ -70,7 +70,7 @@ class SourceState(StrEnum):
     """What the source of a live migration says of its guest, once nothing more is sent."""
 
     RUNS = "runs"  # there, or is paused there: it will never say that it has left
-    LEFT = "left"  # the target had all of it, and then it was ended here
+    LEFT = "left"  # the target had all of it, or ran it by post-copy, and then it was ended here
     STOPPED = "stopped"  # it shut itself down
     LOST = "lost"  # it is off for another reason, or for none that is known
 
@@ -81,6 +81,7 @@ class TargetState(StrEnum):
     NOTHING = "nothing"  # it never ran there, and never will
     HELD = "held"  # all of it is there, paused, and has not run
     ARRIVED = "arrived"  # it was let run there: that disk is the server's
+    BROKEN = "broken"  # the same, by post-copy, and the rest of its memory never came: it is off
 
 
 class TargetOrder(StrEnum):

@@ -88,6 +88,7 @@ def remember_options(machine: ComputeHost) -> None:
         "compute_driver": driver_loader.settled(CONF.compute_driver),
         "network_driver": "none" if isinstance(machine.networks.driver, NoopNetworkDriver) else "linux",
         "image_cache_dir": str(machine.images.directory),
+        **({"shared_storage_path": CONF.shared_storage_path} if CONF.shared_storage_path else {}),
         **{name: value_of(name) for name in machine.driver.guest_options},
     }
     known = [one for one in _remembered_options() if one != made_with]

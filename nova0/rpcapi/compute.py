@@ -19,7 +19,7 @@ from nova0.objects.fields import (
     Uuid,
     Word,
 )
-from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationProgress
+from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port
@@ -98,25 +98,36 @@ class ComputeAPI(Surface):
         """Make a copy the root disk `instance.disk`, grown to its flavor. Without an offer it is one that was exported
         here. Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
 
+    @call(timeout=NORMAL, allow=CONTROLLER)
+    def link_disk(self, instance: Instance, host: HostName, disk: DiskId) -> None:
+        """Make the `disk` that `host` has on shared storage the root disk `instance.disk` here, too (decision 39).
+        Raises Stale, ImageUnusable, DriverError."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def unlink_disk(self, uuid: Uuid, host: HostName, disk: DiskId) -> None:
+        """Take that disk from a host that was evacuated, so that it can start no guest on it. Raises DriverError."""
+
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def drop_disk(self, uuid: Uuid, generation: Generation, disk: DiskId) -> None:
         """Remove that disk or copy, and end what calls of lower generations still do. Never Stale: ids of disks are not
         used again. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
-    def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece]) -> None:
-        """As `prepare`, with an empty root disk: for a guest that is to come by live migration (decision 38).
-        Raises also NotSupported."""
+    def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece], mode: MigrationMode) -> None:
+        """As `prepare`, with a root disk that is empty or was linked: for a guest that is to come by live migration
+        (decision 38). Raises also NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
-    def offer_incoming(self, uuid: Uuid, generation: Generation, source: HostName, run: bool) -> dict[Word, Ticket]:  # type: ignore[empty-body]
+    def offer_incoming(  # type: ignore[empty-body]
+        self, uuid: Uuid, generation: Generation, source: HostName, mode: MigrationMode
+    ) -> dict[Word, Ticket]:
         """Let that host send the guest, once: a ticket for each stream. It is held paused until the source or
-        `end_incoming` says that it is off there; without `run` it stays paused. Raises Stale, InstanceNotFound."""
+        `end_incoming` says that it is off there. Raises Stale, InstanceNotFound."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def end_incoming(self, uuid: Uuid, generation: Generation, order: TargetOrder, run: bool) -> TargetState:  # type: ignore[empty-body]
         """Take nothing more. A guest that has not come whole is discarded; `order` is for one that has, and has not run
-        yet. Raises Stale, DriverError."""
+        yet. Raises Stale; DriverError, also while memory still comes by post-copy."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def begin_outgoing(
@@ -126,6 +137,7 @@ class ComputeAPI(Surface):
         target: HostName,
         tunnel_address: AddressOrNone,
         tickets: dict[Word, Ticket],
+        mode: MigrationMode,
     ) -> None:
         """Begin to send a running or paused guest to that host, which takes its frames at `tunnel_address`. It goes on
         without the controller. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
@@ -208,6 +220,14 @@ class ComputeAPI(Surface):
     @call(timeout=SHORT, allow=(CONTROLLER, SELF), repeatable=True)
     def host_state(self) -> HostState:  # type: ignore[empty-body]
         """Capacity and nature, measured now."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def vote(self) -> None:
+        """The calling host gets no answer from the controller, and counts this one for its majority (decision 39)."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def since_vote(self, host: HostName) -> Seconds:  # type: ignore[empty-body]
+        """For how long it is certain that this one has not voted for that host."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_image(self, image_id: PathPart, digest: bytes, peer: Name) -> Ticket:  # type: ignore[empty-body]

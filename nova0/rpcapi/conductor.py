@@ -8,8 +8,16 @@ from msgspec import Meta
 
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
 from nova0.objects.diagnostics import Nics
-from nova0.objects.fields import Base64, Count, Generation, Line, PageMark, Uuid
-from nova0.objects.host import MOST_LOCAL_ACTIONS, GuestInfo, HostState, LocalAction, UnassignedGuest
+from nova0.objects.fields import Base64, Count, Generation, HostName, Line, PageMark, Uuid
+from nova0.objects.host import (
+    MOST_LOCAL_ACTIONS,
+    MOST_VOTERS,
+    GuestInfo,
+    HostState,
+    LocalAction,
+    SelfFence,
+    UnassignedGuest,
+)
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPieces
 from nova0.objects.states import PowerState
@@ -33,6 +41,10 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def report(self, state: HostState) -> None:
         """The calling host's capacity, at its start and whenever it changes."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def renew_lease(self, promise: SelfFence) -> Annotated[tuple[HostName, ...], Meta(max_length=MOST_VOTERS)]:  # type: ignore[empty-body]
+        """The calling host holds to this promise, and to no earlier one. Returns the voters for its next."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def instance(self, uuid: Uuid) -> Instance:  # type: ignore[empty-body]

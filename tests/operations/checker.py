@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from nova0.host.virt.driver import config_drive_name, disk_name
+from nova0.objects.instance import storage_of
 from nova0.objects.network import tap_name
 from tests.operations.client import Client, until
 
@@ -157,6 +158,11 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
     yield from _differ("records", [one.stem for one in folder.glob("instances-records/*.json")], list(disks))
     yield from _differ("copies", [one.name for one in folder.glob("images/_transfers/*")], [])
     yield from _differ("taps", (cloud.taps(host) or set()) - {tap for tap, _ in ports}, [])
+    shared = {uuid: [disk for disk in each if storage_of(disk)] for uuid, each in disks.items()}
+    if cloud.shared:
+        there = [(one.parent.name, one.name) for one in cloud.shared.glob(f"{host}/*/*")]
+        yield from _differ("shared disks", there, [(uuid, disk_name(one)) for uuid in shared for one in shared[uuid]])
+        yield from _differ("shared folders", {one.name for one in cloud.shared.glob(f"{host}/*")} - disks.keys(), [])
     for uuid in disks.keys() & guests.keys():
         server, guest = servers[uuid], guests[uuid]
         boots = (server.get("rescue") or server)["disk"]
@@ -167,7 +173,7 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
         }
         yield from _differ(f"disks of {uuid}", {one.name for one in folder.glob(f"instances/{uuid}/disk*")} - files, [])
         for disk in disks[uuid]:
-            yield from _data(cloud, folder / "instances" / uuid / disk_name(disk), server)
+            yield from _data(cloud, cloud.disk(host, uuid, disk), server)
         power = 4 if guest["power"] == 6 else guest["power"]  # one that crashed is off
         if power != (POWER.get(server["vm_state"], power) if server["host"] == host else 4):
             yield f"{uuid} is {server['vm_state']} on {server['host']}, and here in power state {guest['power']}"

@@ -14,6 +14,8 @@ import gevent
 import requests
 
 from nova0.controller.db.operation_tables import UNFINISHED
+from nova0.host.virt.driver import disk_name
+from nova0.objects.instance import storage_of
 from tests import stores
 
 HOST = "OS-EXT-SRV-ATTR:host"
@@ -48,6 +50,7 @@ class Client:
     host_dirs: dict[str, Path]
     image: str
     network: str
+    shared: Path | None = None  # the shared_storage_path of those that have one
     flavors = ("42", "84")
     marks_disks = False  # each root disk holds its server's id and name
     pause_s, timeout_s = 0.005, 60.0  # of waiting
@@ -141,6 +144,13 @@ class Client:
         """By uuid, as its hypervisor has them: `power`, `disk`, `memory_mb`, and `macs` by tap."""
         file = self.host_dirs[host] / "fake-guests.json"
         return json.loads(file.read_text()) if file.exists() else {}
+
+    def disk(self, host: str, server: str, disk: str | None = None) -> Path:
+        """The file; by default that of its root disk."""
+        if disk is None:
+            disk = json.loads(self.sql("SELECT spec FROM instance WHERE uuid = ?", server)[0][0])["disk"]
+        folder = self.shared / host if storage_of(disk) else self.host_dirs[host] / "instances"
+        return folder / server / disk_name(disk)
 
     def taps(self, host: str) -> set[str] | None:
         """None where they can't be seen."""

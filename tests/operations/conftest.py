@@ -10,9 +10,10 @@ from tests.operations.world import HOSTS, World
 
 
 @pytest.fixture(scope="module")
-def _world(tmp_path_factory):
+def _world(request, tmp_path_factory):
+    """The hosts that its file names as SHARING have one shared storage."""
     with pytest.MonkeyPatch.context() as patch:
-        made = World(tmp_path_factory.mktemp("world"), patch)
+        made = World(tmp_path_factory.mktemp("world"), patch, getattr(request.module, "SHARING", ()))
         yield made
         made.close()
 

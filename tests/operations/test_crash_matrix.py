@@ -3,6 +3,8 @@ before, within and after each call. tests/faults/test_crash_points.py draws from
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from nova0.controller.conductor import kinds
@@ -72,17 +74,22 @@ def run(
     ("name", "way"), [(name, way) for name in CASES for way in ("forth", "back")[: 1 + bool(CASES[name].fails_at)]]
 )
 def test_no_crash_loses_doubles_or_strands_a_server(world, option, name, way):
-    for setting in OPTIONS.items():
-        option(*setting)
     if name == "resize":  # on its own host: "migrate" goes to another
         world.only("lab1")
-    points = run(world, CASES[name], way == "back")
+    crash_everywhere(world, option, name, way)
+
+
+def crash_everywhere(world, option, name, way, fails_at=None):
+    for setting in OPTIONS.items():
+        option(*setting)
+    case = replace(CASES[name], fails_at=fails_at or CASES[name].fails_at)
+    points = run(world, case, way == "back")
     assert points
     for number, point in enumerate(points):
         before = points[:number].count(point)
         for controller, returns in VICTIMS[point[0]]:
             print(f"kill at {point} {before}, controller: {controller}, back at once: {returns}")
-            runs = (run(world, CASES[name], way == "back", (point, before), controller, returns) for _ in range(3))
+            runs = (run(world, case, way == "back", (point, before), controller, returns) for _ in range(3))
             assert any(passed.count(point) > before for passed in runs)  # a debt may be paid in the background
 
 

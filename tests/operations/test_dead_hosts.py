@@ -53,7 +53,7 @@ def test_it_is_made_again_elsewhere_with_its_address(world, dead, version, body,
     ("version", "body", "status", "words"),
     [
         ("2.13", {}, 400, "onSharedStorage"),
-        ("2.13", {"onSharedStorage": True}, 400, "no shared storage"),
+        ("2.13", {"onSharedStorage": True}, 400, "not on shared storage"),
         ("2.14", {"onSharedStorage": False}, 400, "onSharedStorage"),
         ("2.29", {"force": True}, 400, "name the host"),
         ("2.68", {"host": "lab2", "force": True}, 400, "force"),

@@ -16,6 +16,7 @@ from tests.operations import checker
 from tests.operations.explorer import explore
 from tests.operations.world import CONTROLLER, HOSTS
 
+SHARING = ("lab2", "lab3")
 LONGEST_S = 0.4  # of a fault: twice what the conductor waits for a silent host here
 
 
@@ -94,8 +95,7 @@ def test_many_seeds(world, option, monkeypatch, seed):
 
 
 def test_the_checker_sees_what_is_wrong(world):
-    server = world.boot()
-    host = world.show(server)["OS-EXT-SRV-ATTR:host"]
+    server, host = world.boot(host="lab1"), "lab1"
     disk = world.host_dirs[host] / "instances" / server / "disk.qcow2"
     assert checker.complaints(world) == []
     moved = disk.rename(disk.with_name("disk-0.qcow2"))

@@ -15,7 +15,7 @@ from nova0.host.virt.fake import FakeDriver
 from nova0.mesh import wire
 from nova0.mesh.errors import Busy, StreamRefused
 from nova0.objects.errors import Stale, StartRefused
-from nova0.objects.host import Hardware
+from nova0.objects.host import Hardware, MigrationMode
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from tests.operations import checker
@@ -224,6 +224,58 @@ def test_a_delete_ends_it_on_both_hosts(world, server, option):
     assert world.do(server, "forceDelete")["status"] == "gone" and power(world, server) == (None, None)
 
 
+@pytest.mark.parametrize("victim", ["lab1", "lab2"])
+def test_it_goes_on_when_an_agent_is_started_again(world, server, option, monkeypatch, victim):
+    monkeypatch.setattr(live_migrate, "RESTART_S", 60)
+    option("delays", {"migrate": "1"}, "fake")
+    asked = world.act(server, "os-migrateLive", TO_LAB2)
+    until(lambda: server in world.machines["lab1"].guests.outgoing)
+    world.kill(victim)
+    until(lambda: world.unfinished()[0][2] == "await_agent", world.unfinished)
+    assert (power(world, server)[0], statuses(world, server)) == (RUNS, ["running"])
+    option("delays", {}, "fake")
+    world.start(victim)
+    assert (world.rested(server)[HOST], world.outcome(asked)) == ("lab2", ("done", None))
+    assert statuses(world, server) == ["completed"]
+
+
+def test_an_agent_that_dies_of_it_each_time_ends_it(world, server, monkeypatch):
+    monkeypatch.setattr(live_migrate, "RESTART_S", 60)
+    deaths = []
+
+    def on_point(moment, what, host):
+        if what == "host.outgoing.begun":
+            deaths.append(host)
+            world.crash(host, returns=True)
+
+    world.on_point = on_point
+    world.act(server, "os-migrateLive", TO_LAB2)
+    assert (world.rested(server)[HOST], power(world, server), deaths) == ("lab1", (RUNS, None), ["lab1"] * 3)
+
+
+@pytest.mark.parametrize(
+    ("cut_at", "host", "boots"), [(None, "lab2", 1), (b"whole", "lab1", 2), (b"O", "lab1", 2), (b"rest", "lab2", 2)]
+)
+def test_post_copy_goes_on_without_a_pause_and_a_cut_costs_the_memory(
+    world, server, option, monkeypatch, cut_at, host, boots
+):
+    option("delays", {"migrate": "600"}, "fake")
+    option("fail", {"pause": "*"}, "fake")
+    option("live_migration_permit_post_copy", True, "libvirt")
+    with boxes(world, monkeypatch):
+        when(world, "control" if cut_at == b"O" else "guest", cut_at, lambda: world.apart.add("lab1"))
+        asked = world.act(server, "os-migrateLive", TO_LAB2)
+        path = under_way(world, server)
+        with world.held("watch_outgoing") as reached:
+            reached()
+            assert world.request("POST", f"{path}/action", {"force_complete": None}).status_code == 202
+            assert "post-copy" in world.request("DELETE", path).json()["conflictingRequest"]["message"]
+        assert (world.rested(server)["status"], world.show(server)[HOST]) == ("ACTIVE", host)
+        assert world.guests(host)[server]["boots"] == boots
+        assert ("boots again" in str(world.outcome(asked)[1])) == (boots == 2)
+        option("live_migration_permit_post_copy", False, "libvirt")
+
+
 def test_the_two_hosts_finish_it_without_the_controller(world, server):
     when(world, "guest", b"whole", lambda: world.crashes.spawn(world.kill, CONTROLLER))
     world.act(server, "os-migrateLive", TO_LAB2)
@@ -330,7 +382,7 @@ def test_tickets_are_for_this_source_and_this_move_only(world, server):
         reached()
         target = world.machines[CONTROLLER].bus.stub(ComputeAPI, "lab2")
         generation = world.machines["lab2"].records.highest(server)
-        stolen, early, late = (target.offer_incoming(server, generation, "lab1", True) for _ in range(3))
+        stolen, early, late = (target.offer_incoming(server, generation, "lab1", MigrationMode()) for _ in range(3))
         with pytest.raises(StreamRefused):
             world.machines["lab3"].bus.open_stream(stolen["guest"])
         control = outgoing.Target(world.machines["lab1"].bus, "lab2", "", early).open("control")

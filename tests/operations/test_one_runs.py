@@ -31,7 +31,10 @@ STATE = (
 
 
 class Move(RuleBasedStateMachine):
-    """A guest is `runs`, `paused`, `off` or, on the target, `none`. `ran_on`: the source did, after the copy."""
+    """A guest is `runs`, `paused`, `off` or, on the target, `none`; by post-copy it is `switched` on the source and
+    `partly` on the target. `ran_on`: the source did, after the copy."""
+
+    block = True
 
     def __init__(self):
         super().__init__()
@@ -46,6 +49,17 @@ class Move(RuleBasedStateMachine):
         if not (self.sends and self.takes and (self.source, self.target) == ("runs", "none")):
             return
         self.source, self.target = "paused", "paused"
+
+    @rule()
+    def it_is_switched_to_post_copy(self):
+        if self.sends and self.takes and (self.source, self.target) == ("runs", "none"):
+            self.source, self.target, self.word_under_way = "switched", "partly", True
+
+    @rule()
+    def the_rest_comes(self):
+        if self.sends and self.takes and self.source == "switched":
+            self.source, self.left, self.sends = "off", True, False
+            self.target = "runs" if self.arrived else "paused"
 
     @rule(answer_comes=st.booleans())
     def libvirt_finishes(self, answer_comes):
@@ -62,6 +76,7 @@ class Move(RuleBasedStateMachine):
         if not self.word_under_way:
             return
         self.word_under_way = False
+        self.arrived |= self.target == "partly" and self.takes
         self.resume()
 
     @rule(fenced=st.booleans())
@@ -86,7 +101,7 @@ class Move(RuleBasedStateMachine):
         if self.decided is not None:
             return
         source = self.ask("source", to_source, self.end_outgoing)
-        target, order = None, live_migrate.order_for(source)
+        target, order = None, live_migrate.order_for(source, self.block)
         if source != SourceState.RUNS:
             self.late_orders = (self.late_orders + (order,) * (to_target == "late"))[-2:]
             target = self.ask("target", to_target, lambda: self.end_incoming(order))
@@ -102,7 +117,8 @@ class Move(RuleBasedStateMachine):
 
     def end_outgoing(self):
         self.sends = False
-        if self.source == "off":
+        if self.source in ("off", "switched"):
+            self.source = "off"
             return SourceState.LEFT if self.left else SourceState.LOST
         self.ran_on |= self.target == "paused"
         self.source = "runs"
@@ -112,6 +128,9 @@ class Move(RuleBasedStateMachine):
         self.takes = False
         if order == TargetOrder.RESUME:
             self.resume()
+        if self.arrived and self.target == "partly":
+            self.target = "off"
+            return TargetState.BROKEN
         if self.arrived:
             return TargetState.ARRIVED
         if self.target == "paused" and order == TargetOrder.HOLD:
@@ -125,11 +144,11 @@ class Move(RuleBasedStateMachine):
 
     @invariant()
     def at_most_one_runs(self):
-        assert (self.source, self.target) != ("runs", "runs")
+        assert not (self.source == "runs" and (self.target == "runs" or (self.target == "partly" and self.arrived)))
 
     @invariant()
     def no_write_is_lost_but_with_a_fenced_host(self):
-        assert not (self.arrived and self.ran_on) or "source" in self.fenced
+        assert not (self.arrived and self.ran_on) or ("source" in self.fenced and self.block), "or a disk is ruined"
         assert not (self.arrived and self.decided is False) or "target" in self.fenced
         assert self.arrived or not self.decided
 
@@ -139,15 +158,17 @@ class Move(RuleBasedStateMachine):
         assert self.decided is not None, "it is settled as soon as both answer"
 
 
-def every_order():
+def every_order(block):
     """Every state that a move can come to, each checked; how many there are."""
     both = [(False,), (True,)]
     arguments = {
         "all_is_copied": [()], "libvirt_finishes": both, "the_word_comes": [()], "a_late_order_comes": [()],
+        "it_is_switched_to_post_copy": [()], "the_rest_comes": [()],
         "the_source_loses_power": both, "the_target_loses_power": both,
         "the_controller_settles": list(itertools.product(FATES, FATES)),
     }  # fmt: skip
     move = Move()
+    move.block = block
     first = tuple(getattr(move, name) for name in STATE)
     seen, left = {first}, [first]
     while left:
@@ -165,20 +186,21 @@ def every_order():
 
 
 def test_never_two_run_and_no_write_is_lost():
-    assert every_order() > 200
+    assert every_order(block=True) > 200 and every_order(block=False) > 200
     run_state_machine_as_test(Move, settings=settings(max_examples=50, deadline=None, database=None))
 
 
 @pytest.mark.parametrize(
     ("name", "wrong"),
     [
-        ("order_for", lambda source: TargetOrder.RESUME),
-        ("order_for", lambda source: TargetOrder.RESUME if source else TargetOrder.HOLD),
+        ("order_for", lambda source, block: TargetOrder.RESUME),
+        ("order_for", lambda source, block: TargetOrder.RESUME if source else TargetOrder.HOLD),
+        ("order_for", lambda source, block, right=live_migrate.order_for: right(source, True)),
         ("has_arrived", lambda source, target: target == TargetState.ARRIVED),
     ],
-    ids=["silence is off", "any off is left", "silence is no"],
+    ids=["silence is off", "any off is left", "a shared disk is as old as the memory", "silence is no"],
 )
 def test_the_model_sees_a_wrong_decision(monkeypatch, name, wrong):
     monkeypatch.setattr(live_migrate, name, wrong)
     with pytest.raises(AssertionError):
-        every_order()
+        every_order(block=False)

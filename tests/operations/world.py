@@ -15,10 +15,12 @@ from typing import Any
 import gevent
 import pytest
 from gevent.event import Event
+from gevent.lock import RLock
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.images import ImagesAgent
 
 from nova0 import atomic_file
+from nova0.config import CONF
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
 from nova0.controller.assembly import Controller
@@ -31,10 +33,10 @@ from nova0.controller.flavors import flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.image import catalogue
 from nova0.controller.operations import boot, delete, live_migrate, staged
-from nova0.host.guests import records
+from nova0.host.disk import shared_storage
+from nova0.host.guests import lease, records
 from nova0.host.operations import adopt, disks, incoming, interfaces, outgoing, prepare, start
 from nova0.host.operations import delete as host_delete
-from nova0.host.virt.driver import disk_name
 from nova0.host.virt.fake import FakeDriver
 from nova0.mesh.errors import CallTimeout, MeshError, StreamBroken, Unreachable
 from nova0.objects.instance import Instance
@@ -51,7 +53,7 @@ SHORTER = (
     (boot, "SETTLE_LOOK_S", 0.02), (delete, "LOOK_S", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
     (staged, "TRANSFER_PAUSE_S", 0.01), (staged, "TRANSFER_TRIES", 3),
     (live_migrate, "QUEUED_S", 0.02), (live_migrate, "UNSETTLED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),
-    (outgoing, "WATCH_S", 0.05),
+    (live_migrate, "RESTART_S", 0.1), (outgoing, "WATCH_S", 0.05),
 )  # fmt: skip
 
 
@@ -62,8 +64,10 @@ class World(Client):
 
     marks_disks = True
 
-    def __init__(self, folder: Path, patch: pytest.MonkeyPatch) -> None:
+    def __init__(self, folder: Path, patch: pytest.MonkeyPatch, sharing: tuple[str, ...] = ()) -> None:
         super().__init__()
+        self.sharing, self.shared = sharing, folder / "shared"
+        self.shared.mkdir()
         self.controller_dir, self.host_dirs = folder, {name: folder / name for name in HOSTS}
         self.net, self.store = LocalNet(timers=False), stores.open_store(folder / "store.sqlite")
         self.on_point: Callable[[str, str, str], None] = lambda *point: None
@@ -73,7 +77,7 @@ class World(Client):
         self.machines: dict[str, Any] = {}
         self.crashes = gevent.pool.Group()
         self.services: Any = None
-        self._runs = itertools.count()
+        self._runs, self._starting = itertools.count(), RLock()
         self._instrument(patch)
         bootstrap(self.store, PASSWORD)
         self.store.write(flavors.seed_flavors)
@@ -108,7 +112,12 @@ class World(Client):
 
     def start(self, name: str) -> None:
         if name != CONTROLLER:
-            self.machines[name] = start_host(self.net, name, self.host_dirs[name])
+            with self._starting:  # options are the process's
+                CONF.set_override("shared_storage_path", str(self.shared) if name in self.sharing else None)
+                try:
+                    self.machines[name] = start_host(self.net, name, self.host_dirs[name])
+                finally:
+                    CONF.clear_override("shared_storage_path")
             return
         bus = self.net.bus(name, "controller", ("controller",))
         made = Controller(
@@ -208,7 +217,13 @@ class World(Client):
     def _instrument(self, patch: pytest.MonkeyPatch) -> None:
         for module, name, value in SHORTER:
             patch.setattr(module, name, value)
-        for module in (records, disks, host_delete):  # a thread would write on after its host was killed
+        for module in (
+            records,
+            disks,
+            host_delete,
+            shared_storage,
+            lease,
+        ):  # a thread would write on after its host was killed
             patch.setattr(module, "offload", lambda function, *args, **named: function(*args, **named))
         for module in (prepare, start, disks, interfaces, incoming, outgoing, host_delete):
             patch.setattr(module, "crash_point", self._within)
@@ -223,7 +238,7 @@ class World(Client):
         around(FakeDriver, "start", self._started)
         around(FakeDriver, "unpause", self._started)
         around(prepare, "prepare", self._prepared)
-        around(atomic_file, "write", self._written)
+        around(atomic_file, "writing", self._written)
         around(atomic_file, "append", self._written)
 
     def _in_conductor(self) -> bool:
@@ -248,6 +263,10 @@ class World(Client):
 
     def _call(self, send: Callable[..., Any], bus: LocalBus, stub: Any, codec: Any, body: bytes) -> Any:
         host = stub.host if bus.host == CONTROLLER else bus.host
+        if codec.row.name == "vote":
+            if {bus.host, stub.host} & self.apart:
+                raise Unreachable(f"{bus.host} and {stub.host} are apart")
+            return send(bus, stub, codec, body)
         watched, machine = self._in_conductor(), self.machines.get(host)
         if watched:
             self.on_point("before", codec.row.name, host)
@@ -294,13 +313,13 @@ class World(Client):
 
     def _prepared(self, make: Callable[..., Any], guests: Any, instance: Instance, *more: Any) -> Any:
         found = make(guests, instance, *more)
-        (guests.files(instance.uuid) / disk_name(instance.disk)).write_text(f"{instance.uuid} {instance.name}")
+        guests.disk(instance.uuid, instance.disk).write_text(f"{instance.uuid} {instance.name}")
         return found
 
-    def _written(self, write: Callable[..., Any], path: Path, *args: Any, **named: Any) -> None:
+    def _written(self, write: Callable[..., Any], path: Path, *args: Any, **named: Any) -> Any:
         if path.name != "fake-guests.json" and self.full.intersection(path.parts):
             raise OSError(errno.ENOSPC, "No space left on device")
-        write(path, *args, **named)
+        return write(path, *args, **named)
 
 
 def _late(seconds: float, call: Callable[[], Any]) -> None:

@@ -39,9 +39,9 @@ class Moving(RealCloud):
     def other(self):
         return "lab3" if self.place() == "lab2" else "lab2"
 
-    def begin(self):
+    def begin(self, **more):
         """Returns when memory or disk are on their way."""
-        asked = self.act(self.server, "os-migrateLive", LIVE | {"host": self.other()})
+        asked = self.act(self.server, "os-migrateLive", LIVE | {"host": self.other()} | more)
         listed = lambda: self.request("GET", f"/v2.1/servers/{self.server}/migrations").json()["migrations"]  # noqa: E731
         until(
             lambda: any(one["disk_processed_bytes"] or one["memory_processed_bytes"] for one in listed()),
@@ -107,10 +107,8 @@ class Moving(RealCloud):
             self.lab.hosts[host].run("nft", "delete table inet cut")
 
 
-@pytest.fixture(scope="module")
-def real(switch, capability_cache, tiny_image):
-    lab = Lab(switch, capability_cache, tiny_image.manifest.parent)
-    lab.options["NOVA0_LIBVIRT__CPU_MODE"] = "baseline"
+def counting(lab, **more):
+    """For a fixture: yields the cloud, with `one` on lab2."""
     try:
         lab.start()
         with lab.first.inside():
@@ -118,7 +116,7 @@ def real(switch, capability_cache, tiny_image):
             key = {"name": "mine", "public_key": made.sql("SELECT public_key FROM keypair")[0][0]}
             made.request("POST", "/v2.1/os-keypairs", {"keypair": key})
             peer = made.create(name="peer", host="lab1", key_name="mine").server
-            made.server = made.boot(name="one", host="lab2", key_name="mine", config_drive=True)
+            made.server = made.boot(name="one", host="lab2", key_name="mine", config_drive=True, **more)
             [address] = [one["addr"] for one in made.show(peer)["addresses"]["private"]]
             made.ssh("setsid nc -l -p 5000 -e sh -c 'cat > /tmp/got' > /dev/null 2>&1 < /dev/null & :", "peer")
             count = f"{COUNT} | tee /root/count /dev/ttyS0 | nc {address} 5000"
@@ -127,6 +125,13 @@ def real(switch, capability_cache, tiny_image):
             yield made
     finally:
         lab.end()
+
+
+@pytest.fixture(scope="module")
+def real(switch, capability_cache, tiny_image):
+    lab = Lab(switch, capability_cache, tiny_image.manifest.parent)
+    lab.options["NOVA0_LIBVIRT__CPU_MODE"] = "baseline"
+    yield from counting(lab)
 
 
 @pytest.mark.covers("S217", "S259", "S317")
@@ -189,7 +194,7 @@ def test_whatever_dies_in_the_middle_it_runs_on_one_host(real, victim):
             os.kill(real.lab.pid("lab1", "controller"), signal.SIGKILL)
         else:
             os.kill(real.lab.pid(target if victim == "target" else source), signal.SIGKILL)
-    real.is_sound_on(target if victim == "controller" else source)
+    real.is_sound_on(source if victim in ("cut", "libvirtd") else target)  # an agent is started again
 
 
 @pytest.mark.long
@@ -211,6 +216,8 @@ def test_a_host_is_killed_at_each_step_of_the_hand_over(real, point, arrives):
     real.act(real.server, "os-migrateLive", LIVE | {"host": target})
     until(lambda: not os.path.exists(f"/proc/{pid}"), "it crashes", pause_s=0.1)
     real.lab.nova0(victim, "down")
+    if not arrives:  # else it would be sent again
+        real.wait_idle()
     real.lab.nova0(victim, "up", "--daemon")
     real.is_sound_on(target if arrives else source)
 
@@ -289,6 +296,46 @@ def test_a_host_that_is_cut_off_for_a_minute_is_looked_after_there_and_agrees_so
     actions = real.request("GET", f"/v2.1/servers/{other}/os-instance-actions").json()["instanceActions"]
     assert [one["action"] for one in actions] == ["stop", "reboot", "create"]
     real.do(other, "forceDelete")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1500)
+def test_a_host_is_drained_while_its_guests_work_and_others_are_booted(real):
+    """Three write to memory and disk as fast as they can, one is stopped, and `one` counts."""
+    source, names = real.place(), ("busy1", "busy2", "busy3")
+    ids = [real.boot(name=name, host=source, key_name="mine") for name in (*names, "off")]
+    work = "n=0; while :; do n=$((n+1)); head -c 1000000 /dev/urandom | tee /dev/shm/a > /root/a; sync; "
+    work += "cmp /dev/shm/a /root/a || echo $n >> /root/bad; echo $n >> /root/rounds; done"
+    for name in names:
+        real.ssh(f"cat > /tmp/work <<'END'\n{work}\nEND\nsetsid sh /tmp/work > /dev/null 2>&1 < /dev/null & :", name)
+    real.ssh("echo kept > /root/data; sync", "off")
+    real.do(ids[-1], "os-stop")
+    boots = {name: real.ssh("cat /proc/sys/kernel/random/boot_id", name) for name in names}
+    began, draining, others = (
+        time.monotonic(),
+        gevent.spawn(real.lab.nova0, "lab1", "drain", source, timeout_s=1200),
+        [],
+    )
+    until(lambda: real.sql("SELECT 1 FROM host WHERE disabled"), pause_s=0.2)
+    while not draining.ready():
+        others.append(real.create().server)
+        until(lambda: real.show(others[-1])["status"] == "ACTIVE", pause_s=0.2)
+        assert real.show(others[-1])[HOST] != source
+        real.act(others[-1], "forceDelete")
+        draining.join(5)
+    assert f"{source} is empty" in draining.get()
+    print(f"\n{source} was drained in {time.monotonic() - began:.0f} s, beside {len(others)} boots")
+    for name in names:
+        assert real.ssh("cat /proc/sys/kernel/random/boot_id /root/bad 2> /dev/null", name) == boots[name]
+        rounds = real.counted("/root/rounds", name)
+        until(lambda name=name, rounds=rounds: real.counted("/root/rounds", name) > rounds, "it works on", pause_s=0.5)
+    real.do(ids[-1], "os-start")
+    assert real.ssh("cat /root/data", "off") == "kept"
+    for server in ids:
+        real.do(server, "forceDelete")
+    real.nova0("undrain", source)
+    real.do(real.server, "os-migrateLive", LIVE | {"host": source})
+    real.is_sound_on(source)
 
 
 def test_its_host_is_drained_and_the_next_dies_and_is_evacuated(real):

@@ -35,6 +35,8 @@ class RealCloud(Client):
         self.controller_dir, self.store_location = lab.first.state_dir, lab.first.state_dir / "store.sqlite"
         self.host_dirs = {name: host.state_dir for name, host in lab.hosts.items()}
         self.session.trust_env = False
+        if shared := lab.options.get("NOVA0_SHARED_STORAGE_PATH"):
+            self.shared = Path(shared)
         password = (self.controller_dir / "secrets/admin.password").read_text().strip()
         answer = self.request("POST", "/identity/v3/auth/tokens", login("admin", "demo", password))
         self.session.headers["X-Auth-Token"] = answer.headers["X-Subject-Token"]

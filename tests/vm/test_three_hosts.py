@@ -90,7 +90,17 @@ class Lab:
         }
 
     def nova0(self, name: str, *words: str, check: bool = True, timeout_s: float = 60, said: str = "") -> str:
-        done = subprocess.run(
+        done = self._run(name, words, timeout_s, said)
+        assert not check or done.returncode == 0, f"{name}: nova0 {' '.join(words)}: {done.stderr}{done.stdout}"
+        return done.stdout
+
+    def refusal(self, name: str, *words: str) -> str:
+        done = self._run(name, words, 120, "")
+        assert done.returncode, done.stdout
+        return " ".join(done.stderr.split())
+
+    def _run(self, name: str, words: tuple[str, ...], timeout_s: float, said: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
             ["ip", "netns", "exec", self.hosts[name].namespace, str(NOVA0), *words],
             env=self.environment(name),
             input=said,
@@ -98,8 +108,6 @@ class Lab:
             text=True,
             timeout=timeout_s,
         )
-        assert not check or done.returncode == 0, f"{name}: nova0 {' '.join(words)}: {done.stderr}{done.stdout}"
-        return done.stdout
 
     def agents(self, name: str) -> dict[str, str]:
         """node -> status, as seen from one host."""

@@ -3,6 +3,8 @@ read takes out its host, and what a host cannot mend by itself waits for a perso
 
 from __future__ import annotations
 
+from collections import Counter
+
 import msgspec
 
 from nova0.cli.failure import Failure
@@ -35,7 +37,7 @@ def check(look: Look) -> list[Finding]:
             remedy = f"mend what {host} reports (see its log), and it comes back; gone for good: nova0 evict {host}"
             what = f"{host}: its report cannot be read ({error}): no server goes there"
             found.append(Finding("hosts", WARNING, what, remedy))
-    return found + unlike(states)
+    return found + unlike(states) + unprotected(states)
 
 
 def unlike(states: list[HostState]) -> list[Finding]:
@@ -58,6 +60,21 @@ def unlike(states: list[HostState]) -> list[Finding]:
             what = f"{_names(odd)}: without it new servers everywhere would have {compatibility.named(gain)}"
             remedy = "to leave it out: cpu_mode = host-model in [libvirt] there; new servers then can't migrate to it"
             found.append(Finding("processors", WARNING, what, remedy))
+    return found
+
+
+def unprotected(states: list[HostState]) -> list[Finding]:
+    """Hosts whose servers expect to outlive them, and would not."""
+    from nova0.config import CONF
+    from nova0.controller.hosts import fence_command  # noqa: F401  (it declares what is read here)
+
+    found, sharing = [], Counter(state.shared_storage for state in states)
+    if alone := [one for one in states if one.shared_storage and sharing[one.shared_storage] == 1 and len(states) > 1]:
+        what = f"{_names(alone)}: no other host has the same shared storage"
+        found.append(Finding("hosts", WARNING, what, "mount it on others, and set shared_storage_path there"))
+    if not CONF.fence_command and (unfenced := [one for one in states if one.need_fencing]):
+        what = f"{_names(unfenced)}: servers there opt into automatic evacuation, which needs fencing"
+        found.append(Finding("hosts", WARNING, what, "set self_fence_s there, or fence_command on the controller"))
     return found
 
 

@@ -1,7 +1,7 @@
-"""Make the servers of a dead host again on others: with their names and addresses, and new disks of their images.
+"""Make the servers of a dead host again on others, with their names and addresses.
 
-What was on their disks is lost, also if the host comes back: it then removes them. If it may be mended, wait for that
-instead. Switch it off and `nova0 fence` it first. For an administrator.
+A disk on shared storage is kept. Any other is made anew of its image, and what was on it is lost, also if the host
+comes back: if that may be mended, wait instead. Switch it off and `nova0 fence` it first. For an administrator.
 
 Example:
     $ nova0 fence lab2
@@ -26,6 +26,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from functools import partial
     from typing import Any
+    from urllib.parse import quote
 
     from nova0.cli import asking
     from nova0.cli.failure import Failure
@@ -42,11 +43,11 @@ def run(args: argparse.Namespace) -> int:
         )
     there = moving.servers_on(cloud, args.host)
     chosen = [servers.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
-    if chosen:
-        names = ", ".join(server["name"] for server in chosen)
+    kept = cloud.get("nova0", f"/hosts/{quote(args.host, safe='')}/shared-disks")["shared_disks"]
+    if names := ", ".join(server["name"] for server in chosen if server["id"] not in kept):
         lost = f"The disks of {names} are made from their images again: all that was on them is lost."
         asking.confirm(f"{lost} Evacuate {args.host}?", args.yes)
-    elif not args.json:
+    elif not (chosen or args.json):
         print(f"{args.host} has no servers")
 
     def evacuate(server: dict[str, Any]) -> str:

@@ -25,7 +25,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--cold", action="store_true", help="shut it down, and boot it there: for hosts that are not alike"
     )
     how.add_argument("--abort", action="store_true", help="end its live migration; it stays where it is")
-    how.add_argument("--force-complete", action="store_true", help="pause it until its live migration is complete")
+    how.add_argument("--force-complete", action="store_true", help="end it by a pause, or by post-copy")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -38,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     server = moving.find(cloud, args.server)
     if args.abort or args.force_complete:
         moving.steer(cloud, server, args.abort)
-        then = "is told to stay" if args.abort else "is paused until it has arrived"
+        then = "is told to stay" if args.abort else "is forced to arrive"
         return following.tell(cloud, args, server, f"{then}: `nova0 ps --all`")
     is_cold = args.cold or server["status"] == "SHUTOFF"
     if is_cold and args.no_wait:

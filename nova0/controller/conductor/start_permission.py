@@ -21,6 +21,7 @@ LEASE_MS = 20_000  # from before the host asked; a guest must be started within 
 
 _MAY_RUN = (VmState.ACTIVE, VmState.RESCUED, VmState.RESIZED)
 _UNDER_WAY = "SELECT kind FROM operation WHERE subject = ? AND state IN ('ready', 'running', 'undoing')"  # UNDER_WAY
+_EVACUATING = _UNDER_WAY + " AND kind = 'evacuate' AND state <> 'undoing' AND NOT past_return"
 
 
 def grant(store: Store, host: str, uuid: str, generation: int) -> int:
@@ -41,6 +42,8 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         if target := next((other.host for other in others.values() if other.after == host), None):
             raise StartRefused(f"{host}: server {uuid} may run on {target} by now")
         under_way = [kind for (kind,) in DATABASE.rows(_UNDER_WAY, (uuid,))]
+        if "evacuate" in under_way and DATABASE.rows(_EVACUATING, (uuid,)):
+            raise StartRefused(f"{host}: server {uuid} is being evacuated")
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
         # A host that was rebooted may start again what should be running, where it is set to.
         if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):

@@ -309,6 +309,8 @@ class HostRow(Table):
     disabled_reason = TextField(null=True)
     forced_down = BooleanField(default=False)
     fenced = BooleanField(default=False)
+    self_fence = JsonField(null=True)  # its promise: objects.SelfFence as a mapping
+    lease_renewed_at = FloatField(null=True)  # by the steady clock
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 

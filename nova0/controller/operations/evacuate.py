@@ -1,9 +1,10 @@
-"""Evacuate: a server of a fenced host is made again on another, from its image. Id, ports and addresses stay; what was
-on its disk does not. The old host removes its guest when it returns."""
+"""Evacuate: a server of a fenced host is made again on another. Id, ports and addresses stay, and so does a disk on
+shared storage; any other is made anew of its image. The old host removes its guest when it returns. Decision 39."""
 
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from nova0.config import CONF
@@ -12,21 +13,26 @@ from nova0.controller.api.request import Request
 from nova0.controller.compute import create
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
-from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent
+from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent, RetryAfter
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import migrations
+from nova0.controller.hosts import debts, migrations
 from nova0.controller.image import catalogue
 from nova0.controller.operations.move import Move
-from nova0.controller.operations.staged import new_disk_id
+from nova0.mesh.errors import MeshError
+from nova0.objects.errors import NoValidHost
+from nova0.objects.instance import storage_of
 from nova0.objects.states import TaskState, VmState
 
 EVACUATE = Task(
     name="evacuate",
     allowed=on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.ERROR, lock_blocks=False),
     state=TaskState.REBUILDING,
+)
+AUTOMATIC = replace(
+    EVACUATE, allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED, VmState.ERROR, lock_blocks=False)
 )
 _FIELDS = {"host": v.NAME, "adminPass": v.TEXT}
 _BODY = {
@@ -44,11 +50,13 @@ def _normalised(request: Request) -> dict[str, Any]:
 
 
 def _answer(request: Request, operation: OperationRow) -> dict[str, str] | None:
-    shown = CONF.enable_instance_password and not request.at_least("2.14")
+    shown = CONF.enable_instance_password and not request.at_least("2.14") and not operation.data["links"]
     return {"adminPass": operation.data["secret"]["password"]} if shown else None
 
 
 class Evacuate(Move):
+    """In `data`: `self_fenced`, that its host has cut its power, and runs others on; only the controller says that."""
+
     kind = "evacuate"
     steps = ("begin", "schedule", "define", "power_off", "switch", "start", "finish")
     actions = (
@@ -72,32 +80,47 @@ class Evacuate(Move):
             raise BadRequest("force: name the host that is to be forced.")
         if host == row.host:
             raise BadRequest("host: the target host can't be the same one.")
-        if v.truth(body.get("onSharedStorage", False)):
-            raise BadRequest("onSharedStorage: nova0 has no shared storage yet: it would get a new disk.")
-        if not _is_fenced(str(row.host)):
+        links = bool(storage_of(row.spec.disk))
+        if v.truth(body.get("onSharedStorage", links)) != links:
+            where = "on shared storage, and is kept" if links else f"not on shared storage: it is lost with {row.host}"
+            raise BadRequest(f"onSharedStorage: the server's disk is {where}.")
+        if links and "adminPass" in body:
+            raise BadRequest("adminPass: the server keeps its disk, and its password with it.")
+        if not (body.get("self_fenced") or _is_fenced(str(row.host))):
             raise BadRequest(
                 f"Compute service of {row.host} is still in use: it may run the server. Switch that host off, then "
                 f"`nova0 fence {row.host}`."
             )
-        if image and any(catalogue.ref(part.id) is None for part in image.parts()):
-            raise BadRequest(f"Image {image.id} is gone, and the server's disk would be made of it.")
-        disk = new_disk_id()
-        return {
-            "migration": migrations.record(row, context.user_id, "evacuation", row.spec.flavor).uuid,
+        for part in image.parts() if image else ():
+            if not (links and part is image) and catalogue.ref(part.id) is None:
+                raise BadRequest(f"Image {part.id} is gone, and the server would be made of it.")
+        anew = {
+            "columns": {"encrypted_password": None},
+            "secret": {"password": body.get("adminPass") or create.new_password()},
+        }
+        return cls.recorded(row, context, "evacuation", row.spec.flavor) | {
             "host": host,
             "forced": forced,
             "avoid": [row.host],
-            "runs": row.vm_state != VmState.STOPPED and not body["stopped"],
-            "disk": disk,
-            "spec": {"disk": disk},
-            "images": cls.ids_of(image),
-            "columns": {"encrypted_password": None},
-            "secret": {"password": body.get("adminPass") or create.new_password()},
+            "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body["stopped"],
+            "links": links,
+            "self_fenced": bool(body.get("self_fenced")),
+            **({} if links else anew),
         }
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         migrations.set_status(row.data.get("migration", ""), "failed", was=migrations.MOVING)
+
+    def schedule(self) -> Done | RetryAfter:
+        """A disk that has outlived its host is never given up for want of a host that has it."""
+        if not self.data.get("links"):
+            return super().schedule()
+        self.data["avoid"] = [self.data["source"], *self.without_its_disk()]
+        try:
+            return super().schedule()
+        except NoValidHost as error:
+            raise NoValidHost(f"{error.message}; only those count that have the shared storage of its disk") from error
 
     def claimed(self) -> None:
         migrations.set_target(self.data["migration"], "pre-migrating", self.target)
@@ -112,16 +135,29 @@ class Evacuate(Move):
         return Done()
 
     def define(self) -> Done:
+        if self.data.get("links"):
+            self.link()
+            return super().define()
         self.ask(self.target, "prepare", *self.planned(), on_progress=self.progress)
         return Done()
 
     def switched(self, old: InstanceRow) -> None:
         source = self.data["source"]
-        if not _is_fenced(source):
+        if not (self.data.get("self_fenced") or _is_fenced(source)):
             raise Failed(f"{source} is not fenced any more, and keeps the server")
         super().switched(old)
         migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
         migrations.set_status(self.data["migration"], "done")
+        if self.data.get("links"):
+            debts.owe(self.target, "unlink_disk", self.uuid, source, old.spec.disk)
+
+    def start(self) -> Done:
+        """The old host loses its name for the disk first. Where that fails it stays owed."""
+        if self.data.get("links"):
+            old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).old_disk)
+            with suppress(MeshError):
+                self.ask(self.target, "unlink_disk", self.uuid, self.data["source"], old_disk)
+        return super().start()
 
     def give_back(self, row: InstanceRow) -> None:
         start_permission.take_back_ahead(self.uuid)

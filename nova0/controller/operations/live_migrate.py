@@ -1,4 +1,5 @@
-"""Live migration: the guest goes to another host while it runs, with its memory and its whole root disk.
+"""Live migration: the guest goes to another host while it runs, with its memory, and its whole root disk unless
+both have that on shared storage.
 
 From `send` on the two hosts may finish it between them, so the engine can't take it back. However the sending ends,
 `settle` asks both what became of the guest, and goes on or back by their word alone. Decision 38.
@@ -38,11 +39,12 @@ from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.move import Move
-from nova0.controller.operations.staged import StagedOperation, new_disk_id
+from nova0.controller.operations.staged import StagedOperation
 from nova0.controller.scheduler.hosts import claims, compatibility
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost, Stale
-from nova0.objects.server_spec import ServerSpec
+from nova0.objects.host import MigrationMode
+from nova0.objects.instance import storage_of
 from nova0.objects.states import MigrationWish, PowerState, SourceState, TargetOrder, TargetState, TaskState, VmState
 
 log = logging.getLogger(__name__)
@@ -64,6 +66,8 @@ QUEUED_S = 1.0  # between two looks for its turn
 UNSETTLED_S = 2.0  # between two questions to a host whose word is missing
 SETTLE_TIMEOUT_S = 5.0  # how long a host may be silent to one of them
 PASSING_ON_S = 1.0  # the source passes frames on for so long after the other hosts were told
+RESTART_S = 20.0  # after a cut: how long an agent may take to be back, for the guest to be sent again
+MOST_SENDS = 3
 MOST_NAMED = 3  # hosts in a refusal
 FENCED = "fenced"  # in place of a host's answer; None is no answer
 
@@ -79,19 +83,20 @@ _BODY = {
 }  # fmt: skip
 
 
-def order_for(source: str | None) -> TargetOrder:
+def order_for(source: str | None, block: bool) -> TargetOrder:
     """What the target is told, by the source's answer. A guest that is off for another reason than its move may have
-    run on after the target got it: then the source has the newer disk."""
+    run on after the target got it: then the source has the newer disk. Of a fenced source that is given up; but
+    a shared disk has what it wrote, and memory that is older would ruin it."""
     if source is None:
         return TargetOrder.HOLD
-    return TargetOrder.RESUME if source in (SourceState.LEFT, FENCED) else TargetOrder.DISCARD
+    return TargetOrder.RESUME if source == SourceState.LEFT or (source == FENCED and block) else TargetOrder.DISCARD
 
 
 def has_arrived(source: str | None, target: str | None) -> bool | None:
     """Whether the server is the target's by these answers, or the source's; None while nobody can know."""
     if source == SourceState.RUNS or target in (TargetState.NOTHING, FENCED):
         return False
-    return True if target == TargetState.ARRIVED else None
+    return True if target in (TargetState.ARRIVED, TargetState.BROKEN) else None
 
 
 def _normalised(request: Request) -> dict[str, Any]:
@@ -100,13 +105,21 @@ def _normalised(request: Request) -> dict[str, Any]:
 
 
 class LiveMigrate(Move):
-    """In `data`: `run`, that the guest is not paused; `why`, what ended the sending early."""
+    """In `data`, beside `run` and `post_copy` of its MigrationMode:
+
+    - `block`: true, false or "auto", as it was asked for;
+    - `why` the sending ended early, and whether that was a `cut`; `sends`, how many were begun before;
+    - `run_ids` of both agents at its beginning, and `until` when one of them may be back with another;
+    - `unsettled`: the fault that it shows; `restored`: that the hosts know more than this store;
+    - `restart`: the source is to boot it; `owes_end`: the source has not heard that it is over;
+    - `broken`: it has arrived without all its memory."""
 
     kind = "live_migrate"
     shown_as = "live-migration"
     notified_as = "live_migration"
     steps = ("begin", "schedule", "queue", "prepare", "send", "copy", "settle", "release", "finish")
     final = "send"
+    keeps_hardware = True
     actions = (
         ServerAction(
             name="os-migrateLive",
@@ -125,23 +138,20 @@ class LiveMigrate(Move):
             raise Forbidden("Policy doesn't allow os_compute_api:os-migrate-server:migrate_live:host to be performed.")
         if forced and not host:
             raise BadRequest("force: name the host that is to be forced.")
-        if body["block_migration"] != "auto" and not v.truth(body["block_migration"]):
+        block = "auto" if body["block_migration"] == "auto" else v.truth(body["block_migration"])
+        if not block and not storage_of(row.spec.disk):
             raise BadRequest(
-                f"block_migration: {row.host} is not on shared storage, which nova0 does not have yet: say true or "
-                "auto (openstack server migrate --block-migration)."
+                f"block_migration: the server's disk on {row.host} is not on shared storage: say true or auto "
+                "(openstack server migrate --block-migration)."
             )
         cls.check_host(host)
         if host == row.host:
             raise BadRequest(f"host: the server is on {host} already.")
-        disk = new_disk_id()
-        return {
-            "migration": migrations.record(row, context.user_id, "live-migration", row.spec.flavor).uuid,
+        return cls.recorded(row, context, "live-migration", row.spec.flavor) | {
             "host": host,
             "forced": forced,
             "run": row.vm_state == VmState.ACTIVE,
-            "disk": disk,
-            "spec": {"disk": disk},
-            "images": cls.ids_of(row.spec.image),
+            "block": block,
         }
 
     @classmethod
@@ -155,8 +165,13 @@ class LiveMigrate(Move):
     def source(self) -> str:
         return str(self.data["source"])
 
+    @property
+    def mode(self) -> MigrationMode:
+        data = self.data
+        return MigrationMode(run=data["run"], block=not data.get("links"), post_copy=data.get("post_copy", False))
+
     def schedule(self) -> Done | RetryAfter:
-        """Among the hosts that can run its guest as it is."""
+        """Among the hosts that can run its guest as it is; first those that have its disk."""
         if self.context.liveness.is_down(self.source):
             raise Failed(f"{self.source} is down: see `nova0 agents`; if it is dead, fence it and evacuate the server")
         spec, states = self.instance().spec, {view.host: view.state for view in self.context.scheduler.views()}
@@ -165,16 +180,24 @@ class LiveMigrate(Move):
         unlike = {
             host: why for host in states if (why := compatibility.refusal(spec, states[self.source], states[host]))
         }
+        block = self.data.get("block", True)
+        apart = self.without_its_disk() if storage_of(spec.disk) and block is not True else []
+        if not block:
+            unlike |= {host: f"{host} does not have the shared storage of its disk" for host in apart}
         if self.data["host"] in unlike:
             raise NoValidHost(f"No valid host was found. {unlike[self.data['host']]}")
-        self.data["avoid"] = [self.source, *unlike]
-        try:
-            return super().schedule()
-        except NoValidHost as error:
-            raise NoValidHost("; ".join([error.message, *list(unlike.values())[:MOST_NAMED]])) from error
-
-    def hardware(self, spec: ServerSpec, host: str) -> dict[str, Any]:
-        return {}
+        for avoided in (apart, []) if apart and block else ([],):
+            self.data["avoid"] = [self.source, *unlike, *avoided]
+            try:
+                scheduled = super().schedule()
+                break
+            except NoValidHost as error:
+                if not avoided:
+                    raise NoValidHost("; ".join([error.message, *list(unlike.values())[:MOST_NAMED]])) from error
+        both = (states.get(host) for host in (self.source, self.target))
+        self.data["post_copy"] = self.data["run"] and all(state and state.permits_post_copy for state in both)
+        self.data["links"] = block is not True and storage_of(self.data["disk"]) == storage_of(spec.disk) != ""
+        return scheduled
 
     def claimed(self) -> None:
         migrations.set_target(self.data["migration"], "queued", self.target)
@@ -197,8 +220,8 @@ class LiveMigrate(Move):
         return Done(commit=commit) if self.context.store.read(is_due) else RetryAfter(seconds=QUEUED_S, at_work=True)
 
     def prepare(self) -> Done:
-        """Networks, an empty disk and a definition on the target, and its start permission ahead."""
-        self.ask(self.target, "prepare_incoming", *self.planned())
+        """Networks, a disk and a definition on the target, and its start permission ahead."""
+        self._prepare()
 
         def commit() -> None:
             for host in (self.source, self.target):  # an old fence would be taken for that host's word
@@ -209,15 +232,26 @@ class LiveMigrate(Move):
 
         return Done(commit=commit)
 
+    def _prepare(self) -> None:
+        self.data["run_ids"] = self._run_ids()
+        if not self.mode.block:
+            self.link()
+        self.ask(self.target, "prepare_incoming", *self.planned(), self.mode)
+
+    def _run_ids(self) -> list[str | None]:
+        """None for a host that is fenced, or has left."""
+        rows = self.context.store.read(lambda: [HostRow.one("host", host) for host in (self.source, self.target)])
+        return [row.state.get("run_id", "") if row and not row.forced_down else None for row in rows]
+
     def send(self) -> Done:
-        generation = self.instance().generation
+        generation, mode = self.instance().generation, self.mode
         try:
-            tickets = self.ask(self.target, "offer_incoming", self.uuid, generation, self.source, self.data["run"])
+            tickets = self.ask(self.target, "offer_incoming", self.uuid, generation, self.source, mode)
             target = self.context.store.read(lambda: HostRow.one("host", self.target))
             tunnel_address = target.state.get("tunnel_address", "") if target else ""
-            self.ask(self.source, "begin_outgoing", self.uuid, generation, self.target, tunnel_address, tickets)
+            self.ask(self.source, "begin_outgoing", self.uuid, generation, self.target, tunnel_address, tickets, mode)
         except MeshError as error:
-            return self._sent(error.message)
+            return self._sent(error.message, isinstance(error, HostSilent))
         return Done()
 
     def copy(self) -> Done:
@@ -228,9 +262,9 @@ class LiveMigrate(Move):
             try:
                 progress = self.ask(self.source, "watch_outgoing", self.uuid, generation, MigrationWish(wish))
             except MeshError as error:
-                return self._sent(error.message)
+                return self._sent(error.message, isinstance(error, HostSilent))
             if progress.ended:
-                return self._sent(progress.error)
+                return self._sent(progress.error, progress.cut)
 
             def show(progress: Any = progress) -> None:
                 migrations.set_status(migration, "running", progress=msgspec.to_builtins(progress))
@@ -238,9 +272,9 @@ class LiveMigrate(Move):
 
             self.write(show)
 
-    def _sent(self, why: str) -> Done:
+    def _sent(self, why: str, cut: bool) -> Done:
         """A new generation ends what the hosts may still be doing."""
-        self.data["why"] = why
+        self.data |= {"why": why, "cut": cut}
 
         def commit() -> None:
             raise_generation(self.uuid)
@@ -254,7 +288,7 @@ class LiveMigrate(Move):
         try:
             source, target = self._word_of(self.source, "end_outgoing", generation, run), None
             if source != SourceState.RUNS:
-                target = self._word_of(self.target, "end_incoming", generation, order_for(source), run)
+                target = self._word_of(self.target, "end_incoming", generation, order_for(source, self.mode.block), run)
         except Stale as error:
             self.data["restored"] = True
             self.data["why"] = f"this store is from a backup, and its hosts know what came of it ({error.message})"
@@ -264,6 +298,7 @@ class LiveMigrate(Move):
         if arrived is None:
             return self._unsettled(source, target)
         if arrived:
+            self.data["broken"] = target == TargetState.BROKEN
             return self.switch()
         if source in (SourceState.LEFT, SourceState.LOST):
             self.data["restart"] = True
@@ -272,7 +307,40 @@ class LiveMigrate(Move):
         else:
             self.data["restart"] = False
         self.data["owes_end"] = source in (None, FENCED)
-        return Done(next="stay")
+        may_go_on = self.data.get("cut") and source in (None, SourceState.RUNS) and "unsettled" not in self.data
+        if not may_go_on or self.data.get("sends", 0) + 1 >= MOST_SENDS:
+            return Done(next="stay")
+        self.data["until"] = self.context.store.clock.now() + RESTART_S
+        return Done(commit=lambda: migrations.set_status(self.data["migration"], "running"), next="await_agent")
+
+    def await_agent(self) -> Done | RetryAfter:
+        """Streams end with their agent. If that was started again, the migration goes on; a cut link ends it."""
+        wish = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).wish)
+        run_ids = self._run_ids()
+        if wish == MigrationWish.ABORT or None in run_ids or self.context.store.clock.now() > self.data["until"]:
+            return Done(next="stay")
+        if run_ids == self.data["run_ids"]:
+            return RetryAfter(seconds=QUEUED_S, at_work=True)
+        generation, run = self.instance().generation, self.data["run"]
+        try:
+            source = self.ask(self.source, "end_outgoing", self.uuid, generation, run)
+            if source != SourceState.RUNS:
+                self.data["restart"] = source != SourceState.STOPPED
+                return Done(next="stay")
+            self.ask(self.target, "end_incoming", self.uuid, generation, TargetOrder.DISCARD, run)
+        except MeshError as error:
+            self.data["why"] = error.message
+            return Done(next="stay")
+        self.data["sends"] = self.data.get("sends", 0) + 1
+        return Done(commit=lambda: raise_generation(self.uuid), next="prepare_again")
+
+    def prepare_again(self) -> Done:
+        try:
+            self._prepare()
+        except MeshError as error:
+            self.data["why"] = error.message
+            return Done(next="stay")
+        return Done(next="stay" if None in self._run_ids() else "send")
 
     def _word_of(self, host: str, method: str, *args: Any) -> str | None:
         """A host that answers is believed, also one that was fenced."""
@@ -303,7 +371,8 @@ class LiveMigrate(Move):
         else:
             silent, known = self.target, f"it is off on {self.source}, and may run on {self.target}"
         message = f"Its live migration waits for {silent}: {known}. "
-        message += "Fence only a host that is dead for good: what it wrote since is lost"
+        lost = "what it wrote since is lost" if self.mode.block else "the guest then boots again"
+        message += f"Fence only a host that is dead for good: {lost}"
         is_new, self.data["unsettled"] = self.data.get("unsettled") != message, message
 
         def commit() -> None:
@@ -335,8 +404,16 @@ class LiveMigrate(Move):
             old_disk = MigrationRow.known("uuid", self.data["migration"]).old_disk
             debts.owe(self.target, "drop_disk", self.uuid, instance.generation, old_disk)  # and learn its generation
             migrations.leave(self.uuid, self.source, self.context.scheduler, old_disk)
+            if self.data.get("broken"):
+                debts.owe(self.target, "start", self.uuid, instance.generation)
 
         return Done(commit=commit)
+
+    def finish(self) -> Done:
+        if not self.data.get("broken"):
+            return super().finish()
+        self.pay_debts()
+        raise Failed(f"its memory was lost in post-copy ({self.data['why']}): it boots again on {self.target}")
 
     def finished(self) -> None:
         migrations.set_status(self.data["migration"], "completed")

@@ -2,35 +2,51 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 import msgspec
 from msgspec.structs import replace
 
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
+from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.boot import CLAIM_TRIES
 from nova0.controller.operations.replacement import Replacement
-from nova0.controller.operations.staged import TRANSFER_TIMEOUT_S
+from nova0.controller.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.errors import NoValidHost
-from nova0.objects.server_spec import ServerSpec
+from nova0.objects.flavor import Flavor
+from nova0.objects.instance import storage_of
 
 
 class Move(Replacement):
     """In `data`: `host`, the one that was asked for; `avoid`, those that will not do; `forced`, that the scheduler's
-    filters have no say."""
+    filters have no say; `links`, that the target gets the very disk that the source has, on shared storage."""
+
+    keeps_hardware: ClassVar[bool] = False  # its processor and machine type, for it does not boot there
 
     @staticmethod
     def check_host(host: str | None) -> None:
         """In a transaction. Raises BadRequest."""
         if host is not None and HostRow.one("host", host) is None:
             raise BadRequest(f"Compute host {host} could not be found.")
+
+    @classmethod
+    def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
+        """Write the migration's row; the operation's data. Raises Forbidden."""
+        migration = migrations.record(row, context.user_id, migration_type, flavor)
+        spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()}
+        return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.ids_of(row.spec.image)}
+
+    def without_its_disk(self) -> list[str]:
+        """The hosts that do not have the shared storage on which its disk is."""
+        storage = storage_of(self.instance().spec.disk)
+        return [view.host for view in self.context.scheduler.views() if view.state.shared_storage != storage]
 
     def schedule(self) -> Done | RetryAfter:
         """Choose a host by the server's zone, group and hints; claim it beside what the server has."""
@@ -58,7 +74,9 @@ class Move(Replacement):
             raise
         host = self.data["target"] = fitting[0]
         limits = scheduler.limits(host)
-        self.data["spec"] |= msgspec.to_builtins(self.hardware(request, host))
+        pinned = scheduler.pinned(request, host)
+        self.data["disk"] = pinned.get("disk", request.disk)
+        self.data["spec"] |= msgspec.to_builtins({} if self.keeps_hardware else pinned) | {"disk": self.data["disk"]}
 
         def commit() -> None:
             try:
@@ -71,10 +89,6 @@ class Move(Replacement):
 
         return Done(commit=commit)
 
-    def hardware(self, spec: ServerSpec, host: str) -> dict[str, Any]:
-        """What changes of its processor and machine type, as it boots there."""
-        return self.context.scheduler.pinned(spec, host)
-
     def step_ended(self) -> None:
         """Its claims are the store's alone: the scheduler reads them there."""
         for host in filter(None, (self.data.get("source"), self.data.get("target"))):
@@ -82,6 +96,9 @@ class Move(Replacement):
 
     def claimed(self) -> None:
         """In the transaction of the claim."""
+
+    def link(self) -> None:
+        self.ask(self.target, "link_disk", self.planned()[0], self.data["source"], self.instance().spec.disk)
 
     def transfer(self) -> Done | RetryAfter:
         """The target fetches the copy by a stream, block by block, each checked."""
@@ -115,6 +132,4 @@ class Move(Replacement):
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)
         if "target" in self.data:
-            if self.target != row.host:
-                debts.owe(self.target, "drop_disk", self.uuid, row.generation, self.data["disk"])
-            migrations.leave(self.uuid, self.target, self.context.scheduler)
+            migrations.leave(self.uuid, self.target, self.context.scheduler, self.data["disk"])

@@ -16,7 +16,7 @@ from nova0.controller.compute import boot_image, create
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import debts
@@ -25,6 +25,7 @@ from nova0.controller.operations.replacement import IMAGE_PASSED, Replacement
 from nova0.controller.operations.staged import new_disk_id
 from nova0.controller.quota import check as quota
 from nova0.objects import numa
+from nova0.objects.instance import disk_on
 from nova0.objects.states import TaskState, VmState
 
 REBUILD = Task(
@@ -69,7 +70,9 @@ class Rebuild(Replacement):
         if numa.wanted(flavor, image.properties) != numa.wanted(flavor, row.spec.image_properties):
             raise BadRequest("imageRef: that image asks for other NUMA cells or pinning than the server has.")
         quota.metadata_items(row.project_id, len(body.get("metadata", ())))
-        spec: dict[str, Any] = {"image": image, "disk": new_disk_id()}
+        host = HostRow.one("host", row.host)
+        storage = host.state.get("shared_storage", "") if host else ""
+        spec: dict[str, Any] = {"image": image, "disk": disk_on(storage, new_disk_id())}
         spec |= {
             ours: body[name]
             for name, ours in (("description", "description"), ("OS-DCF:diskConfig", "disk_config"))

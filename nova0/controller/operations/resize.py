@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -23,8 +22,6 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.operations.move import Move
-from nova0.controller.operations.staged import new_disk_id
-from nova0.objects.flavor import Flavor
 from nova0.objects.states import TaskState, VmState
 
 declare([cfg.BoolOpt("allow_resize_to_same_host", default=True, help="A resize may choose the host the server is on.")])
@@ -60,13 +57,6 @@ class Resize(Move):
         if "OS-DCF:diskConfig" in body:
             data["spec"]["disk_config"] = body["OS-DCF:diskConfig"]
         return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host]}
-
-    @classmethod
-    def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
-        """Write the migration's row; the operation's data. Raises Forbidden."""
-        migration = migrations.record(row, context.user_id, migration_type, flavor)
-        spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()}
-        return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.ids_of(row.spec.image)}
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:

@@ -187,7 +187,7 @@ class Scheduler:
         return self.host_states.view(host).limits
 
     def pinned(self, spec: GuestSpec, host: str) -> dict[str, Any]:
-        """What is to be recorded of the processor and the machine type of a server that was just placed there."""
+        """What is to be recorded of processor, machine type and disk of a server that was just placed there."""
         state = self.host_states.view(host).state
         others = (view.state for view in self.views()) if state.hardware.cpu_mode == "baseline" else ()
         return compatibility.pinned(spec, state, others)

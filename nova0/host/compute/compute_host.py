@@ -17,6 +17,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.compute.power_watch import PowerWatch
 from nova0.host.compute.resources import Resources
+from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.compute.upkeep import Upkeep
 from nova0.host.disk import ownership
 from nova0.host.guests.guests import Guests
@@ -119,13 +120,21 @@ class ComputeHost:
             store_mismatch=self.bus.store_mismatch,
         )
         self.guests.unassigned.open()
+        try:
+            self.guests.shared.open()
+        except OSError as error:
+            raise DriverError(f"{self.host}: shared_storage_path: {error}: root must be able to write there") from error
+        self.guests.lease.open()
+        self.self_fence = SelfFencing(self.guests, self.bus, lambda: self.adoption.adopt_soon())
         self.resources = Resources(
             self.driver,
             self.conductor,
             address=s.address,
             tunnel_address=s.tunnel_address,
             notes=self.notes,
-            troubles=lambda: self.upkeep.troubles(),
+            shared=self.guests.shared,
+            troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles(),
+            need_fencing=self.self_fence.need_fencing,
         )
         self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report))
         self.networks.open()
@@ -134,6 +143,7 @@ class ComputeHost:
         self.adoption = Adoption(self.guests, self.resources.report)
         self.adoption.open()
         self.upkeep.open()
+        self.self_fence.open()
         self.bus.on_member(self._member_changed)
         self.adoption.adopt_soon()
         return self.notes
@@ -145,6 +155,7 @@ class ComputeHost:
 
     def close(self) -> None:
         """End what only serves this process; guests, networks and records stay."""
+        self.self_fence.close()
         self.upkeep.close()
         self.adoption.close()
         self.power.close()

@@ -57,8 +57,8 @@ class PowerWatch:
                 if found is not None and found.disk_error:
                     self._disk_errors.look_after(uuid)
                 now = self._guests.info(uuid, found)
-                if now.by_person:
-                    continue  # the comparison that follows says whose wish it was
+                if now.by_person or uuid in self._guests.lease.cut or self._guests.lease.has_ended_for(uuid):
+                    continue  # the comparison that follows says whose wish it was, or starts it again
                 conductor: ConductorAPI = self._guests.conductor()
                 conductor.power_changed(uuid, now.generation, now.power_state, now.reason)
             except MeshError as error:

@@ -16,9 +16,11 @@ from typing import Any
 from oslo_config import cfg
 
 from nova0.config import CONF
+from nova0.host.disk.shared_storage import ID_FILE, SharedStorage
+from nova0.host.guests import lease
 from nova0.host.virt.driver import Driver
 from nova0.host.virt.driver_loader import find, load_driver
-from nova0.objects.errors import NetworkError
+from nova0.objects.errors import DriverError, NetworkError
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,6 +34,7 @@ class Removal:
     network_driver: str = "none"
     guest_options: dict[str, Any] = field(default_factory=dict)  # as the driver of that name lists them
     image_cache_dir: str = ""
+    shared_storage_path: str = ""
 
     def guests(self) -> list[str]:
         """uuids. Raises DriverError."""
@@ -44,6 +47,7 @@ class Removal:
     def remove(self) -> list[str]:
         """A line for each thing removed. Raises DriverError, NetworkError; can be repeated."""
         removed = self._driver().sweep()
+        (self.state_dir / "instances-records" / lease.FILE).unlink(missing_ok=True)  # which ends its watchdog
         shutil.rmtree(self.state_dir / "images" / "_transfers", ignore_errors=True)  # copies of their disks
         if self.network_driver == "linux":
             from nova0.host.network.linux import LinuxNetworkDriver
@@ -52,7 +56,7 @@ class Removal:
                 raise NetworkError(f"{self.host}: links, rules and DHCP servers are root's to remove: use sudo")
             network_driver = LinuxNetworkDriver(self.host, self.cluster_id, self.state_dir)
             removed += network_driver.sweep()
-        return removed + self._cached_images()
+        return removed + self._shared_disks() + self._cached_images()
 
     def _driver(self) -> Driver:
         find(self.compute_driver, self.host)  # which declares them
@@ -62,6 +66,21 @@ class Removal:
                 CONF.set_override(option, value, group=group)
         driver, _ = load_driver(self.compute_driver, self.host, self.cluster_id, self.state_dir)
         return driver
+
+    def _shared_disks(self) -> list[str]:
+        """This host's names for them: a disk that another host has taken over stays."""
+        records = self.state_dir / "instances-records"
+        shared = SharedStorage(self.host, self.shared_storage_path, records)
+        if not (records / ID_FILE).exists():
+            return []
+        try:
+            shared.open()
+            ours = [uuid for uuid in shared.servers() if any(records.glob(f"{uuid}.*"))]
+            for uuid in ours:
+                shared.remove(uuid)
+        except (OSError, DriverError) as error:
+            return [f"not its disks in {self.shared_storage_path}/{self.host}, which can't be reached ({error})"]
+        return [f"{len(ours)} servers' disks in {self.shared_storage_path}"] if ours else []
 
     def _cached_images(self) -> list[str]:
         """A cache below the state goes with it; of one elsewhere only images go, by the shape of their names."""

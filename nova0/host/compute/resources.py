@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import logging
+import secrets
 from collections.abc import Callable
+from contextlib import suppress
 
 import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.compute.host_metrics import HostMetrics
+from nova0.host.disk.shared_storage import SharedStorage
+from nova0.host.guests import lease  # noqa: F401  (it declares what is read here)
 from nova0.host.virt.driver import Driver
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
@@ -37,6 +41,17 @@ declare(
         ),
     ]
 )
+declare(
+    [
+        cfg.BoolOpt(
+            "live_migration_permit_post_copy",
+            default=False,
+            help="Where both hosts permit it, a migration that is forced to complete goes on by post-copy, without a "
+            "pause. If their link or an agent fails then, the guest's memory is lost, and it boots again.",
+        ),
+    ],
+    group="libvirt",
+)
 
 
 def custom_resources() -> dict[str, int]:
@@ -61,12 +76,15 @@ class Resources:
         address: str = "",
         tunnel_address: str = "",
         notes: list[str] | None = None,
+        shared: SharedStorage | None = None,
         load: HostMetrics | None = None,
         troubles: Callable[[], list[Trouble]] = list,
+        need_fencing: Callable[[], int] = int,
     ) -> None:
         self._driver, self._conductor = driver, conductor
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
         self._load, self._troubles = load or HostMetrics(), troubles
+        self._shared, self._need_fencing, self._run_id = shared, need_fencing, secrets.token_hex(8)
         self._measured: HostState | None = None
         self._refused = ""  # why the last report was not taken
 
@@ -78,8 +96,18 @@ class Resources:
             if self._measured is None:
                 raise
             measured = self._measured
+        if self._shared and self._shared.id:
+            measured = msgspec.structs.replace(measured, shared_storage=self._shared.id)
+            with suppress(DriverError):  # it is among its troubles
+                total, free = self._shared.usage()
+                if not self._driver.simulated:
+                    measured = msgspec.structs.replace(measured, disk_gb=total >> 30, disk_free_gb=free >> 30)
         return msgspec.structs.replace(
             measured,
+            run_id=self._run_id,
+            auto_evacuate=CONF.auto_evacuate,
+            need_fencing=self._need_fencing(),
+            permits_post_copy=CONF.libvirt.live_migration_permit_post_copy,
             address=measured.address or self._address,
             tunnel_address=measured.tunnel_address or self._tunnel_address,
             reserved_memory_mb=measured.reserved_memory_mb or CONF.reserved_host_memory_mb,

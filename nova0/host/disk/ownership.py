@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,18 +30,18 @@ class Owner:
         path.parent.mkdir(parents=True, exist_ok=True)
         with contextlib.suppress(FileExistsError):
             path.mkdir(mode=FOLDER)
-        with _opened(path, os.O_DIRECTORY) as descriptor:
+        with opened(path, os.O_DIRECTORY) as descriptor:
             self._take(descriptor, FOLDER)
 
     def file(self, path: Path) -> None:
         """Make an empty file, or take one that is there. Raises OSError."""
-        with _opened(path, os.O_CREAT) as descriptor:
+        with opened(path, os.O_CREAT) as descriptor:
             if _is_a_file(descriptor):
                 self._take(descriptor, FILE)
 
     def read(self, path: Path, most_bytes: int) -> bytes:
         """The beginning of a file that is this user's. Raises OSError."""
-        with _opened(path, 0) as descriptor:
+        with opened(path, 0) as descriptor:
             if not _is_a_file(descriptor) or os.fstat(descriptor).st_uid != self.uid:
                 raise PermissionError(f"{path} is no file of the hypervisor's user")
             with open(descriptor, "rb", closefd=False) as file:
@@ -53,10 +54,10 @@ class Owner:
         self.folder(path)
         for _, folders, files, at in os.fwalk(path):
             for name in folders:
-                with contextlib.suppress(OSError), _opened(Path(name), os.O_DIRECTORY, at) as descriptor:
+                with contextlib.suppress(OSError), opened(Path(name), os.O_DIRECTORY, at) as descriptor:
                     self._take(descriptor, FOLDER)
             for name in files:
-                with contextlib.suppress(OSError), _opened(Path(name), 0, at) as descriptor:
+                with contextlib.suppress(OSError), opened(Path(name), 0, at) as descriptor:
                     if _is_a_file(descriptor):
                         self._take(descriptor, FILE)
 
@@ -98,7 +99,8 @@ def close_socket(path: Path) -> bool:
 
 
 @contextlib.contextmanager
-def _opened(path: Path, flags: int, at: int | None = None):  # type: ignore[no-untyped-def]
+def opened(path: Path, flags: int, at: int | None = None) -> Iterator[int]:
+    """A descriptor for reading, of what is no link. `at`: that of the folder it is in. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | flags, FILE, dir_fd=at)
     try:
         yield descriptor

@@ -16,18 +16,21 @@ import gevent
 from gevent.event import Event
 from gevent.lock import BoundedSemaphore
 
+from nova0.config import CONF
+from nova0.host.disk.shared_storage import SharedStorage
+from nova0.host.guests.lease import Lease
 from nova0.host.guests.live_migrations import Incoming, Outgoing
 from nova0.host.guests.locks import Locks
 from nova0.host.guests.networks import Networks
 from nova0.host.guests.records import Record, Records, checked_uuid
 from nova0.host.guests.unassigned_guests import UnassignedGuests
 from nova0.host.image.cache import ImageCache
-from nova0.host.virt.driver import Driver, Found
+from nova0.host.virt.driver import Driver, Found, disk_name
 from nova0.native import let_others
 from nova0.objects.errors import InstanceNotFound, Stale
 from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
-from nova0.objects.instance import Instance
+from nova0.objects.instance import Instance, storage_of
 from nova0.objects.states import PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 
@@ -56,6 +59,8 @@ class Guests:
         self.driver, self.networks, self.images, self.records = driver, networks, images, records
         self.conductor, self.store_mismatch = conductor, store_mismatch
         self.unassigned = UnassignedGuests(records)
+        self.shared = SharedStorage(host, CONF.shared_storage_path, records.directory)
+        self.lease = Lease(host, records.directory)
         self.locks = Locks()
         self.builds = BoundedSemaphore(builds_at_once)
         self.incoming: dict[str, Incoming] = {}  # by uuid
@@ -112,6 +117,10 @@ class Guests:
     def files(self, uuid: str) -> Path:
         return self.directory / uuid
 
+    def disk(self, uuid: str, disk: str) -> Path:
+        """The file of a root disk: among its guest's files, or on shared storage. Raises DriverError."""
+        return (self.shared.folder(uuid, disk) if storage_of(disk) else self.files(uuid)) / disk_name(disk)
+
     def image_ids(self, instance: Instance) -> set[str]:
         """Images this instance is made of."""
         images = (instance.image, instance.rescue.image if instance.rescue else None)
@@ -165,7 +174,7 @@ class Guests:
             found.append(
                 Trouble(what=f"{kept} guests that the store no longer places here are kept in doubt", remedy=remedy)
             )
-        return found + self.networks.troubles()
+        return found + self.shared.troubles() + self.networks.troubles()
 
     def for_people(self) -> list[HeldGuest]:
         """See ComputeAPI.held."""
@@ -189,6 +198,7 @@ class Guests:
         """See ComputeAPI.inventory."""
         disks = [path.name for path in self.directory.iterdir()] if self.directory.is_dir() else []
         disks += [path.name for path in self.transfers.glob("*")]
+        disks += [uuid for uuid in self.shared.servers() if uuid not in disks]
         return {
             "guests": sorted(found.uuid for found in self.driver.found()),
             "disks": sorted(disks),

@@ -23,6 +23,7 @@ class Incoming:
     used: set[str] = field(default_factory=set)
     streams: dict[str, Stream] = field(default_factory=dict)
     takes: bool = True
+    by_post_copy: bool = False  # it may run here before all of it has come
 
     def close(self, keep_control: bool = False) -> None:
         """Take nothing more."""

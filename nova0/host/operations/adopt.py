@@ -19,13 +19,14 @@ from oslo_config import cfg
 from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.guests.guests import OFF, Guests
+from nova0.host.guests.lease import is_evacuated_automatically
 from nova0.host.guests.records import Record
 from nova0.host.operations import by_person
 from nova0.host.operations.delete import remove, remove_unassigned
 from nova0.host.operations.start import start
 from nova0.mesh.errors import StoreMismatch, Unreachable
 from nova0.native import let_others
-from nova0.objects.errors import NetworkError, StartRefused
+from nova0.objects.errors import ControllerUnavailable, NetworkError, StartRefused
 from nova0.objects.host import GuestInfo
 from nova0.objects.instance import Instance
 from nova0.objects.network import without_rules
@@ -109,13 +110,15 @@ def adopt(guests: Guests, resume: bool = False) -> None:
     for instance in _placed(guests):
         placed.add(instance.uuid)
         _alone(guests, instance.uuid, "take up", partial(_take_up, guests, instance))
-    if resume:
-        for record in guests.records.all():
-            if record.run and guests.records.deleted_at_generation(record.uuid) < record.generation:
-                again = partial(_start_again, guests, record)
-                if record.by_person and record.uuid in placed:  # the store may not have heard that it is to run
-                    again = partial(by_person.start, guests, record.uuid, None)
-                _alone(guests, record.uuid, "resume", again)
+    cut = set(guests.lease.cut)
+    for record in guests.records.all() if resume or cut else ():
+        wanted = record.run and (resume or record.uuid in cut)
+        if wanted and guests.records.deleted_at_generation(record.uuid) < record.generation:
+            again = partial(_start_again, guests, record)
+            if record.by_person and record.uuid in placed and not is_evacuated_automatically(record.instance):
+                again = partial(by_person.start, guests, record.uuid, None)  # the store may not know that it is to run
+            _alone(guests, record.uuid, "resume", again)
+    guests.lease.cut -= cut
     reconcile(guests)
     try:
         guests.networks.refresh()
@@ -150,6 +153,8 @@ def _placed(guests: Guests) -> Iterator[Instance]:
 def reconcile(guests: Guests) -> None:
     """Report the guests here to the controller, and remove what it does not place here, unless that is too much at once
     (unassigned_guests.py). Raises the mesh's errors, DriverError."""
+    if guests.lease.cut or any(map(guests.lease.has_ended_for, guests.lease.servers)):  # they would stay stopped
+        raise ControllerUnavailable(f"{guests.host} has fenced itself, and its guests do not run again yet")
     finish_deletes(guests)
     by_person.replay(guests)
     held = guests.all_and_unfinished()

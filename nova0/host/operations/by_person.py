@@ -13,6 +13,7 @@ from typing import Literal
 from uuid import uuid4
 
 from nova0.host.guests.guests import OFF, Guests
+from nova0.host.guests.lease import is_evacuated_automatically
 from nova0.host.guests.records import Record, checked_uuid
 from nova0.host.operations.power_off import shut_down
 from nova0.mesh.errors import MeshError
@@ -83,6 +84,10 @@ def _startable(guests: Guests, uuid: str) -> Record:
     if uuid in guests.unassigned.kept():
         raise StartRefused(
             f"{guests.host}: the cloud does not place {uuid} here: see `nova0 guests`; nothing was started"
+        )
+    if uuid in guests.lease.servers or is_evacuated_automatically(record.instance):
+        raise StartRefused(
+            f"{guests.host}: {uuid} is evacuated automatically, and may run elsewhere: this start is the controller's"
         )
     if not record.leased:
         raise StartRefused(

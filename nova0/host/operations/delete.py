@@ -13,6 +13,7 @@ from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.native import offload
 from nova0.objects.errors import DriverError, NetworkError, Stale
+from nova0.objects.instance import storage_of
 
 
 def delete(guests: Guests, uuid: str, generation: int) -> None:
@@ -52,6 +53,14 @@ def remove(guests: Guests, uuid: str) -> None:
             offload(shutil.rmtree, files)
     except OSError as error:
         failed.append(f"{guests.host}: disks of {uuid}: {error}: remove {files} by hand")
+    if guests.shared.id or (record and storage_of(record.instance.disk)):
+        try:
+            if record:
+                guests.disk(uuid, record.instance.disk)  # raises where that storage is not this host's any more
+            guests.shared.remove(uuid)
+        except (OSError, DriverError) as error:
+            if record and any(map(storage_of, (record.instance.disk, *record.bases))):  # else it has nothing there
+                failed.append(getattr(error, "message", f"{guests.host}: shared disks of {uuid}: {error}"))
     if failed:
         raise DriverError("; ".join(failed))
     guests.records.drop(uuid)

@@ -7,7 +7,6 @@ late it comes. Copies on their way lie in `Guests.transfers`, where the hypervis
 from __future__ import annotations
 
 import errno
-import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -37,7 +36,7 @@ def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> 
         if not whole.exists():
             _drop_transfer(guests, uuid, copy)
             part = whole.with_suffix(".out")
-            source = guests.files(uuid) / disk_name(disk)
+            source = guests.disk(uuid, disk)
             if source.exists() and source.stat().st_blocks * 512 > shutil.disk_usage(guests.transfers).free:
                 raise OSError(errno.ENOSPC, "there is no room for a copy")
             driver.owner().file(part)
@@ -47,7 +46,7 @@ def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> 
                 _drop_transfer(guests, uuid, copy)
                 raise
             crash_point("host.export.copied")
-            offload(move, part, whole)
+            offload(atomic_file.move, part, whole)
         return driver.export_format
 
 
@@ -75,7 +74,7 @@ def receive(
 
     with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
         remember(guests, instance)
-        copy, disk = transfer(guests, uuid, instance.disk), guests.files(uuid) / disk_name(instance.disk)
+        copy, disk = transfer(guests, uuid, instance.disk), guests.disk(uuid, instance.disk)
         if disk.exists():
             return
         if not copy.exists():
@@ -86,7 +85,24 @@ def receive(
         driver.owner().file(copy)
         driver.grow_disk(copy, instance.flavor.root_gb)
         driver.owner().folder(disk.parent)
-        offload(move, copy, disk)
+        offload(atomic_file.move, copy, disk)
+
+
+def link(guests: Guests, instance: Instance, host: str, disk: str) -> None:
+    """See ComputeAPI.link_disk."""
+    uuid = instance.uuid
+    with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
+        own = guests.shared.folder(uuid, instance.disk) / disk_name(instance.disk)
+        remember(guests, instance)
+        if not own.exists():
+            guests.shared.link(host, disk_name(disk), own, guests.driver.owner())
+        guests.driver.grow_disk(own, 0)  # which looks into it
+
+
+def unlink(guests: Guests, uuid: str, host: str, disk: str) -> None:
+    """See ComputeAPI.unlink_disk."""
+    with file_errors(guests, checked_uuid(uuid)):
+        guests.shared.unlink(host, guests.shared.folder(uuid, disk), disk_name(disk))
 
 
 def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
@@ -98,6 +114,8 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
             raise Stale(f"{guests.host}: that has become the root disk of {uuid} since: it is kept")
         for name in (disk_name(disk), config_drive_name(disk)):
             offload((guests.files(uuid) / name).unlink, missing_ok=True)
+        if guests.shared.has(disk):
+            offload(guests.disk(uuid, disk).unlink, missing_ok=True)
         if record is not None and guests.records.deleted_at_generation(uuid) < record.generation:
             record.generation = max(record.generation, generation)
             record.bases.pop(disk, None)
@@ -116,21 +134,6 @@ def _drop_transfer(guests: Guests, uuid: str, copy: str) -> None:
         guests.driver.abort_export(uuid)
     for path in (whole, whole.with_suffix(".out"), whole.with_suffix(".part")):
         offload(path.unlink, missing_ok=True)
-
-
-def move(source: Path, target: Path) -> None:
-    """On a real thread; on disk when it returns."""
-    with open(source, "rb") as file:
-        os.fsync(file.fileno())
-        try:
-            source.replace(target)
-        except OSError as error:
-            if error.errno != errno.EXDEV:
-                raise
-            with atomic_file.writing(target) as written:
-                shutil.copyfileobj(file, written)
-            source.unlink()
-    atomic_file.sync_folder(target.parent)
 
 
 @contextmanager

@@ -21,13 +21,15 @@ from nova0.host.guests.live_migrations import (
 from nova0.host.guests.records import Record
 from nova0.host.operations import disks
 from nova0.host.operations.prepare import redefine, remember
-from nova0.host.virt.driver import config_drive_name, disk_name
+from nova0.host.virt.driver import config_drive_name
+from nova0.host.virt.live_migration import Receiving
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.native import offload
 from nova0.objects.errors import DriverError, Stale
+from nova0.objects.host import MigrationMode
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkView
 from nova0.objects.states import TargetOrder, TargetState
@@ -35,7 +37,7 @@ from nova0.objects.states import TargetOrder, TargetState
 LOG = logging.getLogger(__name__)
 
 
-def prepare(guests: Guests, instance: Instance, networks: list[NetworkView]) -> None:
+def prepare(guests: Guests, instance: Instance, networks: list[NetworkView], mode: MigrationMode) -> None:
     """See ComputeAPI.prepare_incoming."""
     uuid, migration = instance.uuid, guests.driver.live_migration()
     with guests.work_on(uuid, instance.generation), disks.file_errors(guests, uuid):
@@ -49,21 +51,28 @@ def prepare(guests: Guests, instance: Instance, networks: list[NetworkView]) -> 
             earlier.close()
         remember(guests, instance)
         guests.driver.owner().folder(guests.files(uuid))
-        migration.make_disk(instance, guests.files(uuid) / disk_name(instance.disk))
+        if mode.block:
+            disk = guests.disk(uuid, instance.disk)
+            guests.driver.owner().folder(disk.parent)
+            migration.make_disk(instance, disk)
         redefine(guests, instance, networks)
 
 
-def offer(guests: Guests, bus: Bus, uuid: str, generation: int, source: str, run: bool) -> dict[str, Ticket]:
+def offer(guests: Guests, bus: Bus, uuid: str, generation: int, source: str, mode: MigrationMode) -> dict[str, Ticket]:
     """See ComputeAPI.offer_incoming."""
     with guests.work_on(uuid, generation):
         instance = guests.record(uuid, generation).instance
         if instance.generation != generation:
             raise Stale(f"{guests.host}: {uuid} was prepared for generation {instance.generation}, not {generation}")
         incoming = guests.incoming.setdefault(uuid, Incoming(generation))
+        receiving = Receiving(
+            instance=instance,
+            disk=guests.disk(uuid, instance.disk),
+            mode=mode,
+            may_run=lambda: incoming.by_post_copy,
+        )
         return {
-            name: bus.offer_stream(
-                f"migration {name}", partial(_serve, guests, instance, incoming, name, run), peer=source
-            )
+            name: bus.offer_stream(f"migration {name}", partial(_serve, guests, receiving, incoming, name), peer=source)
             for name in (CONTROL, CONFIG_DRIVE, *guests.driver.live_migration().streams)
         }
 
@@ -77,16 +86,24 @@ def end(guests: Guests, uuid: str, generation: int, order: TargetOrder, run: boo
             if guests.info(uuid).power_state not in OFF:
                 raise DriverError(f"{guests.host} has a guest {uuid} and no record of it: see `nova0 doctor` there")
             return TargetState.NOTHING
-        incoming = guests.incoming.get(uuid)
+        incoming, migration = guests.incoming.get(uuid), guests.driver.live_migration()
+        if incoming and incoming.by_post_copy and incoming.streams:
+            raise DriverError(f"{guests.host}: the memory of {uuid} is still coming")
         if incoming:
             incoming.close(keep_control=True)
         if record.generation < generation:
             record.generation = generation
             guests.records.keep(record)
-        whole = guests.driver.live_migration().is_whole(uuid)
+        whole = migration.is_whole(uuid)
         if whole and not record.leased and order == TargetOrder.HOLD:
             return TargetState.HELD
         guests.incoming.pop(uuid, None)
+        if record.leased and migration.lacks_memory(uuid):
+            record.run = False
+            guests.records.keep(record)
+            guests.driver.cut_power(uuid)
+        if record.leased and not (record.run or record.by_person):
+            return TargetState.BROKEN
         if record.leased or (whole and order == TargetOrder.RESUME):
             _arrive(guests, record, run)
             return TargetState.ARRIVED
@@ -95,7 +112,8 @@ def end(guests: Guests, uuid: str, generation: int, order: TargetOrder, run: boo
         return TargetState.NOTHING
 
 
-def _serve(guests: Guests, instance: Instance, incoming: Incoming, name: str, run: bool, stream: Stream) -> None:
+def _serve(guests: Guests, receiving: Receiving, incoming: Incoming, name: str, stream: Stream) -> None:
+    instance = receiving.instance
     if not incoming.takes or name in incoming.used:
         raise Stale(f"{guests.host}: the move of {instance.uuid} takes no stream {name} any more")
     incoming.used.add(name)
@@ -103,17 +121,16 @@ def _serve(guests: Guests, instance: Instance, incoming: Incoming, name: str, ru
     try:
         with disks.file_errors(guests, instance.uuid):
             if name == CONTROL:
-                _await_word(guests, instance.uuid, incoming, run, stream)
+                _await_word(guests, instance.uuid, incoming, receiving.mode, stream)
             elif name == CONFIG_DRIVE:
                 _take_config_drive(guests, instance, stream)
             else:
-                disk = guests.files(instance.uuid) / disk_name(instance.disk)
-                guests.driver.live_migration().receive(instance, disk, name, stream)
+                guests.driver.live_migration().receive(receiving, name, stream)
     finally:
         del incoming.streams[name]
 
 
-def _await_word(guests: Guests, uuid: str, incoming: Incoming, run: bool, stream: Stream) -> None:
+def _await_word(guests: Guests, uuid: str, incoming: Incoming, mode: MigrationMode, stream: Stream) -> None:
     if stream.recv() != OFF_HERE:
         return
     crash_point("host.incoming.told")
@@ -121,15 +138,30 @@ def _await_word(guests: Guests, uuid: str, incoming: Incoming, run: bool, stream
         record = guests.records.get(uuid)
         if record is None or guests.incoming.get(uuid) is not incoming:
             raise Stale(f"{guests.host}: the controller has settled the move of {uuid}")
-        if not guests.driver.live_migration().is_whole(uuid):
+        migration = guests.driver.live_migration()
+        if migration.is_whole(uuid):
+            _arrive(guests, record, mode.run)
+        elif mode.post_copy and incoming.takes and migration.lacks_memory(uuid):
+            _record_arrival(guests, record)
+            incoming.by_post_copy = True  # its hypervisor resumes it
+            _take_frames(guests, record)
+        else:
             raise BadArguments(f"{guests.host}: not all of {uuid} has come")
-        _arrive(guests, record, run)
     stream.send(ARRIVED)
 
 
 def _arrive(guests: Guests, record: Record, run: bool) -> None:
     """Asked again it does what a crash has left undone."""
-    migration = guests.driver.live_migration()
+    _record_arrival(guests, record)
+    try:
+        guests.driver.live_migration().resume(record.uuid, run)
+    except DriverError as error:
+        guests.driver.find(record.uuid)  # raises where the hypervisor is away: then this is asked again
+        LOG.error("%s; it is this host's all the same, and is reported as it is", error.message)
+    _take_frames(guests, record)
+
+
+def _record_arrival(guests: Guests, record: Record) -> None:
     if not record.leased:
         record.leased, record.run, record.started_at = True, True, time.time()
         try:
@@ -138,11 +170,9 @@ def _arrive(guests: Guests, record: Record, run: bool) -> None:
             record.leased = record.run = False
             raise
     crash_point("host.incoming.recorded")
-    try:
-        migration.resume(record.uuid, run)
-    except DriverError as error:
-        guests.driver.find(record.uuid)  # raises where the hypervisor is away: then this is asked again
-        LOG.error("%s; it is this host's all the same, and is reported as it is", error.message)
+
+
+def _take_frames(guests: Guests, record: Record) -> None:
     for port in record.instance.ports:
         guests.networks.redirect(port, guests.driver.tunnel_address)
 
@@ -159,4 +189,4 @@ def _take_config_drive(guests: Guests, instance: Instance, stream: Stream) -> No
             aside = disks.transfer(guests, instance.uuid, instance.disk)
             offload(atomic_file.write, aside, bytes(content))
             guests.driver.owner().file(aside)
-            offload(disks.move, aside, guests.files(instance.uuid) / config_drive_name(instance.disk))
+            offload(atomic_file.move, aside, guests.files(instance.uuid) / config_drive_name(instance.disk))

@@ -26,21 +26,23 @@ from nova0.host.guests.live_migrations import (
 from nova0.host.guests.records import Record, checked_uuid
 from nova0.host.operations.disks import file_errors
 from nova0.host.virt.driver import config_drive_name
+from nova0.host.virt.live_migration import Sending
 from nova0.mesh.bus import Bus
-from nova0.mesh.errors import BadArguments, MeshError, StreamBroken
+from nova0.mesh.errors import BadArguments, CallTimeout, MeshError, StreamBroken, StreamRefused, Unreachable
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import Role
 from nova0.native import offload
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
-from nova0.objects.host import MigrationProgress
+from nova0.objects.host import MigrationMode, MigrationProgress
 from nova0.objects.states import MigrationWish, PowerState, SourceState
 
 LOG = logging.getLogger(__name__)
 WATCH_S = 0.5
 ANSWER_S = 10.0  # for the target to take the config drive, and to say that the guest runs
 GIB = 1 << 30
+_CUTS = (StreamBroken, StreamRefused, Unreachable, CallTimeout)
 
 declare(
     [
@@ -77,7 +79,7 @@ class Target:
         return self.bus.open_stream(self.tickets[name], of=self.host, roles=(Role.HOST,))
 
 
-def begin(guests: Guests, uuid: str, generation: int, target: Target) -> None:
+def begin(guests: Guests, uuid: str, generation: int, target: Target, mode: MigrationMode) -> None:
     """See ComputeAPI.begin_outgoing."""
     guests.driver.live_migration()
     if _of(guests, uuid, generation):
@@ -92,14 +94,16 @@ def begin(guests: Guests, uuid: str, generation: int, target: Target) -> None:
         record.leased = False
         guests.records.keep(record)
         outgoing = guests.outgoing[uuid] = Outgoing(generation)
-        outgoing.sending = gevent.spawn(_send, guests, record, outgoing, target, state == PowerState.RUNNING)
+        mode = replace(mode, run=state == PowerState.RUNNING)
+        outgoing.sending = gevent.spawn(_send, guests, record, outgoing, target, mode)
 
 
 def watch(guests: Guests, uuid: str, generation: int, wish: MigrationWish) -> MigrationProgress:
     """See ComputeAPI.watch_outgoing."""
     outgoing = _of(guests, uuid, generation)
     if outgoing is None:
-        return MigrationProgress(ended=True, error=f"nova0 on {guests.host} was started again while it sent the guest")
+        why = f"nova0 on {guests.host} was started again while it sent the guest"
+        return MigrationProgress(ended=True, error=why, cut=True)
     outgoing.wish = wish or outgoing.wish
     outgoing.sending.join(WATCH_S)
     return replace(outgoing.progress, ended=outgoing.sending.dead)
@@ -133,39 +137,44 @@ def _settle(guests: Guests, record: Record, run: bool) -> SourceState:
     return state
 
 
-def _send(guests: Guests, record: Record, outgoing: Outgoing, target: Target, run: bool) -> None:
+def _send(guests: Guests, record: Record, outgoing: Outgoing, target: Target, mode: MigrationMode) -> None:
     try:
         with guests.work_on(record.uuid, outgoing.generation):
             try:
-                _transfer(guests, record, outgoing, target)
+                _transfer(guests, record, outgoing, target, mode)
             except Exception:
-                _settle(guests, record, run)  # the controller may be away
+                _settle(guests, record, mode.run)  # the controller may be away
                 raise
     except Exception as error:
         why = getattr(error, "message", "") or f"{guests.host}: {type(error).__name__}: {error}"
         LOG.warning("live migration of %s: %s", record.uuid, why, exc_info=not isinstance(error, MeshError))
-        outgoing.progress = replace(outgoing.progress, error=one_line(why))
+        outgoing.progress = replace(outgoing.progress, error=one_line(why), cut=isinstance(error, _CUTS))
 
 
-def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target) -> None:
+def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target, mode: MigrationMode) -> None:
     uuid, migration, began = record.uuid, guests.driver.live_migration(), time.monotonic()
-    paused, gib = False, 2.0
+    forced, gib = False, 2.0
 
     def monitor(progress: MigrationProgress) -> None:
-        nonlocal paused, gib
+        nonlocal forced, gib
         if progress.memory_total or progress.disk_total:  # else its hypervisor is between two phases
             outgoing.progress = progress
+        if forced and mode.post_copy:
+            return  # there is no way back
         guests.check(uuid, outgoing.generation)
         gib = max(gib, (progress.memory_total + progress.disk_total) / GIB)
         allowed_s = CONF.libvirt.live_migration_completion_timeout * gib
         late = 0 < allowed_s < time.monotonic() - began
         if outgoing.wish == MigrationWish.ABORT:
             raise DriverError("it was aborted")
-        if paused:
+        if forced:
             return
         if outgoing.wish or (late and CONF.libvirt.live_migration_timeout_action == MigrationWish.FORCE_COMPLETE):
-            guests.driver.pause(uuid)
-            paused = True
+            if mode.post_copy:
+                forced = migration.start_post_copy(uuid)
+            else:
+                guests.driver.pause(uuid)
+                forced = True
         elif late:
             raise DriverError(
                 f"{guests.host}: not complete after {allowed_s:.0f} s, for the guest changes too much or the network "
@@ -195,4 +204,13 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
                 streams[CONFIG_DRIVE].send(offload(guests.driver.owner().read, drive, MOST_CONFIG_DRIVE_BYTES))
             streams[CONFIG_DRIVE].finish()
         crash_point("host.outgoing.begun")
-        migration.send(record.instance, {name: streams[name] for name in migration.streams}, monitor, off_here)
+        migration.send(
+            Sending(
+                instance=record.instance,
+                disk=guests.disk(uuid, record.instance.disk),
+                mode=mode,
+                streams={name: streams[name] for name in migration.streams},
+                monitor=monitor,
+                off_here=off_here,
+            )
+        )

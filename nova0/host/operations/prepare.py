@@ -19,7 +19,7 @@ from nova0.host.virt.driver import GuestDisks, config_drive_name
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import Instance
+from nova0.objects.instance import Instance, storage_of
 from nova0.objects.metadata import config_drive_tree
 from nova0.objects.network import NetworkView
 from nova0.objects.states import PowerState
@@ -55,7 +55,8 @@ def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:
 def _make(
     guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress, *, from_image: bool
 ) -> None:
-    disks = _fetch_images(guests, instance, progress, from_image)
+    shared = guests.disk(instance.uuid, instance.disk).parent if storage_of(instance.disk) else None
+    disks = dataclasses.replace(_fetch_images(guests, instance, progress, from_image), shared=shared)
     progress({"stage": "network", "percent": 0})
     plugging = gevent.spawn(copy_context().run, wrap_errors(Exception, _plug), guests, instance, networks)
     try:  # meanwhile: a definition needs no tap

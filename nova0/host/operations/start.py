@@ -46,12 +46,14 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
         ) from error
     crash_point("host.start.permitted")
     record = guests.record(uuid, generation)
+    guests.disk(uuid, record.instance.disk)  # raises where its shared storage is away
     record.leased, record.run, record.by_person, record.started_at = True, True, False, time.time()
     guests.records.keep(record)
     for port in record.instance.ports:
         guests.networks.plug(port)
         guests.networks.redirect(port, None)  # after a live migration that was taken back
     guests.check(uuid, generation)
+    guests.lease.check(uuid)
     late_ms = (time.monotonic() - asked_at) * 1000 - lease_ms
     if late_ms >= 0:
         raise StartRefused(

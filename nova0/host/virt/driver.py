@@ -39,12 +39,17 @@ def config_drive_name(disk: str) -> str:
 class GuestDisks:
     """Files a guest is made of, already on this host. Paths; None where not wanted."""
 
-    directory: Path  # instances_path/<uuid>
+    directory: Path  # instances/<uuid>
     base: Path | None  # verified image under the disk it boots from; None: it has no image, or that disk is there
     base_format: str  # one of the driver's `formats`
     kernel: Path | None = None
     ramdisk: Path | None = None
     config_drive: Path | None = None
+    shared: Path | None = None  # the folder on shared storage that has its root disk, which needs no base then
+
+    def root(self, instance: Instance) -> Path:
+        """The file of its root disk."""
+        return (self.shared or self.directory) / disk_name(instance.disk)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -203,6 +208,12 @@ class Driver(ABC):
     def remove(self, uuid: str) -> None:
         """Guest, definition and its disks' directory gone. Idempotent: returns normally when there is nothing to
         remove."""
+
+    def keep_watchdog(self, lease: Path) -> None:
+        """See to it that something runs which outlives this process, and ends that lease's guests when it has ended.
+        Called every few seconds. Raises also OSError."""
+        if not self.simulated:
+            raise NotSupported(f"{self.host}: the {self.name} driver has no watchdog")
 
     def tend(self) -> None:  # noqa: B027  (most have nothing of their own on the machine)
         """Mend what others broke of the hypervisor's own: called every few seconds."""

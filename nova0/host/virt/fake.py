@@ -20,8 +20,8 @@ from oslo_config import cfg
 
 from nova0 import atomic_file
 from nova0.config import CONF, declare
-from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent, disk_name
-from nova0.host.virt.live_migration import LiveMigration, Monitor
+from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
+from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
 from nova0.objects.host import HostState, MigrationProgress
@@ -82,7 +82,8 @@ class FakeGuest(msgspec.Struct, gc=False):
     vcpus: int = 1
     memory_mb: int = 0
     macs: dict[str, str] = {}  # by tap
-    migration: str = ""  # "sent": it is off since it has left; "held": it has come, and not run yet
+    # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
+    migration: str = ""
 
 
 _guests = msgspec.json.Decoder(dict[str, FakeGuest])
@@ -163,7 +164,10 @@ class FakeDriver(Driver):
             macs={port.tap: port.mac for port in instance.ports},
         )
         self._work("define", made)
-        self.owner().folder(disks.directory)
+        for folder in filter(None, (disks.directory, disks.shared)):
+            self.owner().folder(folder)
+        if disks.shared:  # another host links to it
+            disks.root(instance).touch(0o600)
         self._all[instance.uuid] = made
         self._save()
 
@@ -340,28 +344,37 @@ class FakeMigration(LiveMigration):
     def __init__(self, driver: FakeDriver) -> None:
         self._driver = driver
 
-    def send(self, instance: Instance, streams: dict[str, End], monitor: Monitor, off_here: Callable[[], None]) -> None:
+    def send(self, sending: Sending) -> None:
         """It takes the delay of `migrate`, unless the guest is paused meanwhile."""
-        driver, stream = self._driver, streams["guest"]
-        guest, began = driver._guest(instance.uuid), time.monotonic()
+        driver, stream, uuid = self._driver, sending.streams["guest"], sending.instance.uuid
+        guest, began = driver._guest(uuid), time.monotonic()
         power, total, delay_s = guest.power, guest.memory_mb << 20, float(CONF.fake.delays.get("migrate", 0))
         while (share := (time.monotonic() - began) / delay_s if delay_s else 1) < 1 and guest.power == power:
             sent = int(total * share)
-            monitor(MigrationProgress(memory_total=total, memory_processed=sent, memory_remaining=total - sent))
+            sending.monitor(MigrationProgress(memory_total=total, memory_processed=sent, memory_remaining=total - sent))
             gevent.sleep(MONITOR_S)
         driver._fail_as_ordered("migrate", guest)
         if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
             raise DriverError(f"{driver.host}: migrate {guest.domain}: it does not run any more")
-        disk = Path(guest.directory) / disk_name(instance.disk)
-        stream.send(b"disk" + (disk.read_bytes() if disk.exists() else b""))
-        stream.end()
+        disk = sending.disk.read_bytes() if sending.mode.block and sending.disk.exists() else b""
+        by_post_copy = guest.migration == "switched"
+        stream.send(len(disk).to_bytes(8) + bytes([by_post_copy]) + disk)
         if not stream.recv():
             raise DriverError(f"{driver.host}: migrate {guest.domain}: its target has hung up")
-        driver._become(instance.uuid, PowerState.SHUTDOWN, "stopped", migration="sent")
-        off_here()
+        driver._become(uuid, PowerState.SHUTDOWN, "stopped", migration="sent")
+        sending.off_here()
+        if by_post_copy:
+            stream.send(b"rest")
+            stream.recv()
+
+    def start_post_copy(self, uuid: str) -> bool:
+        self._driver._become(uuid, PowerState.PAUSED, "paused", migration="switched")
+        return True
 
     def outcome(self, uuid: str) -> SourceState:
         guest = self._driver._all.get(uuid)
+        if guest is not None and guest.migration == "switched":
+            self._driver.crash(uuid)
         if guest is None or guest.power == PowerState.CRASHED:
             return SourceState.LOST
         if guest.power == PowerState.SHUTDOWN:
@@ -371,15 +384,28 @@ class FakeMigration(LiveMigration):
     def make_disk(self, instance: Instance, disk: Path) -> None:
         """A fake disk has no file until something writes one."""
 
-    def receive(self, instance: Instance, disk: Path, name: str, stream: End) -> None:
-        if content := b"".join(iter(stream.recv, b"")):
-            atomic_file.write(disk, content.removeprefix(b"disk"), sync=False)
-            self._driver._guest(instance.uuid).boots = 1
-            self._driver._become(instance.uuid, PowerState.PAUSED, "paused", migration="held")
-            stream.send(b"whole")
+    def receive(self, receiving: Receiving, name: str, stream: End) -> None:
+        driver, uuid, content = self._driver, receiving.instance.uuid, b""
+        while len(content) < 9 + int.from_bytes(content[:8]):
+            if not (piece := stream.recv()):
+                return
+            content += piece
+        if receiving.mode.block:
+            atomic_file.write(receiving.disk, content[9:], sync=False)
+        driver._guest(uuid).boots = 1
+        driver._become(uuid, PowerState.PAUSED, "paused", migration="partly" if content[8] else "held")
+        stream.send(b"whole")
+        if content[8] and stream.recv():
+            driver._guest(uuid).migration = "held"
+            driver._save()
+            if receiving.may_run():
+                self.resume(uuid, True)
 
     def is_whole(self, uuid: str) -> bool:
         return uuid in self._driver._all and self._driver._all[uuid].migration == "held"
+
+    def lacks_memory(self, uuid: str) -> bool:
+        return uuid in self._driver._all and self._driver._all[uuid].migration == "partly"
 
     def resume(self, uuid: str, run: bool) -> None:
         if self.is_whole(uuid) and run:

@@ -147,6 +147,7 @@ def kill_host(machine: ComputeHost) -> None:
     machine.driver.on_event = lambda event: None
     machine.adoption.close()
     machine.upkeep.close()
+    machine.self_fence.close()
     machine.power.close()
     machine.guests.close()
     machine.networks._keeper.kill()

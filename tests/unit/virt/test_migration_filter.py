@@ -14,10 +14,12 @@ from hypothesis import strategies as st
 from nova0.host.disk import ownership
 from nova0.host.virt.libvirt.guest_xml import guest_xml
 from nova0.host.virt.libvirt.migration import incoming_xml, rpc, sockets
-from nova0.host.virt.libvirt.migration.rpc import CALL, FINISH, FLAGS, OPEN, PREPARE, REMOTE, REPLY, Message
+from nova0.host.virt.libvirt.migration.rpc import CALL, FINISH, OPEN, PREPARE, REMOTE, REPLY, Message
 from nova0.mesh.errors import NotAllowed
+from nova0.objects.host import MigrationMode
 from tests.unit.virt.test_guest_xml import DIRECT, INSTANCE, MACHINE
 
+FLAGS = rpc.flags_of(MigrationMode())
 OURS = guest_xml(INSTANCE, DIRECT, MACHINE)
 THEIRS = OURS.replace("/var/lib/nova0", "/srv/elsewhere")
 
@@ -37,7 +39,9 @@ def call(procedure, body=b""):
 
 @pytest.fixture
 def target():
-    made = rpc.TargetFilter("instance-1", lambda xml, cookie: ({"destination_xml": "ours"}, b""), incoming_xml.cookie)
+    made = rpc.TargetFilter(
+        "instance-1", lambda xml, cookie: ({"destination_xml": "ours"}, b""), incoming_xml.cookie, MigrationMode()
+    )
     assert b"qemu:///system" in made(call(OPEN, struct.pack(">I", 1) + text(b"lxc:///") + bytes(4))).body
     return made
 
@@ -62,8 +66,19 @@ def test_no_other_program_passes_and_no_stream_or_descriptor(target, change):
 
 @pytest.mark.parametrize("flags", [FLAGS & ~rpc.PAUSED, FLAGS | 1 << 3, FLAGS | 1 << 10, FLAGS | 1 << 15])
 def test_a_guest_comes_paused_and_defines_nothing(target, flags):
-    with pytest.raises(NotAllowed, match="arrives paused"):
+    with pytest.raises(NotAllowed, match="that was ordered"):
         target(call(PREPARE, arguments(flags)))
+
+
+@pytest.mark.parametrize("may_run", [False, True])
+def test_by_post_copy_it_runs_at_its_finish_only_after_the_sources_word_and_a_shared_disk_is_never_sent(may_run):
+    mode = MigrationMode(block=False, post_copy=True)
+    flags, checks = rpc.flags_of(mode), rpc.TargetFilter("i", lambda *_: ({}, b""), bytes, mode, lambda: may_run)
+    checks._due = [PREPARE, FINISH]
+    with pytest.raises(NotAllowed, match="that was ordered"):
+        checks(call(PREPARE, arguments(flags | rpc.NON_SHARED_DISK)))
+    passed, _ = struct.unpack(">II", checks(call(FINISH, arguments(flags))).body[-8:])
+    assert bool(passed & rpc.PAUSED) != may_run
 
 
 def test_no_parameter_of_the_source_reaches_libvirt(target):
@@ -83,7 +98,7 @@ def test_the_source_connects_to_nothing_that_the_target_names():
 @given(st.binary(max_size=200), st.sampled_from([OPEN, PREPARE, FINISH]))
 def test_any_bytes_are_rewritten_or_refused(body, procedure):
     checks = rpc.TargetFilter(
-        "i", lambda xml, cookie: ({"x": incoming_xml.domain(xml, OURS)}, b""), incoming_xml.cookie
+        "i", lambda xml, cookie: ({"x": incoming_xml.domain(xml, OURS)}, b""), incoming_xml.cookie, MigrationMode()
     )
     checks._due = [procedure]
     try:

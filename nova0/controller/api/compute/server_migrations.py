@@ -46,7 +46,11 @@ def abort(request: Request, server_id: str, migration_id: str) -> None:
             raise BadRequest(f"Migration {migration_id} is {migration.status}: abort it with microversion 2.65.")
         _wish(request, migration, MigrationWish.ABORT, "live_migration_cancel")
         for operation in server_actions.unfinished(migration.instance_uuid):
-            if operation.data.get("migration") == migration.uuid and not operation.past_return:
+            if operation.data.get("migration") != migration.uuid:
+                continue
+            if operation.data.get("post_copy") and migration.wish == MigrationWish.FORCE_COMPLETE:
+                raise Conflict(f"Migration {migration_id} is past its point of no return: it goes on by post-copy.")
+            if not operation.past_return:
                 cancellation.cancel(operation.uuid, "it was aborted")
 
     request.store.write(closure)
@@ -55,7 +59,7 @@ def abort(request: Request, server_id: str, migration_id: str) -> None:
 @route("POST", f"{PATH}/<migration_id>/action", action="force_complete", needs="manager", since="2.22", success=202,
        body={"type": "null"})  # fmt: skip
 def force_complete(request: Request, server_id: str, migration_id: str) -> None:
-    """The guest is paused until it has arrived."""
+    """The guest is paused until it has arrived, or goes on by post-copy."""
 
     def closure() -> None:
         rule = Rule(vm_states=frozenset({VmState.ACTIVE}), task_states=_MIGRATING)

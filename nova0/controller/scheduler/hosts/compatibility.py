@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from nova0.objects.host import HostState
-from nova0.objects.instance import GuestCpu, GuestSpec
+from nova0.objects.instance import GuestCpu, GuestSpec, disk_on
 
 Names = tuple[str, ...]
 
@@ -39,12 +39,15 @@ def gains(hosts: list[HostState]) -> list[tuple[list[HostState], list[str]]]:
 
 
 def pinned(spec: GuestSpec, host: HostState, hosts: Iterable[HostState]) -> dict[str, Any]:
-    """What is to be recorded with a server that boots on that host. What it has stays, where that host can give it."""
+    """What is to be recorded with a server that boots on that host from a new disk. What it has stays, where that host
+    can give it."""
     hardware, changes = host.hardware, dict[str, Any]()
     if (machine_type := hardware.machine_type_for(spec, spec.image_properties)) not in ("", spec.machine_type):
         changes["machine_type"] = machine_type
     if hardware.cpu_mode == "baseline" and (spec.cpu is None or hardware.lacks(spec.cpu)):
         changes["cpu"] = baseline(host, hosts)
+    if (disk := disk_on(host.shared_storage, spec.disk)) != spec.disk:
+        changes["disk"] = disk
     return changes
 
 

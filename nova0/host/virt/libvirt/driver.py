@@ -19,9 +19,10 @@ from oslo_config import cfg
 from nova0 import native
 from nova0.config import CONF, declare
 from nova0.drivers.findings import Finding, Look
-from nova0.host.disk import copies, overlay, ownership
+from nova0.host.disk import copies, ownership
 from nova0.host.disk.ownership import Owner
-from nova0.host.virt.driver import Driver, Found, GuestDisks, disk_name
+from nova0.host.virt import qemu_watchdog
+from nova0.host.virt.driver import Driver, Found, GuestDisks
 from nova0.host.virt.libvirt import (
     capacity,
     confinement,
@@ -34,7 +35,17 @@ from nova0.host.virt.libvirt import (
 )
 from nova0.host.virt.libvirt.checks import guests, machine
 from nova0.host.virt.libvirt.connection import Connection
-from nova0.host.virt.libvirt.domain import backup, counters, guest_agent, hardware, interfaces, lookup, numa, power
+from nova0.host.virt.libvirt.domain import (
+    backup,
+    counters,
+    disk_files,
+    guest_agent,
+    hardware,
+    interfaces,
+    lookup,
+    numa,
+    power,
+)
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
@@ -173,7 +184,7 @@ class LibvirtDriver(Driver):
             if self._call(step, lambda conn: known.state()[0]) not in STOPPED:
                 return
         with self._errors_of(step):
-            self._make_disks(instance, disks)
+            disk_files.make(instance, disks, self.owner())
         text = guest_xml.guest_xml(instance, disks, self._opened())
         wanted = numa_wanted(instance.flavor, instance.image_properties)
 
@@ -189,21 +200,6 @@ class LibvirtDriver(Driver):
         self._ours.add(instance.uuid)
         with self._placing if wanted.cells else nullcontext():
             self._call(step, work)
-
-    def _make_disks(self, instance: Instance, disks: GuestDisks) -> None:
-        owner, root = self.owner(), disks.directory / disk_name(instance.disk)
-        owner.folder(disks.directory)
-        if instance.image and (instance.rescue or not disks.base) and not root.exists():
-            raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
-        boots, size_gb = root, instance.flavor.root_gb
-        if instance.rescue:
-            boots, size_gb = disks.directory / disk_name(instance.rescue.disk), 0
-        if (disks.base or size_gb) and not boots.exists():
-            overlay.make(boots, disks.base, disks.base_format, size_gb)
-        for path in (boots, disks.base):
-            if path and path.exists():
-                owner.file(path)
-        owner.file(disks.directory / guest_xml.CONSOLE_LOG)
 
     def start(self, uuid: str) -> None:
         def work(domain: Any) -> None:
@@ -322,6 +318,9 @@ class LibvirtDriver(Driver):
     def _has_screen(self, uuid: str) -> bool:
         path = self._directory(uuid) / guest_xml.SCREEN
         return not (self._vnc and guest_xml.fits(path)) or path.exists()
+
+    def keep_watchdog(self, lease: Path) -> None:
+        qemu_watchdog.start(lease, self.host, self._owner.uid)
 
     def tend(self) -> None:
         self.connection.tend()

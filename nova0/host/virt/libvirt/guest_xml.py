@@ -208,7 +208,10 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
     if rescue and not _is_stable_rescue(instance):
         _add_disk(devices, disks.directory / disk_name(rescue.disk), "qcow2", "disk", "virtio")
     if disks.base is not None or instance.image or instance.flavor.root_gb:
-        _add_disk(devices, disks.directory / disk_name(instance.disk), "qcow2", "disk", "virtio")
+        root = _add_disk(devices, disks.root(instance), "qcow2", "disk", "virtio")
+        if disks.shared:  # another host goes on with it, and may have written its header
+            root[0].set("cache", "none")
+            ET.SubElement(root, "backingStore")
     if disks.config_drive is not None:
         _add_disk(devices, disks.config_drive, "raw", "cdrom", cdrom_bus)
     if rescue and _is_stable_rescue(instance):

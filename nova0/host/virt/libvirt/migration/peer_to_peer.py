@@ -28,10 +28,10 @@ from nova0.host.virt.libvirt import confinement, guest_xml, libvirt, tap_grip
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain.backup import ROOT
 from nova0.host.virt.libvirt.migration import incoming_xml, rpc, sockets
-from nova0.host.virt.live_migration import LiveMigration, Monitor
+from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
 from nova0.mesh.errors import MeshError, NotAllowed
 from nova0.objects.errors import DriverError, InstanceNotFound, NoSpace
-from nova0.objects.host import MigrationProgress
+from nova0.objects.host import MigrationMode, MigrationProgress
 from nova0.objects.instance import Instance
 from nova0.objects.states import SourceState
 from nova0.relay import End, relay
@@ -42,6 +42,10 @@ CONNECTED = b"+"  # the first byte on each: the target's sockets are there only 
 LOOK_S = 0.2
 ABORT_S = 1.0  # then its streams are closed
 ENDS_WITHIN_S = 30.0  # a job that was aborted
+# States of a domain with their reasons, by libvirt's numbers: virDomainPausedReason and virDomainRunningReason.
+_WHOLE = (3, 1)  # paused: USER
+_SWITCHED = {(3, 12), (3, 13)}  # paused: POSTCOPY, POSTCOPY_FAILED
+_LACKING = {(3, 2), (3, 11), *_SWITCHED, (1, 10), (1, 11)}  # paused: MIGRATION, STARTING_UP; runs: POSTCOPY, ..._FAILED
 
 declare(
     [
@@ -83,24 +87,38 @@ class PeerToPeer(LiveMigration):
 
     # the source
 
-    def send(self, instance: Instance, streams: dict[str, End], monitor: Monitor, off_here: Callable[[], None]) -> None:
-        on_domain = partial(self._driver.on_guest, "migrating", instance.uuid)
-        paths, whole, relays = self._sockets(instance.uuid), Event(), Group()
+    def send(self, sending: Sending) -> None:
+        uuid, mode = sending.instance.uuid, sending.mode
+        on_domain = partial(self._driver.on_guest, "migrating", uuid)
+        paths, whole, relays = self._sockets(uuid), Event(), Group()
+        told = False
+
+        def off_here() -> None:
+            nonlocal told
+            if not told:
+                told = True
+                sending.off_here()
+
+        def before_finish() -> None:
+            """After the switch to post-copy libvirt never runs it here again, and the target runs it at its Finish."""
+            if mode.post_copy and on_domain(_has_switched):
+                off_here()
+
         ownership.passage(paths[RPC].parent)
         answers = partial(rpc.of_target, cookie=incoming_xml.cookie, finished=whole.set)
-        ends = streams | {RPC: rpc.Filtered(streams[RPC], answers)}
+        ends = sending.streams | {RPC: rpc.Filtered(sending.streams[RPC], answers)}
         broken: list[Exception] = []
         with ExitStack() as until_its_end:
-            process = self._process(instance.uuid, until_its_end)
+            process = self._process(uuid, until_its_end)
             for name, path in paths.items():
                 listener = sockets.listen(path, self._driver.owner() if name == DISK else ownership.ours())
                 until_its_end.enter_context(listener)
                 until_its_end.callback(path.unlink, missing_ok=True)
-                relays.spawn(self._carry, listener, name, ends[name], broken)
+                relays.spawn(self._carry, listener, name, ends[name], broken, before_finish)
             until_its_end.callback(relays.kill)
-            job = gevent.spawn(wrap_errors(Exception, on_domain), partial(_migrate, paths))
+            job = gevent.spawn(wrap_errors(Exception, on_domain), partial(_migrate, paths, mode))
             # Apart, for libvirt answers no question while it ends a QEMU, which may take seconds.
-            watching = gevent.spawn(wrap_errors(Exception, _watch), lambda: monitor(on_domain(_progress)))
+            watching = gevent.spawn(wrap_errors(Exception, _watch), lambda: sending.monitor(on_domain(_progress)))
             until_its_end.callback(watching.kill)
             if gevent.wait([job, whole, watching], count=1) == [watching] and not whole.is_set():
                 aborting = relays.spawn(wrap_errors(Exception, on_domain), _abort)
@@ -110,13 +128,14 @@ class PeerToPeer(LiveMigration):
                     raise watching.get()
             watching.kill()
             # The guest would stand still for that long, too: so the end of its QEMU is not learned from libvirt.
-            told = whole.is_set() and process is not None and _ends_first(process, job)
-            if told:
+            if whole.is_set() and process is not None and _ends_first(process, job):
                 off_here()
             if (error := job.get()) is not None:
                 raise broken[0] if broken else error
-            if not told:
-                off_here()
+            off_here()
+
+    def start_post_copy(self, uuid: str) -> bool:
+        return bool(self._driver.on_guest("switching to post-copy", uuid, _start_post_copy))
 
     def outcome(self, uuid: str) -> SourceState:
         for path in self._sockets(uuid).values():
@@ -144,10 +163,14 @@ class PeerToPeer(LiveMigration):
         until_its_end.callback(os.close, descriptor)
         return descriptor
 
-    def _carry(self, listener: socket.socket, name: str, stream: End, broken: list[Exception]) -> None:
+    def _carry(
+        self, listener: socket.socket, name: str, stream: End, broken: list[Exception], finishing: Callable[[], None]
+    ) -> None:
         """One connection, and no second."""
-        near = sockets.SocketEnd(listener.accept()[0], f"{self._host}: its stream {name}")
+        near: End = sockets.SocketEnd(listener.accept()[0], f"{self._host}: its stream {name}")
         listener.close()
+        if name == RPC:
+            near = rpc.Filtered(near, partial(rpc.of_source, finishing=finishing))
         try:
             stream.send(CONNECTED)
             relay(near, stream)
@@ -160,19 +183,23 @@ class PeerToPeer(LiveMigration):
     # the target
 
     def make_disk(self, instance: Instance, disk: Path) -> None:
-        sockets.checked(disk.with_name(MEMORY))
-        self._driver.connection.socket()
         self._empty(disk, max(1, instance.flavor.root_gb) * overlay.GIB)
 
-    def receive(self, instance: Instance, disk: Path, name: str, stream: End) -> None:
-        first = stream.recv()
+    def receive(self, receiving: Receiving, name: str, stream: End) -> None:
+        instance, first = receiving.instance, stream.recv()
         if not first:
             return
         far, about = _After(stream, first[1:]), f"{self._host}: its stream {name}"
         if name != RPC:
-            relay(far, sockets.connect(disk.with_name(name), about, self._driver.owner()))
+            relay(far, sockets.connect(self._folder(instance.uuid) / name, about, self._driver.owner()))
             return
-        checks = rpc.TargetFilter(instance.domain_name, partial(self._prepare, instance, disk), incoming_xml.cookie)
+        checks = rpc.TargetFilter(
+            instance.domain_name,
+            partial(self._prepare, receiving),
+            incoming_xml.cookie,
+            receiving.mode,
+            receiving.may_run,
+        )
 
         def look(message: rpc.Message) -> rpc.Message:
             try:
@@ -185,8 +212,12 @@ class PeerToPeer(LiveMigration):
     def is_whole(self, uuid: str) -> bool:
         """While it comes libvirt has it paused for another reason."""
         with suppress(InstanceNotFound):
-            state = self._driver.on_guest("looking at", uuid, lambda domain: domain.state()[:2])
-            return list(state) == [libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER]
+            return bool(self._driver.on_guest("looking at", uuid, _state) == _WHOLE)
+        return False
+
+    def lacks_memory(self, uuid: str) -> bool:
+        with suppress(InstanceNotFound):
+            return self._driver.on_guest("looking at", uuid, _state) in _LACKING
         return False
 
     def resume(self, uuid: str, run: bool) -> None:
@@ -197,26 +228,35 @@ class PeerToPeer(LiveMigration):
 
         with suppress(InstanceNotFound):  # somebody has removed it
             self._driver.on_guest("resuming", uuid, work)
-        folder = self._driver.state_dir / "instances" / uuid
+        folder = self._folder(uuid)
         ownership.close_socket(folder / guest_xml.SCREEN)
         for name in (MEMORY, DISK):
             with suppress(OSError):  # QEMU removes them itself
                 (folder / name).unlink()
 
-    def _prepare(self, instance: Instance, disk: Path, xml: bytes, cookie: bytes) -> tuple[dict[str, str], bytes]:
+    def _folder(self, uuid: str) -> Path:
+        return self._driver.state_dir / "instances" / uuid
+
+    def _prepare(self, receiving: Receiving, xml: bytes, cookie: bytes) -> tuple[dict[str, str], bytes]:
+        instance = receiving.instance
         whole = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE
         ours = self._driver.on_guest("taking in", instance.uuid, lambda domain: domain.XMLDesc(whole))
-        domain, size = incoming_xml.domain(xml, ours), incoming_xml.disk_bytes(cookie, ROOT)
+        domain = incoming_xml.domain(xml, ours)
+        if receiving.mode.block:
+            self._fit(instance, receiving.disk, incoming_xml.disk_bytes(cookie, ROOT))
+        paths = {name: sockets.checked(self._folder(instance.uuid) / name) for name in (MEMORY, DISK)}
+        return {"destination_xml": domain, **_addresses(paths, receiving.mode)}, incoming_xml.cookie(cookie)
+
+    def _fit(self, instance: Instance, disk: Path, size: int) -> None:
         if not instance.flavor.root_gb and size > shutil.disk_usage(disk.parent).free:
             raise NoSpace(f"{self._host} has no room for a disk of {size} bytes: free space there")
         if 0 < instance.flavor.root_gb * overlay.GIB < size:
             raise NotAllowed(f"its disk has {size} bytes, and {instance.flavor.root_gb} GiB were ordered")
         if size != max(1, instance.flavor.root_gb) * overlay.GIB:
             self._empty(disk, size)
-        places = _addresses({name: disk.with_name(name) for name in (MEMORY, DISK)})
-        return {"destination_xml": domain, **places}, incoming_xml.cookie(cookie)
 
     def _empty(self, disk: Path, size_bytes: int) -> None:
+        disk.unlink(missing_ok=True)  # never into a file that has another name
         self._driver.owner().file(disk)
         copies.make_empty(disk, size_bytes, self._driver.owner())
 
@@ -256,19 +296,37 @@ def _ends_first(process: int, job: gevent.Greenlet) -> bool:
         ended.kill()
 
 
-def _addresses(paths: dict[str, Path]) -> dict[str, str]:
-    return {"migrate_uri": f"unix://{paths[MEMORY]}", "disks_uri": f"unix://{paths[DISK]}", "migrate_disks": ROOT}
+def _addresses(paths: dict[str, Path], mode: MigrationMode) -> dict[str, str]:
+    disk = {"disks_uri": f"unix://{paths[DISK]}", "migrate_disks": ROOT} if mode.block else {}
+    return {"migrate_uri": f"unix://{paths[MEMORY]}", **disk}
 
 
-def _migrate(paths: dict[str, Path], domain: Any) -> None:
-    """On a real thread, as the next three."""
+def _migrate(paths: dict[str, Path], mode: MigrationMode, domain: Any) -> None:
+    """On a real thread, as all that follow."""
     options = CONF.libvirt
     domain.migrateSetMaxDowntime(options.live_migration_downtime)
-    parameters: dict[str, Any] = {**_addresses(paths), "migrate_disks": [ROOT]}
+    parameters: dict[str, Any] = {**_addresses(paths, mode), **({"migrate_disks": [ROOT]} if mode.block else {})}
     if options.live_migration_bandwidth:
         parameters["bandwidth"] = options.live_migration_bandwidth
-    flags = rpc.FLAGS | (rpc.AUTO_CONVERGE if options.live_migration_permit_auto_converge else 0)
+    flags = rpc.flags_of(mode) | (rpc.AUTO_CONVERGE if options.live_migration_permit_auto_converge else 0)
     domain.migrateToURI3(f"qemu+unix:///system?socket={paths[RPC]}", parameters, flags)
+
+
+def _state(domain: Any) -> tuple[int, int]:
+    state, why = domain.state()[:2]
+    return state, why
+
+
+def _start_post_copy(domain: Any) -> bool:
+    if not _progress(domain).memory_processed:  # its disk comes first
+        return False
+    with suppress(libvirt.libvirtError):  # it has just ended
+        domain.migrateStartPostCopy()
+    return True
+
+
+def _has_switched(domain: Any) -> bool:
+    return _state(domain) in _SWITCHED
 
 
 def _progress(domain: Any) -> MigrationProgress:
@@ -288,6 +346,9 @@ def _abort(domain: Any) -> None:
 def _outcome(domain: Any) -> SourceState | None:
     """None while libvirt is at it."""
     with suppress(libvirt.libvirtError):  # it has no jobs once it is off
+        if _has_switched(domain):  # and its streams have ended: libvirt would keep it paused for ever
+            domain.destroy()
+            return None
         if domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE:
             _abort(domain)
             return None

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from nova0.mesh.errors import NotAllowed
+from nova0.objects.host import MigrationMode
 from nova0.relay import End
 
 REMOTE, KEEPALIVE = 0x20008086, 0x6B656570  # programs
@@ -27,9 +28,15 @@ _HEAD = struct.Struct(">7I")
 
 # virDomainMigrateFlags
 LIVE, PEER2PEER, PAUSED, NON_SHARED_DISK, CHANGE_PROTECTION = 1, 1 << 1, 1 << 5, 1 << 6, 1 << 8
-ABORT_ON_ERROR, AUTO_CONVERGE = 1 << 12, 1 << 13
-FLAGS = LIVE | PEER2PEER | PAUSED | NON_SHARED_DISK | ABORT_ON_ERROR
+UNSAFE, ABORT_ON_ERROR, AUTO_CONVERGE, POSTCOPY = 1 << 9, 1 << 12, 1 << 13, 1 << 15
 _MAY_DIFFER = CHANGE_PROTECTION | ABORT_ON_ERROR | AUTO_CONVERGE | PEER2PEER
+
+
+def flags_of(mode: MigrationMode) -> int:
+    """UNSAFE: libvirt knows only some file systems as shared, and the target has linked the very file. It takes no
+    PAUSED beside POSTCOPY: there the target's filter adds that."""
+    disk, arrival = NON_SHARED_DISK if mode.block else UNSAFE, POSTCOPY if mode.post_copy else PAUSED
+    return LIVE | PEER2PEER | ABORT_ON_ERROR | disk | arrival
 
 
 class Message(NamedTuple):
@@ -82,14 +89,18 @@ class Filtered:
 
 class TargetFilter:
     """For what the source says: one Prepare, then one Finish, of the domain `name`. `prepare` gets the source's XML
-    and cookie and returns the target's own parameters and the cookie; `finish` gets and returns the cookie."""
+    and cookie and returns the target's own parameters and the cookie; `finish` gets and returns the cookie. Unless
+    it `may_run` by then, the guest stays paused at its Finish."""
 
     def __init__(
         self,
         name: str,
         prepare: Callable[[bytes, bytes], tuple[dict[str, str], bytes]],
         finish: Callable[[bytes], bytes],
+        mode: MigrationMode,
+        may_run: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._flags, self._may_run = flags_of(mode), may_run
         self._name, self._prepare, self._finish = name, prepare, finish
         self._due = [OPEN, PREPARE, FINISH]
 
@@ -105,15 +116,23 @@ class TargetFilter:
             return message._replace(body=_number(1) + _opaque(b"qemu:///system") + _number(0))
         reader = _Reader(message.body)
         theirs, cookie, flags = reader.parameters(), reader.opaque(), reader.number()
-        if flags | _MAY_DIFFER != FLAGS | _MAY_DIFFER:
-            raise NotAllowed(f"the flags {flags:#x} are not those of a migration that arrives paused")
+        if flags | _MAY_DIFFER != self._flags | _MAY_DIFFER:
+            raise NotAllowed(f"the flags {flags:#x} are not those of the migration that was ordered")
         if message.procedure == PREPARE:
             ours, cookie = self._prepare(theirs.get(b"destination_xml", b""), cookie)
             end = b""
         else:
             ours, cookie = {"destination_name": self._name}, self._finish(cookie)
             end = _number(min(1, reader.number()))  # whether the source has given up
+            flags |= 0 if self._may_run() else PAUSED
         return message._replace(body=_parameters(ours) + _opaque(cookie) + _number(flags) + end)
+
+
+def of_source(message: Message, finishing: Callable[[], None]) -> Message:
+    """For what this host's own libvirtd says. Its Finish waits for `finishing`."""
+    if (message.program, message.kind, message.procedure) == (REMOTE, CALL, FINISH):
+        finishing()
+    return message
 
 
 def of_target(message: Message, cookie: Callable[[bytes], bytes], finished: Callable[[], None]) -> Message:

@@ -1,0 +1,182 @@
+"""Servers that opt in are evacuated without a person, once it is certain that their host runs them no more: it was
+switched off, or it has promised to cut their power. Silence alone never counts. Decision 39."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import gevent
+import msgspec
+from gevent.pool import Group
+from gevent.util import wrap_errors
+
+from nova0 import clock
+from nova0.config import CONF
+from nova0.controller.compute import server_actions
+from nova0.controller.conductor.operation import OperationContext
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.errors import ApiError
+from nova0.controller.hosts import compute_services, fence_command, host_records
+from nova0.controller.operations import evacuate
+from nova0.mesh.bus import Member, Status
+from nova0.mesh.errors import MeshError
+from nova0.objects.errors import ControllerUnavailable
+from nova0.objects.host import MOST_VOTERS, SelfFence
+from nova0.objects.instance import opts_in, storage_of
+from nova0.rpcapi.compute import ComputeAPI
+
+log = logging.getLogger(__name__)
+RETRY_S = (60.0, 3600.0)  # first and longest pause before a fencing or an evacuation is tried again
+
+
+def renew_lease(host: str, promise: SelfFence, now: float) -> tuple[str, ...]:
+    """In a transaction: see ConductorAPI.renew_lease. `now`: by the steady clock."""
+    if not HostRow.change({"host": host}, self_fence=msgspec.to_builtins(promise), lease_renewed_at=now):
+        raise ControllerUnavailable(f"{host} has not reported yet")
+    others = HostRow.select(HostRow.host).where(HostRow.host != host, ~HostRow.forced_down)
+    return tuple(row.host for row in others.order_by(HostRow.id).limit(MOST_VOTERS))
+
+
+@dataclass
+class _Outage:
+    """Of one host, since this process has missed it."""
+
+    began: float  # in ticks
+    is_off: bool = False
+    is_seen_to: bool = False
+    state: str = ""  # for people
+    tries: dict[str, tuple[float, float]] = field(default_factory=dict)  # by server: when next, and the pause after
+
+    def is_due(self, what: str) -> bool:
+        return clock.ticks() >= self.tries.get(what, (0.0,))[0]
+
+    def tried(self, what: str) -> None:
+        pause_s = self.tries.get(what, (0.0, RETRY_S[0]))[1]
+        self.tries[what] = clock.ticks() + pause_s, min(2 * pause_s, RETRY_S[1])
+
+
+class AutoEvacuation:
+    """Nothing of it need outlive the process: all waits begin anew, and a host that is off is switched off again."""
+
+    def __init__(self, context: OperationContext) -> None:
+        self._context, self._started = context, clock.ticks()
+        self._outages: dict[str, _Outage] = {}
+        self._working = Group()
+        context.bus.on_member(self._member_changed)
+
+    def stop(self) -> None:
+        self._working.kill()
+
+    def look(self) -> str:
+        """See to each silent host with shared storage, in the background. Returns how they stand, for people."""
+        alive = self._context.liveness.alive()
+
+        def storages() -> dict[str, Any]:
+            known: Any = HostRow.select(HostRow.host)
+            return (
+                host_records.reported("shared_storage") if any(host not in alive for (host,) in known.tuples()) else {}
+            )
+
+        shared = self._context.store.read(storages)
+        silent = [host for host, storage in shared.items() if storage and host not in alive]
+        self._outages = {host: self._outages.get(host) or _Outage(clock.ticks()) for host in silent}
+        for host, outage in self._outages.items():
+            if not outage.is_seen_to:
+                outage.is_seen_to = True
+                self._working.spawn(self._see_to, host, outage, {shared.get(other) for other in alive})
+        return "; ".join(f"{host}: {one.state}" for host, one in self._outages.items() if one.state) or "none"
+
+    def _member_changed(self, member: Member, before: Status) -> None:
+        if ComputeAPI.topic in member.topics and member.status is Status.UP:
+            self._outages.pop(member.host, None)
+
+    def _see_to(self, host: str, outage: _Outage, reachable: set[Any]) -> None:
+        """`reachable`: the storages of hosts that are alive. A controller that is cut off itself has none."""
+        try:
+            row, servers = self._context.store.read(partial(_opting_in, host))
+            servers = [server for server in servers if storage_of(server.shown_spec.disk) in reachable]
+            state = self._evacuate(row, [server.uuid for server in servers], outage) if row and servers else ""
+            if state not in ("", outage.state):
+                log.warning("automatic evacuation of %s: %s", host, state)
+            outage.state = state
+        except Exception:
+            log.exception("automatic evacuation of %s failed; tried again", host)
+        finally:
+            outage.is_seen_to = False
+
+    def _evacuate(self, row: HostRow, uuids: list[str], outage: _Outage) -> str:
+        why_not = "" if outage.is_off else self._switch_off(row, outage)
+        if why_not:
+            cut = self._self_fenced(row)
+            if cut.isdisjoint(uuids):
+                return f"its servers wait, for they may still run: {why_not}"
+            uuids = [uuid for uuid in uuids if uuid in cut]
+        refusal = ""
+        for uuid in filter(outage.is_due, uuids):
+            try:
+                self._context.store.write(partial(self._begin, row, uuid, outage))
+                outage.tried(uuid)
+            except ApiError as error:  # mostly for an operation that is about to fail
+                refusal = f"; {error}"
+        return f"{'it has fenced itself' if why_not else 'it was switched off'}: {len(uuids)} to go{refusal}"
+
+    def _switch_off(self, row: HostRow, outage: _Outage) -> str:
+        """Why it is not off; "" where it is."""
+        context, host = self._context, row.host
+        if not CONF.fence_command:
+            return "there is no fence_command, and it is not known to have fenced itself"
+        if host == context.bus.host or row.disabled or context.liveness.status_of(host).status == Status.LEFT:
+            return "it is not switched off, for it is disabled, was stopped in order, or has the controller"
+        if clock.ticks() - outage.began < CONF.fence_after_s:
+            return f"it is switched off after {CONF.fence_after_s:g} s"
+        if not outage.is_due("") or self._outages.get(host) is not outage:
+            return outage.state.partition(": ")[2] or "it is switched off later"
+        outage.tried("")
+        log.warning("%s is down: switching it off", host)
+        try:
+            fence_command.switch_off(host)
+        except fence_command.NotFenced as error:
+            return str(error)
+        fence = partial(compute_services.set_status, disabled=None, reason=None, forced_down=True)
+        context.store.write(lambda: fence(HostRow.known("host", host)))
+        outage.is_off = True
+        return ""
+
+    def _self_fenced(self, row: HostRow) -> set[str]:
+        """The servers whose power it has cut: for twice its time neither we have answered it, nor a majority can."""
+        if not row.self_fence or row.lease_renewed_at is None:
+            return set()
+        promise, bus = msgspec.convert(row.self_fence, SelfFence), self._context.bus
+        unanswered_s = min(self._context.store.clock.now() - row.lease_renewed_at, clock.ticks() - self._started)
+        if unanswered_s < 2 * promise.seconds:
+            return set()
+        asked = {
+            voter: gevent.spawn(wrap_errors(MeshError, bus.stub(ComputeAPI, voter).since_vote), row.host)
+            for voter in promise.voters
+        }
+        try:
+            gevent.joinall(list(asked.values()), timeout=promise.seconds / 2)  # so that their silences overlap
+            silences = {voter: one.value for voter, one in asked.items() if isinstance(one.value, float)}
+        finally:
+            gevent.killall(list(asked.values()))
+        may_vote = [voter for voter in promise.voters if silences.get(voter, 0.0) < 2 * promise.seconds]
+        return set() if promise.is_majority(may_vote) else set(promise.servers)
+
+    def _begin(self, seen: HostRow, uuid: str, outage: _Outage) -> None:
+        """In a transaction; not if the host was heard since it was `seen`."""
+        row, server = HostRow.known("host", seen.host), InstanceRow.known("uuid", uuid)
+        heard = row.lease_renewed_at != seen.lease_renewed_at or self._outages.get(row.host) is not outage
+        if server.host == row.host and not heard:
+            body = {"force": False, "stopped": False, "self_fenced": not outage.is_off}
+            server_actions.begin_task("evacuate", evacuate.AUTOMATIC, uuid, server_actions.system_context(server), body)
+
+
+def _opting_in(host: str) -> tuple[HostRow | None, list[InstanceRow]]:
+    """In a transaction: the host, and those of its servers whose disk outlives it."""
+    row = HostRow.one("host", host)
+    by_default = bool(row and row.state.get("auto_evacuate"))
+    servers = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null())
+    return row, [one for one in servers if storage_of(one.shown_spec.disk) and opts_in(one.metadata or {}, by_default)]

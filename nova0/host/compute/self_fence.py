@@ -1,0 +1,174 @@
+"""Renews this host's lease, with the controller or else a majority of hosts, and votes for the others'. When it has
+ended, the guests that opt into automatic evacuation lose their power, and only the controller gives it back."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+import gevent
+from gevent.util import wrap_errors
+from msgspec.structs import replace
+from oslo_config import cfg
+
+from nova0 import clock
+from nova0.config import CONF, declare
+from nova0.host.guests.guests import Guests
+from nova0.host.guests.lease import is_evacuated_automatically
+from nova0.mesh.bus import Bus
+from nova0.mesh.errors import MeshError
+from nova0.objects.fields import one_line
+from nova0.objects.host import MOST_SELF_FENCED, SelfFence, Trouble
+from nova0.objects.instance import opts_in, storage_of
+from nova0.objects.states import PowerState
+from nova0.rpcapi.compute import ComputeAPI
+from nova0.rpcapi.conductor import ConductorAPI
+
+LOG = logging.getLogger(__name__)
+RENEWALS = 6  # within one lease; each question may take as long as the pause between two
+LONGEST_S = 1e6  # that is ever told
+
+declare(
+    [
+        cfg.FloatOpt(
+            "self_fence_s",
+            default=0.0,
+            min=0,
+            max=3600,
+            help="Seconds without an answer from the controller or a majority of hosts after which this host cuts the "
+            "power of servers that opt into automatic evacuation, also while nova0 is stopped here. Others take them "
+            "over after twice that. 30 or more is sensible. 0: never. See docs/moving.md.",
+        )
+    ]
+)
+
+
+class SelfFencing:
+    """`regained` is called when a lease that had ended is renewed."""
+
+    def __init__(self, guests: Guests, bus: Bus, regained: Callable[[], None]) -> None:
+        self._guests, self._lease, self._bus, self._regained = guests, guests.lease, bus, regained
+        self._started, self._votes = clock.ticks(), dict[str, float]()
+        self._voters: tuple[str, ...] = ()
+        self._failure, self._notes_cuts = "", True
+        self._greenlet: gevent.Greenlet | None = None
+
+    def open(self) -> None:
+        """After the lease's."""
+        self._voters = self._lease.promises[-1].voters if self._lease.promises else ()
+        self._notes_cuts = self._lease.is_of_this_boot  # else resume_guests_state_on_host_boot decides
+        self._greenlet = gevent.spawn(self._keep)
+
+    def close(self) -> None:
+        if self._greenlet is not None:
+            self._greenlet.kill()
+
+    def vote_for(self, host: str) -> None:
+        self._votes[host] = clock.ticks()
+
+    def since_vote(self, host: str) -> float:
+        """An earlier process may have voted until this one began."""
+        return min(clock.ticks() - self._votes.get(host, self._started), LONGEST_S)
+
+    def need_fencing(self) -> int:
+        """How many servers opt in that this host makes no promise for."""
+        return 0 if CONF.self_fence_s else len(self._opting_in())
+
+    def troubles(self) -> list[Trouble]:
+        remedy = "mend that, or set self_fence_s = 0"
+        found = [Trouble(what=one_line(f"it can't fence itself: {self._failure}"), remedy=remedy)] * bool(self._failure)
+        for instance in (record.instance for record in self._guests.records.all()):
+            if opts_in(instance.metadata, CONF.auto_evacuate) and not storage_of(instance.disk):
+                what = f"server {instance.name}: it is not evacuated automatically, for its disk is on this host alone"
+                remedy = "have it migrated to a host with shared_storage_path"
+                found.append(Trouble(what=one_line(what), remedy=remedy, server=instance.uuid))
+        return found
+
+    def _opting_in(self) -> set[str]:
+        return {record.uuid for record in self._guests.records.all() if is_evacuated_automatically(record.instance)}
+
+    def _keep(self) -> None:
+        while CONF.self_fence_s or self._lease.promises:
+            promise = self._promise()
+            pause_s = min(one.seconds for one in (*self._lease.promises, promise)) / RENEWALS
+            failure = self._failure_of(partial(self._bind_to, promise))
+            if self._lease.promises:  # what can't be kept is not promised
+                promise = replace(promise, servers=()) if failure else promise
+                failure = self._failure_of(partial(self._renew, promise, pause_s)) or failure
+            if failure not in ("", self._failure):
+                LOG.error("%s can't fence itself: %s", self._guests.host, failure)
+            self._failure = failure
+            gevent.sleep(pause_s)
+
+    def _failure_of(self, step: Callable[[], None]) -> str:
+        try:
+            step()
+        except Exception as error:  # noqa: BLE001 - told, and tried again: guests depend on this loop
+            return getattr(error, "message", "") or f"{type(error).__name__}: {error}"
+        return ""
+
+    def _promise(self) -> SelfFence:
+        """With the option off, one that takes the earlier ones back. No server is added to a lease that is ending."""
+        seconds = CONF.self_fence_s or self._lease.promises[-1].seconds
+        servers = self._opting_in() if CONF.self_fence_s else set()
+        if self._lease.left_s() < seconds / 2:
+            servers &= self._lease.servers
+        return SelfFence(seconds=seconds, servers=tuple(sorted(servers)[:MOST_SELF_FENCED]), voters=self._voters)
+
+    def _bind_to(self, promise: SelfFence) -> None:
+        """Before it is sent: its answer may be lost."""
+        lease = self._lease
+        lease.hold_to(lease.promises if promise in lease.promises else [*lease.promises, promise])
+        self._guests.driver.keep_watchdog(lease.path)
+
+    def _renew(self, promise: SelfFence, timeout_s: float) -> None:
+        lease, asked_at = self._lease, clock.ticks()
+        try:
+            voters = self._bus.stub(ConductorAPI, timeout_s=timeout_s).renew_lease(promise)
+        except MeshError:
+            if lease.left_s() > 0 and self._has_majority(timeout_s) and lease.left_s() > 0:
+                lease.renew(asked_at)
+            else:
+                self._cut_if_ended()
+            return
+        self._voters = tuple(voter for voter in voters if voter != self._guests.host)
+        had_ended = lease.left_s() <= 0
+        self._note_cuts()
+        lease.renew(asked_at)
+        self._notes_cuts = True
+        if had_ended:
+            self._regained()
+        lease.hold_to([promise] if CONF.self_fence_s or promise.servers else [])
+
+    def _has_majority(self, timeout_s: float) -> bool:
+        promises = self._lease.promises
+        asked = {
+            voter: gevent.spawn(wrap_errors(MeshError, self._bus.stub(ComputeAPI, voter, timeout_s=timeout_s).vote))
+            for voter in {voter for one in promises for voter in one.voters}
+        }
+        try:
+            gevent.joinall(list(asked.values()), timeout=timeout_s)
+            votes = [voter for voter, one in asked.items() if one.successful() and one.value is None]
+        finally:
+            gevent.killall(list(asked.values()))
+        return all(one.is_majority(votes) for one in promises)
+
+    def _note_cuts(self) -> None:
+        """The watchdog does not say what it did."""
+        lease, records = self._lease, self._guests.records
+        ended = {uuid for uuid in lease.servers if lease.has_ended_for(uuid) and records.get(uuid)}
+        if self._notes_cuts and ended - lease.cut:
+            LOG.error(
+                "%s has fenced itself: %d servers are off until the controller answers", self._guests.host, len(ended)
+            )
+            lease.cut |= ended
+
+    def _cut_if_ended(self) -> None:
+        """As the watchdog does; without a lock, whose holder may wait for anything."""
+        self._note_cuts()
+        for uuid in filter(self._lease.has_ended_for, list(self._lease.servers)):
+            with suppress(MeshError):  # it is looked at again
+                if self._guests.info(uuid).power_state in (PowerState.RUNNING, PowerState.PAUSED):
+                    self._guests.driver.cut_power(uuid)

@@ -1,0 +1,48 @@
+"""The files that a domain is defined around."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+
+from nova0 import atomic_file
+from nova0.host.disk import copies, overlay
+from nova0.host.disk.ownership import Owner
+from nova0.host.virt.driver import GuestDisks, disk_name
+from nova0.host.virt.libvirt import guest_xml
+from nova0.native import offload
+from nova0.objects.errors import DriverError
+from nova0.objects.instance import Instance
+
+
+def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
+    """The disk that it boots from, unless that is there, and its console log. Raises DriverError, NoSpace,
+    ImageUnusable, OSError."""
+    root = disks.root(instance)
+    owner.folder(disks.directory)
+    if instance.image and (instance.rescue or not disks.base) and not root.exists():
+        raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
+    boots, size_gb = root, instance.flavor.root_gb
+    if instance.rescue:
+        boots, size_gb = disks.directory / disk_name(instance.rescue.disk), 0
+    if (disks.base or size_gb) and not boots.exists():
+        local = disks.directory / boots.name
+        overlay.make(local, disks.base, disks.base_format, size_gb)
+        if local != boots:
+            _copy_whole(local, disks.base, boots, owner)
+    for path in (boots, disks.base):
+        if path and path.exists():
+            owner.file(path)
+    owner.file(disks.directory / guest_xml.CONSOLE_LOG)
+
+
+def _copy_whole(local: Path, base: Path | None, shared: Path, owner: Owner) -> None:
+    """A disk on shared storage stands alone: this host's cache of images dies with it. Never half there."""
+    owner.folder(shared.parent)
+    with tempfile.TemporaryDirectory(prefix=".new-", dir=shared.parent) as aside:
+        fresh = Path(aside) / shared.name
+        for path in filter(None, (local, base, fresh)):
+            owner.file(path)
+        copies.flatten(local, fresh, owner, lambda: None)
+        offload(atomic_file.move, fresh, shared)
+    local.unlink()

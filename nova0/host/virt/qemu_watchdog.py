@@ -1,0 +1,83 @@
+"""Kills the QEMUs of a lease that has ended (nova0/host/guests/lease.py). Run as `qemu_watchdog.py LEASE HOST UID`.
+
+It is a process of its own that outlives nova0's, for the promise must hold when those hang or are stopped, and libvirtd
+too. So it imports nothing of nova0, and touches no shared storage. It ends when the file is gone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import BinaryIO
+
+LOOK_S = 0.25
+
+
+def _lock_of(lease: Path) -> BinaryIO:
+    """The file that it holds locked while it runs."""
+    return os.fdopen(os.open(f"{lease}-watchdog", os.O_RDONLY | os.O_CREAT, 0o600), "rb")
+
+
+def start(lease: Path, host: str, uid: int) -> None:
+    """Unless it runs; returns when it does. Raises OSError."""
+    if _runs(lease):
+        return
+    if os.geteuid() not in (0, uid):
+        raise PermissionError("only root can end guests without libvirt")
+    command, nowhere = [sys.executable, "-I", "-S", __file__, str(lease.absolute()), host, str(uid)], subprocess.DEVNULL
+    child = subprocess.Popen(command, stdin=nowhere, stdout=nowhere, stderr=nowhere, start_new_session=True, cwd="/")
+    while not _runs(lease):
+        if child.poll() is not None:
+            raise OSError(f"its watchdog has ended with {child.returncode}: try {' '.join(command)}")
+        time.sleep(0.02)
+
+
+def _runs(lease: Path) -> bool:
+    with _lock_of(lease) as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
+
+
+def main(lease: Path, host: str, uid: int) -> None:
+    """`uid`: the user that guests run as."""
+    lock = _lock_of(lease)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    with contextlib.suppress(OSError):  # a container may not let it
+        Path("/proc/self/oom_score_adj").write_text("-1000")
+    boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    servers: set[bytes] = set()
+    until = 0.0
+    while os.path.exists(lease):
+        with contextlib.suppress(OSError, ValueError, LookupError, TypeError):  # what it said before holds
+            with lease.open() as file:
+                kept, ends = json.load(file), os.fstat(file.fileno()).st_mtime
+            servers = {uuid.encode() for promise in kept["promises"] for uuid in promise["servers"]}
+            until = ends if kept["boot"] == boot else 0.0
+        if servers and time.clock_gettime(time.CLOCK_BOOTTIME) >= until:
+            _kill(servers, host, uid)
+        time.sleep(LOOK_S)
+
+
+def _kill(servers: set[bytes], host: str, uid: int) -> None:
+    """Each is known by its disk in this host's folder of the shared storage: several hosts may be on one machine."""
+    disk = re.compile(re.escape(f"/{host}/".encode()) + rb"([0-9a-f-]{36})/disk-")
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):  # it has ended meanwhile
+            may_be_qemu = f"\nUid:\t{uid}\t" in (process / "status").read_text(errors="replace")
+            if may_be_qemu and servers.intersection(disk.findall((process / "cmdline").read_bytes())):
+                os.kill(int(process.name), signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), sys.argv[2], int(sys.argv[3]))

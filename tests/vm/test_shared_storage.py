@@ -1,0 +1,150 @@
+"""Three hosts with one shared storage, which fence themselves and permit post-copy. The guest that counts
+(test_live_migration.py) opts into automatic evacuation; the tests go on with it, in this order."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import libvirt
+import pytest
+
+from nova0.host.virt.libvirt.tap_grip import process_of
+from tests.operations import checker
+from tests.operations.cases import LIVE
+from tests.operations.client import until
+from tests.vm.test_live_migration import counting
+from tests.vm.test_three_hosts import Lab
+
+pytestmark = [pytest.mark.root, pytest.mark.slow]
+SELF_FENCE_S = 15
+USERFAULTFD = Path("/proc/sys/vm/unprivileged_userfaultfd")
+
+
+@pytest.fixture(scope="module")
+def real(switch, capability_cache, tiny_image):
+    """SHARED_STORAGE in the environment names a mounted network file system to try instead of a plain folder."""
+    shared, before = Path(tempfile.mkdtemp(dir=os.environ.get("SHARED_STORAGE", "/tmp"))), USERFAULTFD.read_text()
+    shared.chmod(0o711)
+    lab = Lab(switch, capability_cache, tiny_image.manifest.parent)
+    lab.options = {
+        "NOVA0_SHARED_STORAGE_PATH": str(shared),
+        "NOVA0_SELF_FENCE_S": str(SELF_FENCE_S),
+        "NOVA0_LIBVIRT__LIVE_MIGRATION_PERMIT_POST_COPY": "true",
+    }
+    try:
+        USERFAULTFD.write_text("1")
+        yield from counting(lab, metadata={"HA_Enabled": "True"})
+        assert list(shared.glob("*/*")) == [], "hosts that leave take their disks along"
+        watched = (f"{host.state_dir}/instances-records/lease" for host in lab.hosts.values())
+        until(lambda files=tuple(watched): not any(map(runs_with, files)), "their watchdogs end")
+    finally:
+        USERFAULTFD.write_text(before)
+        shutil.rmtree(shared)
+
+
+def runs_with(word):
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):
+            if word.encode() in path.read_bytes():
+                return True
+    return False
+
+
+def is_promised(real):
+    until(lambda: real.server in str(real.sql("SELECT self_fence FROM host WHERE host = ?", real.place())), pause_s=0.2)
+
+
+def runs_by_post_copy(real, host):
+    with real.libvirt(host) as connection:
+        state = connection.lookupByUUIDString(real.server).state()[:2]
+    return state == [libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_POSTCOPY]
+
+
+@pytest.mark.covers("S217", "S163")
+def test_it_migrates_without_its_disk(real):
+    before = real.ssh("head -c 4000000 /dev/urandom > /root/noise; sync; md5sum /root/noise")
+    inode = real.disk("lab2", real.server).stat().st_ino
+    real.do(real.server, "os-migrateLive", {"host": "lab3", "block_migration": False})
+    real.is_sound_on("lab3")
+    assert real.disk("lab3", real.server).stat().st_ino == inode
+    assert real.ssh("sync; echo 3 > /proc/sys/vm/drop_caches; md5sum /root/noise") == before
+
+
+@pytest.mark.parametrize("block", ["auto", pytest.param(True, marks=pytest.mark.long)])
+def test_forced_it_runs_at_its_target_before_its_memory_is_there(real, block):
+    target = real.other()
+    with real.slowly():
+        real.begin(block_migration=block)
+        real.nova0("migrate", "one", "--force-complete")
+        until(lambda: runs_by_post_copy(real, target), "it runs there", 200, 0.1)
+        assert real.running() == [target]
+    real.is_sound_on(target)
+
+
+def test_a_host_that_is_cut_off_fences_itself_though_its_agent_is_dead_and_the_guest_goes_on_elsewhere(real):
+    host = real.place()
+    real.ssh("echo precious > /root/data; sync")
+    is_promised(real)
+    qemu = process_of(real.server, real.disk(host, real.server).stat().st_uid)
+    with real.cut_off(host):
+        began = time.monotonic()
+        real.lab.kill_agents(host)
+        until(lambda: not os.path.exists(f"/proc/{qemu}"), "its power is cut", 2 * SELF_FENCE_S, 0.05)
+        off_s = time.monotonic() - began
+        assert real.sql("SELECT 1 FROM migration WHERE migration_type = 'evacuation'") == []
+        ended = lambda: real.sql("SELECT state, error FROM operation WHERE kind = 'evacuate' AND finished_at > 0")  # noqa: E731
+        log = real.controller_dir / "log/controller.log"
+        said = lambda: re.findall(".*automatic evacuation.*", log.read_text())  # noqa: E731
+        assert until(ended, said, 4 * SELF_FENCE_S, 0.2) == [("done", None)] and real.place() != host
+        print(f"\noff after {off_s:.1f} s, running elsewhere after {time.monotonic() - began:.1f} s")
+        assert real.ssh("cat /root/data") == "precious"
+    real.lab.nova0(host, "up", "--daemon")
+    checker.settle(real)
+    assert real.guests(host) == {} and real.ssh("cat /root/data") == "precious"
+
+
+@pytest.mark.long
+def test_a_controller_that_is_cut_off_evacuates_nothing_and_no_guest_stops(real):
+    if real.place() == "lab1":
+        real.do(real.server, "os-migrateLive", LIVE | {"host": "lab2"})
+    host, boot = real.place(), real.ssh("cat /proc/sys/kernel/random/boot_id")
+    is_promised(real)
+    with real.cut_off("lab1"):
+        time.sleep(3 * SELF_FENCE_S + 10)
+    assert (real.ssh("cat /proc/sys/kernel/random/boot_id"), real.rested(real.server)["status"]) == (boot, "ACTIVE")
+    assert real.place() == host
+
+
+@pytest.mark.long
+def test_with_every_host_cut_off_it_is_off_and_boots_again_where_it_was(real):
+    host = real.place()
+    with real.cut_off("lab2"), real.cut_off("lab3"):
+        until(lambda: not real.running(), "its power is cut", 2 * SELF_FENCE_S, 0.2)
+        assert "evacuated automatically" in real.lab.refusal(host, "start", "one")
+        time.sleep(SELF_FENCE_S + 15)
+        assert real.place() == host, "the two may have heard each other"
+    assert real.ssh("cat /root/data") == "precious"
+    checker.settle(real)
+    assert (real.show(real.server)["status"], real.running()) == ("ACTIVE", [host])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("victim", ["source", "target"])
+def test_a_post_copy_that_breaks_loses_the_memory_and_keeps_the_disk(real, victim):
+    source, target, boot = real.place(), real.other(), real.ssh("sync; cat /proc/sys/kernel/random/boot_id")
+    with real.slowly():
+        asked = real.begin()
+        real.nova0("migrate", "one", "--force-complete")
+        until(lambda: runs_by_post_copy(real, target), "it runs there", pause_s=0.1)
+        os.kill(real.lab.pid(source if victim == "source" else target), signal.SIGKILL)
+    assert (real.rested(real.server)["status"], real.place()) == ("ACTIVE", target)
+    assert "its memory was lost in post-copy" in real.outcome(asked)[1]
+    assert real.ssh("cat /root/data") == "precious" and real.ssh("cat /proc/sys/kernel/random/boot_id") != boot
+    checker.settle(real)
