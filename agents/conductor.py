@@ -70,8 +70,8 @@ class ConductorAgent(ConductorAPI):
             self.controller.scheduler.reported(host)
 
     def renew_lease(self, promise: SelfFence) -> tuple[str, ...]:
-        host = self._host()
-        return self.store.write(lambda: auto_evacuation.renew_lease(host, promise, self.store.clock.now()))
+        host, alive = self._host(), self.controller.liveness.alive()
+        return self.store.write(lambda: auto_evacuation.renew_lease(host, promise, self.store.clock.now(), alive))
 
     def instance(self, uuid: str) -> Instance:
         host = self._host()

@@ -158,6 +158,7 @@ class MigrationProgress(msgspec.Struct, frozen=True, kw_only=True):
     disk_total: Size = 0
     disk_processed: Size = 0
     disk_remaining: Size = 0
+    by_post_copy: bool = False  # it was switched, and can't be aborted
     ended: bool = False
     error: Line = ""  # why it ended early
     cut: bool = False  # that was a broken stream, or a restart of the source's agent

@@ -15,7 +15,7 @@ from nova0.controller.operations import evacuate
 from nova0.host.compute import self_fence
 from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.operations import by_person
-from nova0.objects.errors import StartRefused
+from nova0.objects.errors import NoValidHost, StartRefused
 from tests.operations import checker
 from tests.operations.client import HOST, until
 from tests.operations.world import CONTROLLER, HOSTS
@@ -128,6 +128,7 @@ def test_one_that_was_not_evacuated_boots_again_when_the_controller_answers_and_
     world.crash("lab1", returns=True)
     passes(LEASE_S)
     assert (runs_on(world, ours), evacuations(world, ours)) == ([], [])
+    assert world.machines["lab1"].guests.lease.has_ended_for(ours), "its majority is back too late"
     world.heal()
     until(lambda: runs_on(world, ours) == ["lab1"])
     checker.settle(world)
@@ -154,6 +155,59 @@ def test_a_host_that_is_back_when_its_evacuation_has_just_begun_starts_nothing(w
     isolate(world, "lab1")
     passes(3 * LEASE_S)
     assert refused == [[]] and evacuations(world, ours) == ["done"]
+
+
+def test_one_that_is_back_during_an_evacuation_that_fails_boots_again(world, servers, passes, monkeypatch):
+    def back_and_no_room(operation):
+        world.heal()
+        until(lambda: not world.machines["lab1"].guests.lease.cut and world.machines["lab1"].guests.lease.left_s() > 0)
+        raise NoValidHost("No valid host was found.")
+
+    monkeypatch.setattr(evacuate.Evacuate, "schedule", back_and_no_room)
+    isolate(world, "lab1")
+    passes(3 * LEASE_S)
+    checker.settle(world)
+    assert (evacuations(world, servers[0]), runs_on(world, servers[0])) == (["failed"], ["lab1"])
+
+
+def test_an_agent_that_dies_with_its_new_lease_still_knows_what_to_start(world, servers, passes):
+    isolate(world, "lab1", "lab2")
+    passes(LEASE_S + 5)
+    world.machines["lab1"].adoption.close()
+    world.heal()
+    until(lambda: world.machines["lab1"].guests.lease.left_s() > 0)
+    world.crash("lab1", returns=True)
+    until(lambda: runs_on(world, servers[0]) == ["lab1"])
+
+
+def test_a_rescued_server_keeps_its_power_and_a_dead_host_has_no_vote(world, servers, passes):
+    rescued = world.boot(host="lab1", **OPTS_IN)
+    world.do(rescued, "rescue")
+    world.kill("lab3")
+    until(lambda: "lab3" not in world.sql("SELECT self_fence FROM host WHERE host = 'lab1'")[0][0])
+    isolate(world, "lab1")
+    passes(3 * LEASE_S)
+    assert (runs_on(world, rescued), runs_on(world, servers[0])) == (["lab1"], ["lab2"])
+
+
+def test_a_host_that_the_controller_has_never_heard_is_not_switched_off(world, passes, switch):
+    world.boot(host="lab1", **OPTS_IN)
+    world.kill("lab1")
+    world.crash(CONTROLLER, returns=True)
+    passes(90)
+    assert (switch / "calls").read_text() == "" and "stopped in order" in world.conductor.evacuate_dead_hosts()
+
+
+@pytest.mark.parametrize("why", ["it is suspended", "no host takes it"])
+def test_a_host_is_not_switched_off_for_a_server_that_could_not_go(world, passes, switch, why):
+    server = world.boot(host="lab1", **OPTS_IN)
+    if why == "it is suspended":
+        world.do(server, "suspend")
+    else:
+        world.only("lab1")
+    world.cut.add("lab1")
+    passes(90)
+    assert (switch / "calls").read_text() == ""
 
 
 def test_a_full_disk_ends_no_lease_and_what_can_not_be_written_is_not_promised(world, servers, passes):

@@ -21,7 +21,9 @@ ROOT = Path(__file__).parents[2]
 # (file, function) -> why it may write by itself. Everything else goes through nova0.atomic_file.
 ALLOWED = {
     ("nova0/cli/operations/importing.py", "copied"): "a copy that goes when it is uploaded",
-    ("nova0/host/operations/disks.py", "move"): "renames a whole disk, and syncs file and folder itself",
+    ("nova0/host/virt/libvirt/domain/disk_files.py", "_copy_whole"): "a folder aside, for what qemu-img writes",
+    ("nova0/host/virt/qemu_watchdog.py", "_lock_of"): "a lock: holds nothing",
+    ("nova0/host/virt/qemu_watchdog.py", "main"): "a setting of the kernel's",
     ("nova0/mesh/trust/keys.py", "only_one"): "a lock: holds nothing",
     ("nova0/mesh/trust/tokens.py", "TokenStore._open"): "a lock: holds nothing",
     ("nova0/mesh/trust/identity.py", "_writing"): "a lock: holds nothing",

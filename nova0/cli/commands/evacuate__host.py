@@ -1,6 +1,6 @@
 """Make the servers of a dead host again on others, with their names and addresses.
 
-A disk on shared storage is kept. Any other is made anew of its image, and what was on it is lost, also if the host
+A disk on shared storage is kept. Any other is made again of its image, and what was on it is lost, also if the host
 comes back: if that may be mended, wait instead. Switch it off and `nova0 fence` it first. For an administrator.
 
 Example:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from typing import Any
 
 import gevent
@@ -32,12 +33,13 @@ log = logging.getLogger(__name__)
 RETRY_S = (60.0, 3600.0)  # first and longest pause before a fencing or an evacuation is tried again
 
 
-def renew_lease(host: str, promise: SelfFence, now: float) -> tuple[str, ...]:
-    """In a transaction: see ConductorAPI.renew_lease. `now`: by the steady clock."""
+def renew_lease(host: str, promise: SelfFence, now: float, alive: set[str]) -> tuple[str, ...]:
+    """In a transaction: see ConductorAPI.renew_lease. `now`: by the steady clock. A dead host is no voter: it would
+    count against every majority, and against every evacuation."""
     if not HostRow.change({"host": host}, self_fence=msgspec.to_builtins(promise), lease_renewed_at=now):
         raise ControllerUnavailable(f"{host} has not reported yet")
-    others = HostRow.select(HostRow.host).where(HostRow.host != host, ~HostRow.forced_down)
-    return tuple(row.host for row in others.order_by(HostRow.id).limit(MOST_VOTERS))
+    others = HostRow.select(HostRow.host).where(HostRow.host != host, ~HostRow.forced_down).order_by(HostRow.id)
+    return tuple(islice((row.host for row in others if row.host in alive), MOST_VOTERS))
 
 
 @dataclass
@@ -59,11 +61,12 @@ class _Outage:
 
 
 class AutoEvacuation:
-    """Nothing of it need outlive the process: all waits begin anew, and a host that is off is switched off again."""
+    """Nothing of it need outlive the process: all waits begin again, and a host that is off is switched off again."""
 
     def __init__(self, context: OperationContext) -> None:
         self._context, self._started = context, clock.ticks()
         self._outages: dict[str, _Outage] = {}
+        self._seen_up: set[str] = set()  # since this process began
         self._working = Group()
         context.bus.on_member(self._member_changed)
 
@@ -74,27 +77,32 @@ class AutoEvacuation:
         """See to each silent host with shared storage, in the background. Returns how they stand, for people."""
         alive = self._context.liveness.alive()
 
-        def storages() -> dict[str, Any]:
-            known: Any = HostRow.select(HostRow.host)
-            return (
-                host_records.reported("shared_storage") if any(host not in alive for (host,) in known.tuples()) else {}
-            )
+        self._seen_up |= alive
 
-        shared = self._context.store.read(storages)
+        def storages() -> tuple[dict[str, Any], set[str]]:
+            """Of each host; and the hosts that take servers."""
+            known: Any = HostRow.select(HostRow.host, HostRow.disabled, HostRow.forced_down)
+            takes = {host: not (disabled or fenced) for host, disabled, fenced in known.tuples()}
+            if takes.keys() <= alive:
+                return {}, set()
+            return host_records.reported("shared_storage"), {host for host in alive if takes.get(host)}
+
+        shared, takers = self._context.store.read(storages)
         silent = [host for host, storage in shared.items() if storage and host not in alive]
         self._outages = {host: self._outages.get(host) or _Outage(clock.ticks()) for host in silent}
         for host, outage in self._outages.items():
             if not outage.is_seen_to:
                 outage.is_seen_to = True
-                self._working.spawn(self._see_to, host, outage, {shared.get(other) for other in alive})
+                self._working.spawn(self._see_to, host, outage, {shared.get(other) for other in takers})
         return "; ".join(f"{host}: {one.state}" for host, one in self._outages.items() if one.state) or "none"
 
     def _member_changed(self, member: Member, before: Status) -> None:
         if ComputeAPI.topic in member.topics and member.status is Status.UP:
             self._outages.pop(member.host, None)
+            self._seen_up.add(member.host)
 
     def _see_to(self, host: str, outage: _Outage, reachable: set[Any]) -> None:
-        """`reachable`: the storages of hosts that are alive. A controller that is cut off itself has none."""
+        """`reachable`: the storages of hosts that take servers. A controller that is cut off itself has none."""
         try:
             row, servers = self._context.store.read(partial(_opting_in, host))
             servers = [server for server in servers if storage_of(server.shown_spec.disk) in reachable]
@@ -130,6 +138,8 @@ class AutoEvacuation:
             return "there is no fence_command, and it is not known to have fenced itself"
         if host == context.bus.host or row.disabled or context.liveness.status_of(host).status == Status.LEFT:
             return "it is not switched off, for it is disabled, was stopped in order, or has the controller"
+        if host not in self._seen_up:
+            return "it is not switched off, for it may have been stopped in order while the controller was away"
         if clock.ticks() - outage.began < CONF.fence_after_s:
             return f"it is switched off after {CONF.fence_after_s:g} s"
         if not outage.is_due("") or self._outages.get(host) is not outage:
@@ -168,15 +178,17 @@ class AutoEvacuation:
     def _begin(self, seen: HostRow, uuid: str, outage: _Outage) -> None:
         """In a transaction; not if the host was heard since it was `seen`."""
         row, server = HostRow.known("host", seen.host), InstanceRow.known("uuid", uuid)
-        heard = row.lease_renewed_at != seen.lease_renewed_at or self._outages.get(row.host) is not outage
-        if server.host == row.host and not heard:
+        is_back = row.lease_renewed_at != seen.lease_renewed_at or self._outages.get(row.host) is not outage
+        if server.host == row.host and not is_back:
             body = {"force": False, "stopped": False, "self_fenced": not outage.is_off}
             server_actions.begin_task("evacuate", evacuate.AUTOMATIC, uuid, server_actions.system_context(server), body)
 
 
 def _opting_in(host: str) -> tuple[HostRow | None, list[InstanceRow]]:
-    """In a transaction: the host, and those of its servers whose disk outlives it."""
+    """In a transaction: the host, and those of its servers that can be evacuated with their disks."""
     row = HostRow.one("host", host)
     by_default = bool(row and row.state.get("auto_evacuate"))
-    servers = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null())
-    return row, [one for one in servers if storage_of(one.shown_spec.disk) and opts_in(one.metadata or {}, by_default)]
+    movable = InstanceRow.vm_state.in_(evacuate.AUTOMATIC.allowed.vm_states) & InstanceRow.launched_at.is_null(False)
+    servers = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null(), movable)
+    asking = (one for one in servers if storage_of(one.shown_spec.disk) and opts_in(one.metadata or {}, by_default))
+    return row, [one for one in asking if not server_actions.held_state(one)]

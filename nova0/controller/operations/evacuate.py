@@ -1,5 +1,5 @@
 """Evacuate: a server of a fenced host is made again on another. Id, ports and addresses stay, and so does a disk on
-shared storage; any other is made anew of its image. The old host removes its guest when it returns. Decision 39."""
+shared storage; any other is made again of its image. The old host removes its guest when it returns. Decision 39."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ class Evacuate(Move):
         for part in image.parts() if image else ():
             if not (links and part is image) and catalogue.ref(part.id) is None:
                 raise BadRequest(f"Image {part.id} is gone, and the server would be made of it.")
-        anew = {
+        new_password = {
             "columns": {"encrypted_password": None},
             "secret": {"password": body.get("adminPass") or create.new_password()},
         }
@@ -105,7 +105,7 @@ class Evacuate(Move):
             "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body["stopped"],
             "links": links,
             "self_fenced": bool(body.get("self_fenced")),
-            **({} if links else anew),
+            **({} if links else new_password),
         }
 
     @classmethod
@@ -160,6 +160,8 @@ class Evacuate(Move):
         return super().start()
 
     def give_back(self, row: InstanceRow) -> None:
+        if self.data.get("self_fenced"):  # its host may have come back meanwhile, and was refused the start
+            self.data["restart"] = self.data.get("ran")
         start_permission.take_back_ahead(self.uuid)
         super().give_back(row)
 

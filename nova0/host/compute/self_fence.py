@@ -136,6 +136,8 @@ class SelfFencing:
         self._voters = tuple(voter for voter in voters if voter != self._guests.host)
         had_ended = lease.left_s() <= 0
         self._note_cuts()
+        with suppress(OSError):  # then another process would leave them stopped
+            lease.hold_to(lease.promises)
         lease.renew(asked_at)
         self._notes_cuts = True
         if had_ended:

@@ -26,7 +26,7 @@ from nova0 import atomic_file
 from nova0.config import declare
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
-from nova0.native import offload
+from nova0.native import Aside
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
@@ -36,6 +36,7 @@ T = TypeVar("T")
 ID_FILE = "storage-id"  # at its top, and among this host's records
 ANSWER_S = 5.0  # a file server that is away holds every call for as long
 _ID = re.compile(r"[0-9a-f]{12}")
+offload = Aside(4).offload  # threads that hang there are not those that write records
 
 declare(
     [
@@ -76,8 +77,9 @@ class SharedStorage:
         """Its bytes: all, and the free ones. One thread at most ever waits for it here."""
         if self._look is None or self._look.dead:
             self._look = gevent.spawn(wrap_errors((OSError, DriverError), offload), self._measure)
-        self._look.join(ANSWER_S)
-        found = self._look.get() if self._look.dead else "it does not answer"
+        look = self._look  # another caller may begin the next before this one wakes
+        look.join(ANSWER_S)
+        found = look.get() if look.dead else "it does not answer"
         if not isinstance(found, tuple):
             self._failure = f"its shared storage {self._path}: {getattr(found, 'message', found)}"
             raise DriverError(f"{self._host}: {self._failure}: mount it, or see to its server")

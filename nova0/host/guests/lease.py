@@ -36,7 +36,7 @@ declare(
 
 
 def is_evacuated_automatically(instance: Instance) -> bool:
-    return bool(storage_of(instance.disk)) and opts_in(instance.metadata, CONF.auto_evacuate)
+    return bool(storage_of(instance.disk)) and not instance.rescue and opts_in(instance.metadata, CONF.auto_evacuate)
 
 
 class Kept(msgspec.Struct):
@@ -44,10 +44,12 @@ class Kept(msgspec.Struct):
 
     boot: str
     promises: list[SelfFence]
+    cut: set[str] = set()
 
 
 class Lease:
-    """`cut`: guests that lost their power when it ended, and are to run again if the controller permits."""
+    """`cut`: guests that lost their power when it ended, and are to run again if the controller permits.
+    `is_of_this_boot`: as it was found."""
 
     def __init__(self, host: str, records: Path) -> None:
         self._host, self.path = host, records / FILE
@@ -56,6 +58,7 @@ class Lease:
         self.cut: set[str] = set()
         self.is_of_this_boot = True
         self._until = 0.0
+        self._kept: Kept | None = None
 
     def open(self) -> None:
         """One that can't be read is none: the watchdog keeps to what it read before."""
@@ -63,11 +66,12 @@ class Lease:
             kept = msgspec.json.decode(self.path.read_bytes(), type=Kept)
             self.is_of_this_boot = kept.boot == clock.boot_id()
             self._until = self.path.stat().st_mtime if self.is_of_this_boot else 0.0
-            self._take(kept.promises)
+            self.cut = set(kept.cut) if self.is_of_this_boot else set()
+            self._take(kept)
         except FileNotFoundError:
             return
         except (OSError, msgspec.DecodeError) as error:
-            LOG.error("%s: %s cannot be read (%s): it is made anew", self._host, self.path, error)
+            LOG.error("%s: %s cannot be read (%s): it is made again", self._host, self.path, error)
 
     def left_s(self) -> float:
         return self._until - clock.ticks()
@@ -84,16 +88,16 @@ class Lease:
             )
 
     def hold_to(self, promises: list[SelfFence]) -> None:
-        """On disk when this returns; none: no file. Raises OSError."""
-        if promises == self.promises and self.is_of_this_boot:
+        """On disk when this returns, with `cut`; none: no file. Raises OSError."""
+        kept = Kept(clock.boot_id(), promises, set(self.cut))
+        if kept == self._kept:
             return
         if promises:
             self._until = min(self._until, clock.ticks() + min(one.seconds for one in promises))
-            offload(self._write, msgspec.json.encode(Kept(clock.boot_id(), promises)))
+            offload(self._write, msgspec.json.encode(kept))
         else:
             self.path.unlink(missing_ok=True)
-        self._take(promises)
-        self.is_of_this_boot = True
+        self._take(kept)
 
     def renew(self, asked_at: float) -> None:
         """`asked_at`: ticks from before the question. Raises OSError."""
@@ -101,8 +105,9 @@ class Lease:
         os.utime(self.path, (until, until))
         self._until = until
 
-    def _take(self, promises: list[SelfFence]) -> None:
-        self.promises, self.servers = promises, {uuid for one in promises for uuid in one.servers}
+    def _take(self, kept: Kept) -> None:
+        self._kept, self.promises = kept, kept.promises
+        self.servers = {uuid for one in kept.promises for uuid in one.servers}
 
     def _write(self, body: bytes) -> None:
         with atomic_file.writing(self.path) as file:

@@ -96,7 +96,7 @@ def link(guests: Guests, instance: Instance, host: str, disk: str) -> None:
         remember(guests, instance)
         if not own.exists():
             guests.shared.link(host, disk_name(disk), own, guests.driver.owner())
-        guests.driver.grow_disk(own, 0)  # which looks into it
+        guests.driver.check_shared_disk(own)
 
 
 def unlink(guests: Guests, uuid: str, host: str, disk: str) -> None:

@@ -160,6 +160,7 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
         if progress.memory_total or progress.disk_total:  # else its hypervisor is between two phases
             outgoing.progress = progress
         if forced and mode.post_copy:
+            outgoing.progress = replace(outgoing.progress, by_post_copy=True)
             return  # there is no way back
         guests.check(uuid, outgoing.generation)
         gib = max(gib, (progress.memory_total + progress.disk_total) / GIB)

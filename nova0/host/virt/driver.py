@@ -185,6 +185,11 @@ class Driver(ABC):
         """Check a copy that any host exported, and grow it to that size (0: as it is)."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot take in a server's disk")
 
+    def check_shared_disk(self, disk: Path) -> None:
+        """One that another host has made, and may be writing to. Raises ImageUnusable, OSError."""
+        if not self.simulated:
+            raise NotSupported(f"{self.host}: the {self.name} driver cannot take over a disk on shared storage")
+
     def live_migration(self) -> LiveMigration:
         raise NotSupported(f"{self.host}: the {self.name} driver cannot migrate a server while it runs")
 

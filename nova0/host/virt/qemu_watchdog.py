@@ -10,7 +10,6 @@ import contextlib
 import fcntl
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -71,11 +70,11 @@ def main(lease: Path, host: str, uid: int) -> None:
 
 def _kill(servers: set[bytes], host: str, uid: int) -> None:
     """Each is known by its disk in this host's folder of the shared storage: several hosts may be on one machine."""
-    disk = re.compile(re.escape(f"/{host}/".encode()) + rb"([0-9a-f-]{36})/disk-")
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended meanwhile
             may_be_qemu = f"\nUid:\t{uid}\t" in (process / "status").read_text(errors="replace")
-            if may_be_qemu and servers.intersection(disk.findall((process / "cmdline").read_bytes())):
+            after = (process / "cmdline").read_bytes().split(f"/{host}/".encode())[1:] if may_be_qemu else []
+            if any(path[:36] in servers and path[36:].startswith(b"/disk-") for path in after):
                 os.kill(int(process.name), signal.SIGKILL)
 
 

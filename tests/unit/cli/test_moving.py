@@ -95,3 +95,21 @@ def test_doctor_names_the_odd_box_and_what_leaving_it_out_would_gain():
         "old: without it new servers everywhere would have aes, avx2",
         "slow: qemu x86_64, unlike most",
     ]
+
+
+@pytest.mark.slow
+def test_nobody_is_asked_before_an_evacuation_that_loses_nothing_and_doctor_misses_the_fencing(box, tmp_path):
+    one, two = box("one"), box("two")
+    (tmp_path / "shared").mkdir()
+    options = {"NOVA0_SHARED_STORAGE_PATH": str(tmp_path / "shared"), "NOVA0_AUTO_EVACUATE": "true"}
+    one.up(**options)
+    token = one.json("token", "--host", "two")["token"]
+    two.run("join", "-", "--fake", "--daemon", "--host", "two", typed=token, **options)
+    one.wait(lambda: "two" in one.run("undrain", "two", code=None).stdout)
+    one.run("launch", "tiny", "web", "--host", "two", **ADMIN)
+    two.run("down")
+    two.run("up", "--daemon", **options)  # it reports at its start
+    one.wait(lambda: "two: servers there opt into" in " ".join(one.run("doctor", code=None).stdout.split()))
+    two.run("down")
+    one.wait(lambda: one.run("fence", "two", code=None).returncode == 0)
+    assert one.run("evacuate-host", "two").stdout == "web is on one\n"

@@ -48,7 +48,8 @@ def abort(request: Request, server_id: str, migration_id: str) -> None:
         for operation in server_actions.unfinished(migration.instance_uuid):
             if operation.data.get("migration") != migration.uuid:
                 continue
-            if operation.data.get("post_copy") and migration.wish == MigrationWish.FORCE_COMPLETE:
+            forced = migration.wish == MigrationWish.FORCE_COMPLETE or (migration.progress or {}).get("by_post_copy")
+            if forced and operation.data.get("post_copy"):
                 raise Conflict(f"Migration {migration_id} is past its point of no return: it goes on by post-copy.")
             if not operation.past_return:
                 cancellation.cancel(operation.uuid, "it was aborted")

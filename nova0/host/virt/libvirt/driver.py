@@ -249,6 +249,10 @@ class LibvirtDriver(Driver):
         with self._errors_of("taking in a disk"):
             copies.grow(copy, size_gb, self._owner)
 
+    def check_shared_disk(self, disk: Path) -> None:
+        with self._errors_of("taking over a disk"):
+            disk_files.check_header(disk)
+
     def live_migration(self) -> PeerToPeer:
         return PeerToPeer(self)
 

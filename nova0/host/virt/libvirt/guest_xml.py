@@ -211,6 +211,7 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
         root = _add_disk(devices, disks.root(instance), "qcow2", "disk", "virtio")
         if disks.shared:  # another host goes on with it, and may have written its header
             root[0].set("cache", "none")
+            ET.SubElement(root[1], "seclabel", model="dac", relabel="no")  # it would be root's when the guest ends
             ET.SubElement(root, "backingStore")
     if disks.config_drive is not None:
         _add_disk(devices, disks.config_drive, "raw", "cdrom", cdrom_bus)

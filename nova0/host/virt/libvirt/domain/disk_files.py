@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import os
+import struct
 import tempfile
 from pathlib import Path
 
 from nova0 import atomic_file
-from nova0.host.disk import copies, overlay
+from nova0.host.disk import copies, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.libvirt import guest_xml
 from nova0.native import offload
-from nova0.objects.errors import DriverError
+from nova0.objects.errors import DriverError, ImageUnusable
 from nova0.objects.instance import Instance
+
+_HEADER = struct.Struct(">8sQ56xQ")  # magic and version, where the backing file's name is, incompatible features
+_DATA_FILE = 1 << 2
 
 
 def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
@@ -34,6 +39,16 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
         if path and path.exists():
             owner.file(path)
     owner.file(disks.directory / guest_xml.CONSOLE_LOG)
+
+
+def check_header(disk: Path) -> None:
+    """Raises ImageUnusable unless it is a qcow2 that names no other file. Its tables are not looked at: they change
+    while its guest runs."""
+    with ownership.opened(disk, 0) as descriptor:
+        head = offload(os.pread, descriptor, _HEADER.size, 0).ljust(_HEADER.size, b"\0")
+    magic, backing_file, features = _HEADER.unpack(head)
+    if magic != b"QFI\xfb\0\0\0\3" or backing_file or features & _DATA_FILE:
+        raise ImageUnusable(f"{disk} is no qcow2 that stands alone: see who has changed it")
 
 
 def _copy_whole(local: Path, base: Path | None, shared: Path, owner: Owner) -> None:

@@ -322,7 +322,8 @@ def _start_post_copy(domain: Any) -> bool:
         return False
     with suppress(libvirt.libvirtError):  # it has just ended
         domain.migrateStartPostCopy()
-    return True
+        return True
+    return False
 
 
 def _has_switched(domain: Any) -> bool:
