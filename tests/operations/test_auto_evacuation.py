@@ -190,7 +190,7 @@ def test_a_rescued_server_keeps_its_power_and_a_dead_host_has_no_vote(world, ser
     assert (runs_on(world, rescued), runs_on(world, servers[0])) == (["lab1"], ["lab2"])
 
 
-def test_a_host_that_the_controller_has_never_heard_is_not_switched_off(world, passes, switch):
+def test_a_host_that_the_controller_has_never_seen_is_not_switched_off(world, passes, switch):
     world.boot(host="lab1", **OPTS_IN)
     world.kill("lab1")
     world.crash(CONTROLLER, returns=True)

@@ -28,24 +28,40 @@ USERFAULTFD = Path("/proc/sys/vm/unprivileged_userfaultfd")
 
 
 @pytest.fixture(scope="module")
-def real(switch, capability_cache, tiny_image):
+def userfaultfd():
+    """Whether QEMU's user may have it, as post-copy needs. The machine's setting is put back."""
+    if not os.access(USERFAULTFD, os.W_OK):
+        yield False
+        return
+    before = USERFAULTFD.read_text()
+    USERFAULTFD.write_text("1")
+    yield True
+    USERFAULTFD.write_text(before)
+
+
+@pytest.fixture
+def post_copy(userfaultfd):
+    if not userfaultfd:
+        pytest.skip(f"{USERFAULTFD} can't be set here")
+
+
+@pytest.fixture(scope="module")
+def real(userfaultfd, switch, capability_cache, tiny_image):
     """SHARED_STORAGE in the environment names a mounted network file system to try instead of a plain folder."""
-    shared, before = Path(tempfile.mkdtemp(dir=os.environ.get("SHARED_STORAGE", "/tmp"))), USERFAULTFD.read_text()
+    shared = Path(tempfile.mkdtemp(dir=os.environ.get("SHARED_STORAGE", "/tmp")))
     shared.chmod(0o711)
     lab = Lab(switch, capability_cache, tiny_image.manifest.parent)
     lab.options = {
         "NOVA0_SHARED_STORAGE_PATH": str(shared),
         "NOVA0_SELF_FENCE_S": str(SELF_FENCE_S),
-        "NOVA0_LIBVIRT__LIVE_MIGRATION_PERMIT_POST_COPY": "true",
+        "NOVA0_LIBVIRT__LIVE_MIGRATION_PERMIT_POST_COPY": str(userfaultfd),
     }
     try:
-        USERFAULTFD.write_text("1")
         yield from counting(lab, metadata={"HA_Enabled": "True"})
         assert list(shared.glob("*/*")) == [], "hosts that leave take their disks along"
         watched = (f"{host.state_dir}/instances-records/lease" for host in lab.hosts.values())
         until(lambda files=tuple(watched): not any(map(runs_with, files)), "their watchdogs end")
     finally:
-        USERFAULTFD.write_text(before)
         shutil.rmtree(shared)
 
 
@@ -70,6 +86,8 @@ def runs_by_post_copy(real, host):
 @pytest.mark.covers("S217", "S163")
 def test_it_migrates_without_its_disk(real):
     before = real.ssh("head -c 4000000 /dev/urandom > /root/noise; sync; md5sum /root/noise")
+    grow = "for n in $(seq 300); do dd if=/dev/zero bs=256k count=1 >> /root/grows; sync; usleep 50000; done"
+    real.ssh(f"setsid sh -c '{grow}' > /dev/null 2>&1 < /dev/null & :")
     inode = real.disk("lab2", real.server).stat().st_ino
     real.do(real.server, "os-migrateLive", {"host": "lab3", "block_migration": False})
     real.is_sound_on("lab3")
@@ -78,7 +96,7 @@ def test_it_migrates_without_its_disk(real):
 
 
 @pytest.mark.parametrize("block", ["auto", pytest.param(True, marks=pytest.mark.long)])
-def test_forced_it_runs_at_its_target_before_its_memory_is_there(real, block):
+def test_forced_it_runs_at_its_target_before_its_memory_is_there(real, post_copy, block):
     target = real.other()
     with real.slowly():
         real.begin(block_migration=block)
@@ -137,7 +155,7 @@ def test_with_every_host_cut_off_it_is_off_and_boots_again_where_it_was(real):
 
 @pytest.mark.long
 @pytest.mark.parametrize("victim", ["source", "target"])
-def test_a_post_copy_that_breaks_loses_the_memory_and_keeps_the_disk(real, victim):
+def test_a_post_copy_that_breaks_loses_the_memory_and_keeps_the_disk(real, post_copy, victim):
     source, target, boot = real.place(), real.other(), real.ssh("sync; cat /proc/sys/kernel/random/boot_id")
     with real.slowly():
         asked = real.begin()
@@ -147,4 +165,24 @@ def test_a_post_copy_that_breaks_loses_the_memory_and_keeps_the_disk(real, victi
     assert (real.rested(real.server)["status"], real.place()) == ("ACTIVE", target)
     assert "its memory was lost in post-copy" in real.outcome(asked)[1]
     assert real.ssh("cat /root/data") == "precious" and real.ssh("cat /proc/sys/kernel/random/boot_id") != boot
+    checker.settle(real)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1200)
+def test_its_disk_outlives_the_other_operations_there(real):
+    real.ssh("echo kept > /root/data; sync")
+    for actions in (
+        [("createImage", {"name": "copy"})],
+        [("rescue", None), ("unrescue", None)],
+        [("resize", {"flavorRef": "large"}), ("revertResize", None)],
+        [("migrate", None), ("confirmResize", None)],
+        [("shelve", None), ("unshelve", None)],
+    ):
+        for action in actions:
+            real.do(real.server, *action)
+        assert real.ssh("cat /root/data") == "kept"
+        checker.settle(real)
+    real.do(real.server, "rebuild", {"imageRef": real.image})
+    assert real.disk(real.place(), real.server).is_relative_to(real.shared) and real.ssh("ls /root") == ""
     checker.settle(real)

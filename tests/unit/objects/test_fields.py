@@ -25,7 +25,9 @@ from nova0.objects.host import (
     HeldGuest,
     HostState,
     LocalAction,
+    MigrationMode,
     MigrationProgress,
+    SelfFence,
     Trouble,
     UnassignedGuest,
 )
@@ -41,7 +43,7 @@ from nova0.rpcapi.notifications import NotificationsAPI
 RECORDS = (
     *(Flavor, HostState, Trouble, GuestInfo, UnassignedGuest, HeldGuest, ImageRef, ImageHolders, Keypair, Instance),
     *(Rule, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
-    *(Hardware, GuestCpu, MigrationProgress, LocalAction),
+    *(Hardware, GuestCpu, MigrationMode, MigrationProgress, LocalAction, SelfFence),
     *(Rescue, Diagnostics, DiskCounters, NicCounters),
 )
 SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI)
