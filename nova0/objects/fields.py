@@ -60,7 +60,7 @@ Uuid = Annotated[str, Meta(pattern=_whole(_UUID), max_length=36)]
 PathPart = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9][A-Za-z0-9._-]*\Z", max_length=128)]
 StorageId = Annotated[str, Meta(pattern=r"\A([0-9a-f]{12})?\Z")]  # of a shared storage; "": none
 # "": the first disk of a server. One on shared storage has that storage's id after a dash.
-DiskId = Annotated[str, Meta(pattern=r"\A([0-9a-f]*|[0-9a-f]+-[0-9a-f]{12})\Z", max_length=32)]
+DiskId = Annotated[str, Meta(pattern=r"\A[0-9a-f]*(-[0-9a-f]{12})?\Z", max_length=32)]
 Base64 = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9+/=]*\Z", max_length=65535)]
 # where a list in pages goes on: a network, and the port that was last, or "~" past its ports
 PageMark = Annotated[str, Meta(pattern=_whole(rf"(?:{_UUID} (?:{_UUID}|~)?)?"), max_length=73)]

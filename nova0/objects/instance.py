@@ -20,7 +20,7 @@ def storage_of(disk: str) -> str:
 def disk_on(storage: str, disk: str) -> str:
     """The id that a disk which is not made yet has on that shared storage, or with "" on a host's own."""
     own = disk.partition("-")[0]
-    return f"{own or 0}-{storage}" if storage else own
+    return f"{own}-{storage}" if storage else own
 
 
 def opts_in(metadata: dict[str, str], by_default: bool) -> bool:

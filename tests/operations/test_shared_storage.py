@@ -14,6 +14,7 @@ from tests.operations.test_crash_matrix import crash_everywhere
 from tests.operations.test_dead_hosts import evacuate
 from tests.operations.test_live_migration import TO_LAB2, fault, power, when
 from tests.operations.test_live_migration import server as server  # a fixture
+from tests.operations.world import HOSTS
 
 SHARING = ("lab1", "lab2")
 
@@ -149,8 +150,8 @@ def test_a_host_that_leaves_takes_only_its_own_names_along(world, server, tmp_pa
 @pytest.mark.slow
 @pytest.mark.once
 @pytest.mark.parametrize("way", ["forth", "back"])
-@pytest.mark.parametrize("name", ["live", "evacuate", *(pytest.param(one, marks=pytest.mark.long) for one in (
-    "boot", "rebuild", "migrate", "revert", "confirm", "rescue", "shelve", "unshelve"))])  # fmt: skip
+@pytest.mark.parametrize("name", ["live", "evacuate", "boot", *(pytest.param(one, marks=pytest.mark.long) for one in (
+    "rebuild", "migrate", "revert", "confirm", "rescue", "shelve", "unshelve"))])  # fmt: skip
 def test_no_crash_loses_a_shared_disk_or_leaves_a_name_of_it(world, option, name, way):
-    world.only(*SHARING)
+    world.only(*(HOSTS if name == "boot" else SHARING))  # a boot may be tried on three
     crash_everywhere(world, option, name, way, fails_at={"evacuate": "redefine"}.get(name))

@@ -21,6 +21,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
+from nova0.objects.instance import disk_on
 from nova0.objects.states import AT_ITS_HOST, PowerState, TaskState, VmState
 
 log = logging.getLogger(__name__)
@@ -112,7 +113,13 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
         if isinstance(row, PastInstanceRow) or row.host != host:
             if _busy(guest.uuid) or _holds_room(row, host):
                 continue
-            if isinstance(row, InstanceRow) and row.deleted_at is None and guest.disk not in ("", row.shown_spec.disk):
+            is_first = not disk_on("", guest.disk)  # as a boot leaves it that went on elsewhere
+            if (
+                isinstance(row, InstanceRow)
+                and row.deleted_at is None
+                and not is_first
+                and guest.disk != row.shown_spec.disk
+            ):
                 # A move cleans up by debts. Without one, it has moved there since the backup that this store is from.
                 unknown += [] if debts.of_server(guest.uuid) else [guest.uuid]
             else:

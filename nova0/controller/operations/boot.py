@@ -46,7 +46,7 @@ from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost
-from nova0.objects.instance import Instance
+from nova0.objects.instance import Instance, disk_on
 from nova0.objects.network import NetworkPiece
 from nova0.objects.states import PowerState, TaskState, VmState
 
@@ -338,8 +338,10 @@ class Boot(Operation):
         """In the last transaction. No comparison would remove the disk on such a host if the server moved there
         first."""
         for host in dict.fromkeys(self.data.get("not_cleaned", ())):
-            if host != (row := InstanceRow.known("uuid", self.uuid)).host:
-                debts.owe(host, "drop_disk", self.uuid, row.generation, row.spec.disk)
+            row, there = InstanceRow.known("uuid", self.uuid), HostRow.one("host", host)
+            if there is not None and host != row.host:
+                disk = disk_on(there.state.get("shared_storage", ""), row.spec.disk)
+                debts.owe(host, "drop_disk", self.uuid, row.generation, disk)
 
     def _end_in_error(self, host: str | None, message: str, details: str) -> None:
         claims.free(self.uuid)

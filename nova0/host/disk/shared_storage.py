@@ -30,7 +30,7 @@ from nova0.native import Aside
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
-from nova0.objects.instance import storage_of
+from nova0.objects.instance import disk_on, storage_of
 
 T = TypeVar("T")
 ID_FILE = "storage-id"  # at its top, and among this host's records
@@ -130,7 +130,7 @@ class SharedStorage:
     def remove(self, uuid: str) -> None:
         """All names that this host has for that server. Raises also OSError."""
         with contextlib.suppress(FileNotFoundError):
-            offload(shutil.rmtree, self.folder(uuid, f"0-{self.id}"))
+            offload(shutil.rmtree, self.folder(uuid, disk_on(self.id, "")))
 
     def servers(self) -> list[str]:
         """The uuids for which this host has a folder. Raises also OSError."""
