@@ -31,6 +31,7 @@ from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
 RETRY_S = (60.0, 3600.0)  # first and longest pause before a fencing or an evacuation is tried again
+FENCING = "fencing"
 
 
 def renew_lease(host: str, promise: SelfFence, now: float, alive: set[str]) -> tuple[str, ...]:
@@ -50,7 +51,8 @@ class _Outage:
     is_off: bool = False
     is_seen_to: bool = False
     state: str = ""  # for people
-    tries: dict[str, tuple[float, float]] = field(default_factory=dict)  # by server: when next, and the pause after
+    not_fenced: str = "it is switched off later"  # why the command failed last
+    tries: dict[str, tuple[float, float]] = field(default_factory=dict)  # by server, or FENCING: when, next pause
 
     def is_due(self, what: str) -> bool:
         return clock.ticks() >= self.tries.get(what, (0.0,))[0]
@@ -142,14 +144,15 @@ class AutoEvacuation:
             return "it is not switched off, for it may have been stopped in order while the controller was away"
         if clock.ticks() - outage.began < CONF.fence_after_s:
             return f"it is switched off after {CONF.fence_after_s:g} s"
-        if not outage.is_due("") or self._outages.get(host) is not outage:
-            return outage.state.partition(": ")[2] or "it is switched off later"
-        outage.tried("")
+        if not outage.is_due(FENCING) or self._outages.get(host) is not outage:
+            return outage.not_fenced
+        outage.tried(FENCING)
         log.warning("%s is down: switching it off", host)
         try:
             fence_command.switch_off(host)
         except fence_command.NotFenced as error:
-            return str(error)
+            outage.not_fenced = str(error)
+            return outage.not_fenced
         fence = partial(compute_services.set_status, disabled=None, reason=None, forced_down=True)
         context.store.write(lambda: fence(HostRow.known("host", host)))
         outage.is_off = True
