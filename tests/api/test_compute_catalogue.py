@@ -11,7 +11,7 @@ KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPQdPfIpXBhMxQrMqyEWG0NGcqx+N7Wd3NgGL
 
 
 @pytest.mark.covers("S177", "S074", "S076")
-@pytest.mark.parametrize("version", ["2.1", "2.55", "2.61", "2.75", HIGHEST])
+@pytest.mark.parametrize("version", ["2.1", "2.55", "2.61", "2.75", "2.101"])  # Tempest has no schema beyond
 def test_flavors_are_made_shown_listed_and_deleted(cloud, compute, version):
     body = {"flavor": {"name": f"f {version}", "ram": 64, "vcpus": "2", "disk": 0, "id": f"f-{version}", "swap": 7}}
     if int(version[2:]) >= 55:
@@ -250,6 +250,31 @@ def test_server_groups(cloud, compute, version):
         cloud.admin.delete(quota)
     check("server_groups", "delete_server_group", version, cloud.demo.delete(path, version=version))
     assert cloud.demo.get(path).status_code == 404
+
+
+def test_from_2_102_flavors_are_found_by_name_and_have_lost_two_fields(cloud, compute):
+    def names(query, version="2.102"):
+        answer = cloud.demo.get(f"/v2.1/flavors/detail?{query}", version=version)
+        return [one["name"] for one in answer.json()["flavors"]] if answer.ok else answer.status_code
+
+    assert (names("name=TINY"), names("name=^m1.(tiny|small)$&limit=1")) == (["m1.tiny"], ["m1.tiny"])
+    assert [names("name=("), names("name=tiny", "2.101"), names("sort_key=rxtx_factor")] == [400] * 3
+    assert names("name=tiny", "2.74") == names("sort_key=flavorid", "2.101")
+    old, new = (cloud.demo.get("/v2.1/flavors/1", version=one).json()["flavor"] for one in ("2.101", "2.102"))
+    assert old.keys() ^ new.keys() == {"rxtx_factor", "OS-FLV-DISABLED:disabled"}
+    body = {"flavor": {"name": "x", "ram": 1, "vcpus": 1, "disk": 0, "rxtx_factor": 2}}
+    assert "rxtx_factor" in cloud.admin.post("/v2.1/flavors", body, version="2.102").json()["badRequest"]["message"]
+
+
+@pytest.mark.parametrize("path", ["os-aggregates", "extensions", "flavors/1", "os-availability-zone/detail"])
+def test_from_2_102_no_get_takes_an_unknown_key(cloud, compute, path):
+    codes = [cloud.admin.get(f"/v2.1/{path}?colour=red", version=one).status_code for one in ("2.101", "2.102")]
+    assert codes == [200, 400] and cloud.admin.get(f"/v2/{path}?colour=red", version="2.102").ok
+
+
+def test_from_2_103_there_is_no_volumes_boot(cloud, compute):
+    codes = [cloud.demo.post("/v2.1/os-volumes_boot", {}, version=one).status_code for one in ("2.102", "2.103")]
+    assert codes == [400, 404]
 
 
 def test_extensions_and_removed_calls(cloud, compute):

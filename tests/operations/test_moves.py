@@ -73,6 +73,30 @@ def test_a_stopped_server_is_resized_on_its_own_host_and_stays_stopped(world, en
     world.do(server, "os-start")
 
 
+def test_from_2_104_a_server_is_unpinned_moved_and_pinned_where_it_is(world):
+    def pin(zone, version="2.104"):
+        answer = world.request(
+            "PUT", f"/v2.1/servers/{server}", {"server": {"pinned_availability_zone": zone}}, version
+        )
+        return answer.json()["server"]["pinned_availability_zone"] if answer.ok else answer.status_code
+
+    aggregate = world.request("POST", "/v2.1/os-aggregates", {"aggregate": {"name": "a", "availability_zone": "far"}})
+    path = f"/v2.1/os-aggregates/{aggregate.json()['aggregate']['id']}"
+    world.request("POST", f"{path}/action", {"add_host": {"host": "lab3"}})
+    try:
+        server = world.boot(availability_zone="far")
+        assert world.act(server, "migrate").status == 400, "no other host is in its zone"
+        assert [pin(None, "2.103"), pin("nova"), pin("far"), pin(None)] == [400, 409, "far", None]
+        world.do(server, "migrate")
+        assert pin("nova") == 409, "it may still go back"
+        world.do(server, "confirmResize")
+        assert [pin("far"), pin("nova")] == [409, "nova"]
+    finally:
+        world.clear()
+        world.request("POST", f"{path}/action", {"remove_host": {"host": "lab3"}})
+        world.request("DELETE", path)
+
+
 def test_what_cannot_be_is_refused_before_anything_changes(world, option):
     world.only("lab1")
     server = world.boot(flavorRef="2")

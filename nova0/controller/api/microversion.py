@@ -24,7 +24,8 @@ class Version(NamedTuple):
 
 
 MINIMUM = Version(2, 1)
-MAXIMUM = Version(2, 100)
+MAXIMUM = Version(2, 104)
+STRICT_QUERIES = Version(2, 102)  # from which no GET takes a key that it does not know
 _FORM = re.compile(r"([1-9][0-9]{0,5})\.([1-9][0-9]{0,5}|0)")
 _HEADERS = "OpenStack-API-Version, X-OpenStack-Nova-API-Version"
 

@@ -20,7 +20,7 @@ API. Example, `compute/keypairs.py`:
         row = request.store.write(lambda: keypairs.add(request.context, wanted))   # one transaction
         return {"keypair": view(row)}                          # JSON with the success code; None: no body
 
-    @route("GET", "/os-keypairs/<name>", needs="reader", query={"user_id": v.TEXT}, query_strict="2.102")
+    @route("GET", "/os-keypairs/<name>", needs="reader", query={"user_id": v.TEXT}, query_strict="2.75")
     def show(request: Request, name: str) -> dict: ...         # raise errors.NotFound.of("Keypair", name)
 
     @route("POST", "/servers/<server_id>/action", action="os-stop", needs="member", success=202, body={"type": "null"})
@@ -28,7 +28,8 @@ API. Example, `compute/keypairs.py`:
 
 `since`/`until` bound the microversions a route exists in (outside: 404); two functions may share method
 and path with other versions or actions. `query` gives the schema of ONE value each; from `query_strict` on an
-unknown key is a 400 ("2.1": always), otherwise it is left out silently (`query_open`: kept, unchecked).
+unknown key is a 400 ("2.1": always; in a GET from 2.102 on anyway), otherwise it is left out silently (`query_open`:
+kept, unchecked).
 `needs`: public (no token), any (a token, also unscoped), reader, member, manager, admin.
 `raw=True`: the body is left to `request.stream()`.
 '''

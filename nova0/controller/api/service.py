@@ -201,7 +201,8 @@ class Service:
         if chosen.query_open:
             validation.check(schema, {key: values[key] for key in values if key in schema["properties"]}, query=True)
             return Query(values)
-        if chosen.query_strict is None or version < chosen.query_strict or self.legacy:
+        is_strict = chosen.query_strict is not None and version >= chosen.query_strict
+        if self.legacy or not (is_strict or (chosen.method == "GET" and version >= microversion.STRICT_QUERIES)):
             values = {key: value for key, value in values.items() if key in schema["properties"]}
         validation.check(schema, values, query=True)
         return Query(values)

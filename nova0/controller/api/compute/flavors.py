@@ -9,13 +9,15 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import flavor as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.server_filters import Pattern
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest
 from nova0.controller.flavors import flavors
 from nova0.controller.numbers import signed
 
-_QUERY = paging.SORTED_QUERY | {"minRam": v.TEXT, "minDisk": v.TEXT, "is_public": v.TEXT}
+_FILTERS = paging.SORTED_QUERY | {"minRam": v.TEXT, "minDisk": v.TEXT, "is_public": v.TEXT}
+_QUERY = {"2.1": _FILTERS, "2.102": _FILTERS | {"name": v.TEXT}}
 _SORT = {
     "created_at": "created_at", "description": "description", "disabled": "disabled", "ephemeral_gb": "ephemeral_gb",
     "flavorid": "flavor_id", "id": "id", "is_public": "is_public", "memory_mb": "memory_mb", "name": "name",
@@ -41,22 +43,22 @@ _FIELDS: dict[str, Any] = {
     "disk": _number(0),
     "OS-FLV-EXT-DATA:ephemeral": _number(0),
     "swap": _number(0),
-    "rxtx_factor": _FACTOR,
     "os-flavor-access:is_public": v.BOOLEAN,
 }  # fmt: skip
 _REQUIRED = ["name", "ram", "vcpus", "disk"]
 _CREATE = {
-    "2.1": v.wrapped("flavor", _FIELDS, _REQUIRED),
-    "2.55": v.wrapped("flavor", _FIELDS | {"description": _DESCRIPTION}, _REQUIRED),
+    "2.1": v.wrapped("flavor", _FIELDS | {"rxtx_factor": _FACTOR}, _REQUIRED),
+    "2.55": v.wrapped("flavor", _FIELDS | {"rxtx_factor": _FACTOR, "description": _DESCRIPTION}, _REQUIRED),
+    "2.102": v.wrapped("flavor", _FIELDS | {"description": _DESCRIPTION}, _REQUIRED),
 }
 
 
-@route("GET", "/flavors", needs="any", query=_QUERY)
+@route("GET", "/flavors", needs="any", query=_QUERY, query_strict="2.75")
 def brief_list(request: Request) -> dict[str, Any]:
     return _list(request, views.brief)
 
 
-@route("GET", "/flavors/detail", needs="any", query=_QUERY)
+@route("GET", "/flavors/detail", needs="any", query=_QUERY, query_strict="2.75")
 def full_list(request: Request) -> dict[str, Any]:
     return _list(request, views.full)
 
@@ -104,7 +106,8 @@ def delete(request: Request, flavor_id: str) -> None:
 
 def _list(request: Request, view: Any) -> dict[str, Any]:
     query = request.query
-    keys = paging.sort_keys(query, [("flavorid", "asc")], list(_SORT))
+    sortable = [key for key in _SORT if key != "rxtx_factor" or not request.at_least("2.102")]
+    keys = paging.sort_keys(query, [("flavorid", "asc")], sortable)
     limit = paging.limit_of(query)
     selected = flavors.listed(
         request.context,
@@ -113,7 +116,15 @@ def _list(request: Request, view: Any) -> dict[str, Any]:
         min_ram_mb=_least(query.get("minRam"), "minRam"),
     )
     order = Order([(getattr(FlavorRow, _SORT[key]), way) for key, way in keys], FlavorRow.flavor_id)
-    page, more = request.store.read(lambda: order.page(selected, query.get("marker"), limit))
+    finds = Pattern("name", text) if (text := query.get("name")) else None
+
+    def closure() -> tuple[list[FlavorRow], bool]:
+        if finds is None:
+            return order.page(selected, query.get("marker"), limit)
+        found = [id for id, name in selected.select(FlavorRow.id, FlavorRow.name).tuples() if finds(name)]
+        return order.page(selected.where(FlavorRow.id.in_(found)), query.get("marker"), limit)
+
+    page, more = request.store.read(closure)
     last = page[-1].flavor_id if page else ""
     return {"flavors": [view(request, row) for row in page]} | paging.compute_links(
         request, "flavors", page, limit, more, last

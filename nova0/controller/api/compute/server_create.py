@@ -21,7 +21,7 @@ SERVERS_MOST = 250  # of one request, in one transaction; a project's quota most
 
 
 @route("POST", "/servers", needs="member", success=202, body=schemas.CREATE)
-@route("POST", "/os-volumes_boot", needs="member", success=202, body=schemas.CREATE)
+@route("POST", "/os-volumes_boot", needs="member", until="2.102", success=202, body=schemas.CREATE)
 def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
     wanted = _wanted(request)

@@ -13,12 +13,14 @@ from nova0.controller.errors import NotFound, Unimplemented
 from nova0.objects import numa
 from nova0.objects.metadata import MOST_VCPUS
 
+_PAGE = {name: {"type": "string", "pattern": "[0-9]+", "maxLength": 20} for name in ("limit", "offset")}
+
 
 def _server(request: Request, server_id: str) -> InstanceRow:
     return request.store.read(lambda: instances.get(server_id, request.context))
 
 
-@route("GET", "/servers/<server_id>/os-volume_attachments", needs="reader")
+@route("GET", "/servers/<server_id>/os-volume_attachments", needs="reader", query=_PAGE, query_strict="2.75")
 def volumes(request: Request, server_id: str) -> dict[str, Any]:
     _server(request, server_id)
     return {"volumeAttachments": []}

@@ -20,6 +20,8 @@ from nova0.controller.compute.create import canonical
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.sql.pages import Position
+from nova0.controller.errors import Conflict
+from nova0.controller.hosts import migrations
 from nova0.controller.operations import soft_delete
 
 PIECE = 250  # servers read from the store and shown at once
@@ -53,7 +55,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
 
 @route("PUT", "/servers/<server_id>", needs="member", body=schemas.UPDATE)
 def update(request: Request, server_id: str) -> dict[str, Any]:
-    """Name, description, access addresses, disk config, host name."""
+    """Name, description, access addresses, disk config, host name, and the zone that it is pinned to."""
     wanted = request.body["server"]
     changes: dict[str, Any] = {}
     of_spec: dict[str, Any] = {}
@@ -69,10 +71,14 @@ def update(request: Request, server_id: str) -> dict[str, Any]:
         of_spec["disk_config"] = wanted["OS-DCF:diskConfig"]
     if "hostname" in wanted:
         changes["hostname"] = wanted["hostname"]
+    if "pinned_availability_zone" in wanted:
+        of_spec["zone"] = wanted["pinned_availability_zone"]
 
     def closure() -> tuple[InstanceRow, views.Gathered]:
         row = instances.get(server_id, request.context)
         preconditions.check("update", preconditions.UPDATE, row, request.context)
+        if of_spec.get("zone") is not None:
+            _check_pin(row, of_spec["zone"])
         columns = changes | (spec_columns(msgspec.structs.replace(row.spec, **of_spec)) if of_spec else {})
         for name, value in columns.items():
             setattr(row, name, value)
@@ -90,6 +96,17 @@ def update(request: Request, server_id: str) -> dict[str, Any]:
 @route("DELETE", "/servers/<server_id>", needs="member", success=204)
 def delete(request: Request, server_id: str) -> None:
     request.store.write(lambda: soft_delete.delete(server_id, request.context))
+
+
+def _check_pin(row: InstanceRow, zone: str) -> None:
+    """A pin moves nothing. Raises Conflict."""
+    if zone == row.spec.zone:
+        return
+    if zone != row.availability_zone or not row.host:
+        where = f"in {row.availability_zone}" if row.host else "on no host"
+        raise Conflict(f"pinned_availability_zone: instance {row.uuid} is {where}: it is pinned only to where it is.")
+    if row.task_state is not None or migrations.unconfirmed(row.uuid):
+        raise Conflict(f"pinned_availability_zone: instance {row.uuid} may be moving: ask again when that has ended.")
 
 
 def _page(

@@ -172,10 +172,12 @@ def _update(version: int) -> dict[str, Any]:
         fields["description"] = DESCRIPTION
     if version >= 90:
         fields["hostname"] = HOSTNAME if version < 94 else FQDN
+    if version >= 104:
+        fields["pinned_availability_zone"] = v.or_null(v.NAME)
     return v.wrapped("server", fields)
 
 
-UPDATE = {f"2.{version}": _update(version) for version in (1, 19, 90, 94)}
+UPDATE = {f"2.{version}": _update(version) for version in (1, 19, 90, 94, 104)}
 
 
 def _rebuild(version: int) -> dict[str, Any]:

@@ -22,11 +22,11 @@ def full(request: Request, row: FlavorRow) -> dict[str, Any]:
         "disk": row.root_gb,
         "vcpus": row.vcpus,
         "swap": row.swap_mb or (0 if request.at_least("2.75") else ""),
-        "OS-FLV-DISABLED:disabled": row.disabled,
         "OS-FLV-EXT-DATA:ephemeral": row.ephemeral_gb,
         "os-flavor-access:is_public": row.is_public,
-        "rxtx_factor": row.rxtx_factor,
     }
+    if not request.at_least("2.102"):
+        view |= {"OS-FLV-DISABLED:disabled": row.disabled, "rxtx_factor": row.rxtx_factor}
     if request.at_least("2.61"):
         view["extra_specs"] = row.extra_specs
     return view
