@@ -311,6 +311,27 @@ def test_old_proxies_answer_below_2_36_and_not_after(cloud, compute):
     assert cloud.demo.get("/v2.1/images/none").status_code == 404
 
 
+def test_the_image_proxy_writes_properties_of_ones_own_images_only(cloud, compute):
+    image = cloud.demo.post("/image/v2/images", {"name": "mine", "old": "1"}).json()["id"]
+    path = f"/v2.1/images/{image}/metadata"
+    merged = check("images", "image_metadata", "2.1", cloud.demo.post(path, {"metadata": {"a": "1"}}))
+    assert merged == {"metadata": {"old": "1", "a": "1"}}
+    assert cloud.demo.put(path, {"metadata": {"b": "2", "c": "3"}}).json() == {"metadata": {"b": "2", "c": "3"}}
+    check("images", "image_meta_item", "2.1", cloud.demo.put(f"{path}/b", {"meta": {"b": "4"}}))
+    assert [cloud.demo.delete(f"{path}/c").status_code for _ in range(2)] == [204, 404]
+    refused = [
+        cloud.demo.put(f"{path}/b", {"meta": {"other": "5"}}),
+        cloud.demo.post(path, {"metadata": {"d": "5", "visibility": "community"}}),
+        cloud.demo.post(path, {"metadata": {"os_glance_x": "5"}}),
+        cloud.demo.post(f"/v2.1/images/{compute.image_id}/metadata", {"metadata": {"d": "5"}}),
+        cloud.demo.post(path, {"metadata": {"d": "5"}}, version="2.39"),
+    ]
+    assert [one.status_code for one in refused] == [400, 400, 403, 403, 404]
+    shown = cloud.demo.get(f"/image/v2/images/{image}").json()
+    assert (shown["b"], shown.keys() & {"old", "a", "c", "d"}) == ("4", set())
+    cloud.demo.delete(f"/image/v2/images/{image}")
+
+
 def test_a_quota_class_of_any_name_is_kept_and_only_default_counts(cloud, compute):
     body = {"quota_class_set": {"instances": 99, "floating_ips": 7}}
     answer = cloud.admin.put("/v2.1/os-quota-class-sets/mine", body)

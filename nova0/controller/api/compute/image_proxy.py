@@ -1,22 +1,30 @@
-"""Images through compute, to 2.35 (their properties to 2.38): read and deleted, for old clients."""
+"""Images through compute, to 2.35 (their properties to 2.38): read, described and deleted, for old clients."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from nova0.controller import turns
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
+from nova0.controller.api.compute.server_metadata import ALL, ONE
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.links import pair
-from nova0.controller.api.image import images, search
+from nova0.controller.api.image import fields, images, search
+from nova0.controller.api.image import views as image_views
+from nova0.controller.api.image.limited import limited
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import boot_image
+from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.errors import BadRequest, NotFound, Unimplemented
+from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.numbers import whole
+from nova0.controller.quota import check
+from nova0.controller.quota import images as image_quota
 
+Properties = dict[str, Any]
 _FILTERS = ("name", "status", "server", "type", "changes-since", "minRam", "minDisk")
 _QUERY: dict[str, Any] = paging.SORTED_QUERY | {name: v.TEXT for name in _FILTERS}
 _STATUS = {"active": ("ACTIVE", 100), "queued": ("SAVING", 0), "saving": ("SAVING", 50), "importing": ("SAVING", 50),
@@ -57,13 +65,58 @@ def delete(request: Request, image_id: str) -> None:
     images.delete(request, image_id)
 
 
-@route("POST", "/images/<image_id>/metadata", needs="member", until="2.38")
-@route("PUT", "/images/<image_id>/metadata", needs="member", until="2.38")
-@route("PUT", "/images/<image_id>/metadata/<key>", needs="member", until="2.38")
-@route("DELETE", "/images/<image_id>/metadata/<key>", needs="member", until="2.38")
-def change(request: Request, image_id: str, key: str = "") -> None:
+@route("POST", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL)
+def merge(request: Request, image_id: str) -> dict[str, Any]:
+    return {"metadata": _write(request, image_id, request.body["metadata"])}
+
+
+@route("PUT", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL)
+def replace(request: Request, image_id: str) -> dict[str, Any]:
+    return {"metadata": _write(request, image_id, request.body["metadata"], kept=lambda had: {})}
+
+
+@route("PUT", "/images/<image_id>/metadata/<key>", needs="member", until="2.38", body=ONE)
+def put(request: Request, image_id: str, key: str) -> dict[str, Any]:
+    meta = request.body["meta"]
+    if key not in meta:
+        raise BadRequest("Request body and URI mismatch")
+    _write(request, image_id, meta)
+    return {"meta": meta}
+
+
+@route("DELETE", "/images/<image_id>/metadata/<key>", needs="member", until="2.38", success=204)
+def delete_item(request: Request, image_id: str, key: str) -> None:
+    def without(had: Properties) -> Properties:
+        if key not in had:
+            raise NotFound("Metadata item was not found")
+        return {name: value for name, value in had.items() if name != key}
+
+    _write(request, image_id, {}, kept=without)
+
+
+def _write(
+    request: Request, image_id: str, new: dict[str, str], kept: Callable[[Properties], Properties] = dict
+) -> dict[str, str]:
+    """By the image service's own rules; returns all properties."""
     _image(request, image_id)
-    raise Unimplemented("nova0 changes images through the image service only (/image/v2).")
+
+    def closure() -> dict[str, str]:
+        row = image_views.own(request, image_id)
+        before = dict(row.properties)
+        row.properties = kept(before)
+        for name, value in new.items():
+            if name in fields.CHECKS:
+                raise BadRequest(f"metadata: {name} is an attribute of an image: the image service changes it.")
+            fields.set_field(request, row, name, value)
+        if len(row.properties) > len(before):
+            check.metadata_items(request.project_id, len(row.properties))
+        with limited():
+            image_quota.properties(row.owner or "", before, row.properties)
+        row.updated_at = now()
+        row.save()
+        return _texts(row)
+
+    return request.store.write(closure)
 
 
 def _image(request: Request, image_id: str) -> ImageRow:

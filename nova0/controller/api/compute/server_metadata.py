@@ -13,8 +13,8 @@ from nova0.controller.compute import instances, server_actions
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.quota import check
 
-_ALL = v.obj({"metadata": METADATA}, ["metadata"])
-_ONE = v.obj({"meta": {**METADATA, "minProperties": 1, "maxProperties": 1}}, ["meta"])
+ALL = v.obj({"metadata": METADATA}, ["metadata"])
+ONE = v.obj({"meta": {**METADATA, "minProperties": 1, "maxProperties": 1}}, ["meta"])
 PATH = "/servers/<server_id>/metadata"
 
 
@@ -23,12 +23,12 @@ def listed(request: Request, server_id: str) -> dict[str, Any]:
     return {"metadata": _read(request, server_id)}
 
 
-@route("POST", PATH, needs="member", body=_ALL)
+@route("POST", PATH, needs="member", body=ALL)
 def merge(request: Request, server_id: str) -> dict[str, Any]:
     return {"metadata": _write(request, server_id, lambda had: had | request.body["metadata"])}
 
 
-@route("PUT", PATH, needs="member", body=_ALL)
+@route("PUT", PATH, needs="member", body=ALL)
 def replace(request: Request, server_id: str) -> dict[str, Any]:
     return {"metadata": _write(request, server_id, lambda had: request.body["metadata"])}
 
@@ -41,7 +41,7 @@ def show(request: Request, server_id: str, key: str) -> dict[str, Any]:
     return {"meta": {key: metadata[key]}}
 
 
-@route("PUT", PATH + "/<key>", needs="member", body=_ONE)
+@route("PUT", PATH + "/<key>", needs="member", body=ONE)
 def put(request: Request, server_id: str, key: str) -> dict[str, Any]:
     meta = request.body["meta"]
     if key not in meta:
