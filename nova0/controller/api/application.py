@@ -6,18 +6,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import Any
 
+from nova0.config import CONF
 from nova0.controller.api import compute, identity, image, mesh, network
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.compute.long_poll import LongPoll
-from nova0.controller.api.resource import Route, routes_in, routes_of
+from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
 from nova0.controller.api.service import Service
 from nova0.controller.api.versions import compute as compute_versions
 from nova0.controller.api.versions import identity as identity_versions
 from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.identity.attempts import Attempts
+from nova0.controller.identity.policy import Policy, call_name
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.quota.images import Uploads
 from nova0.controller.services import Services
@@ -32,11 +35,25 @@ def load() -> None:
 
 
 def add_shared(services: Services) -> None:
-    """What all requests of a controller share, where it is not there yet. API workers have stand-ins for each."""
+    """What all requests of a controller share, where it is not there yet. API workers have stand-ins for each.
+    Raises ValueError for a policy_file that can't be used."""
     services.extras.setdefault("attempts", Attempts())
     services.extras.setdefault("uploads", Uploads())
+    if CONF.policy_file and "policy" not in services.extras:
+        services.extras["policy"] = Policy(Path(CONF.policy_file), _calls())
     if "long_poll" not in services.extras:
         services.extras["long_poll"] = LongPoll(services.store)
+
+
+def _calls() -> dict[str, str]:
+    """By name, each with the role that it needs; where microversions differ in that, the higher one."""
+    packages = (("compute", compute), ("compute", own), ("identity", identity), ("image", image), ("network", network))
+    routes = sorted(((name, one) for name, files in packages for one in routes_of(files)), key=_rank)
+    return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes}
+
+
+def _rank(named: tuple[str, Route]) -> int:
+    return ROLES.index(named[1].needs)
 
 
 def make_app(services: Services) -> WsgiApp:

@@ -30,7 +30,7 @@ API. Example, `compute/keypairs.py`:
 and path with other versions or actions. `query` gives the schema of ONE value each; from `query_strict` on an
 unknown key is a 400 ("2.1": always; in a GET from 2.102 on anyway), otherwise it is left out silently (`query_open`:
 kept, unchecked).
-`needs`: public (no token), any (a token, also unscoped), reader, member, manager, admin.
+`needs`: public (no token), any (a token, also unscoped), reader, member, manager, admin; service (or admin).
 `raw=True`: the body is left to `request.stream()`.
 '''
 

@@ -24,6 +24,7 @@ from nova0.controller.api.resource import Route, at
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.attempts import TooMany
+from nova0.controller.identity.policy import call_name
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.services import Services
 
@@ -155,6 +156,9 @@ class Service:
             most = bodies.PUBLIC_MOST_BYTES if open_to_all else bodies.JSON_MOST_BYTES
             body = bodies.read_json(environ, offered[0].content_types, most)
         chosen, value = _choose(offered, body)
+        if policy := self.services.extras.get("policy"):
+            call = call_name(self.name, chosen.method, chosen.path, chosen.action)
+            context = policy.widened(context, call, chosen.needs)
         authentication.authorize(chosen.needs, context, chosen.policy)
         value = self._checked_body(chosen, version, value)
         request = Request(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from functools import partial
 from typing import Any
 
@@ -32,14 +33,14 @@ def _body(version: int) -> dict[str, Any]:
     return v.obj({"events": events}, ["events"])
 
 
-@route("POST", "/os-server-external-events", needs="admin", body={f"2.{n}": _body(n) for n in _SINCE.values()})
+@route("POST", "/os-server-external-events", needs="service", body={f"2.{n}": _body(n) for n in _SINCE.values()})
 def create(request: Request) -> Answer:
-    """Each has its own code; 207 where one of them is not 200."""
-    events = []
+    """Each has its own code; 207 where one of them is not 200. A service speaks of the servers of all projects."""
+    events, context = [], dataclasses.replace(request.context, roles=request.context.roles | {"admin"})
     for sent in request.body["events"]:
         event = {"status": "completed", **sent, "code": 200}
         try:
-            request.services.guests.networks_changed(request.store.write(partial(_act, request.context, event)))
+            request.services.guests.networks_changed(request.store.write(partial(_act, context, event)))
             if event["name"] == "network-changed":
                 request.services.guests.update_metadata(event["server_uuid"])
         except ApiError as error:

@@ -1,0 +1,79 @@
+"""Roles of the operator's own: a file lists the calls that each may make beside those that its holder may anyway.
+
+A call is named by its service, method and path, and its action where it has one: `compute POST /servers/{id}/action
+os-stop`. docs/roles.md has the rest.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import fnmatch
+import tomllib
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import declare
+from nova0.controller.context import RequestContext
+from nova0.controller.identity.tokens import implied
+
+_OF_A_PROJECT = ("public", "any", "reader", "member", "manager")  # what a call may need, and stay within one
+
+declare(
+    [
+        cfg.StrOpt(
+            "policy_file",
+            help="A file in TOML that says which calls roles of your own may make; read at the start. docs/roles.md.",
+        )
+    ]
+)
+
+
+class _Role(msgspec.Struct, forbid_unknown_fields=True):
+    calls: list[str]
+    everywhere: bool = False
+
+
+def call_name(service: str, method: str, path: str, action: str | None) -> str:
+    """`path`: as its route has it."""
+    parts = ("{id}" if part.startswith("<") else part for part in path.split("/"))
+    return " ".join(filter(None, (service, method, "/".join(parts), action)))
+
+
+class Policy:
+    """`calls`: all that there are, each with the role that it needs. Raises ValueError, naming the file and the place
+    in it, also for a pattern that fits no call: that is a slip of the pen."""
+
+    def __init__(self, path: Path, calls: Mapping[str, str]) -> None:
+        self._grants: dict[str, dict[str, bool]] = {}  # call -> role -> everywhere
+        try:
+            roles = msgspec.convert(tomllib.loads(path.read_text()), dict[str, dict[str, object]])
+            for name, role in roles.items():
+                self._add(name, role, calls)
+        except (OSError, ValueError, msgspec.ValidationError) as error:
+            raise ValueError(f"policy_file {path}: {error}: see docs/roles.md") from None
+
+    def widened(self, context: RequestContext, call: str, needs: str) -> RequestContext:
+        """For this one call: with the role that it needs, or as an administrator where it is granted everywhere."""
+        granted = [everywhere for role, everywhere in self._grants.get(call, {}).items() if role in context.roles]
+        if not granted:
+            return context
+        more = implied([needs, "admin"] if any(granted) else [needs])
+        return dataclasses.replace(context, roles=context.roles | more)
+
+    def _add(self, name: str, table: dict[str, object], calls: Mapping[str, str]) -> None:
+        try:
+            role = msgspec.convert(table, _Role)
+        except msgspec.ValidationError as error:
+            raise ValueError(f"[{name}]: {error}") from None
+        for pattern in role.calls:
+            fitting = [call for call in calls if fnmatch.fnmatchcase(call, pattern)]
+            if not fitting:
+                raise ValueError(f"[{name}]: {pattern!r} fits no call")
+            allowed = [call for call in fitting if role.everywhere or calls[call] in _OF_A_PROJECT]
+            if not allowed:
+                raise ValueError(f"[{name}]: {pattern!r} is for administrators, and needs everywhere = true")
+            for call in allowed:
+                self._grants.setdefault(call, {})[name] = role.everywhere
