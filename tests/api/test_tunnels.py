@@ -272,6 +272,15 @@ def test_a_port_that_does_not_answer_and_a_simulated_network_are_named(compute, 
     assert code == 1 and "simulated" in errors
 
 
+@pytest.mark.slow
+def test_a_port_that_a_firewall_keeps_silent_is_not_blamed_on_the_controller(tunnel, stack, monkeypatch):
+    monkeypatch.setattr(tunnels, "CONNECT_S", tunnels.CONNECT_S + 1)  # as on a host that is a little late
+    full = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
+    stack.enter_context(socket.create_connection(full.getsockname()))  # further ones get no answer
+    code, errors = tunnel(full.getsockname()[1]).ends()
+    assert code == 1 and "do its security groups let it in" in errors
+
+
 def opened(cloud, server, port, stack, http=None):
     """A WebSocket as another client would open one."""
     host = cloud.url.removeprefix("http://")

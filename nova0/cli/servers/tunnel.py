@@ -12,6 +12,7 @@ from gevent.socket import wait_read, wait_write
 from nova0 import websocket
 from nova0.cli import terminal
 from nova0.cli.cloud.cloud import Cloud, reason
+from nova0.cli.cloud.http_client import READ_WITHIN_S
 from nova0.cli.failure import Failure
 from nova0.relay import PIECE, relay
 
@@ -51,6 +52,7 @@ def carry(cloud: Cloud, server_id: str, port: int) -> int:
     place = f"{url.hostname}:{url.port or (443 if url.scheme == 'https' else 80)}"
     try:
         with cloud.client.dial(url.scheme, url.netloc).sock as connection:
+            connection.settimeout(READ_WITHIN_S)  # its host waits for the guest, and then says why not
             opened = websocket.connect(
                 connection, url.netloc, f"{url.path}/tunnel/{server_id}/{port}", {"X-Auth-Token": cloud.token}
             )
