@@ -80,7 +80,9 @@ host_packages() {
 libvirt_user() {
     getent group kvm >/dev/null || groupadd --system kvm
     getent group libvirt-qemu >/dev/null || groupadd --system libvirt-qemu
-    getent passwd libvirt-qemu >/dev/null || useradd --system --gid kvm --groups libvirt-qemu --no-create-home \
+    set --
+    getent passwd 64055 >/dev/null || set -- --uid 64055 --key SYS_UID_MAX=64055  # Debian's own: shared storage needs one id
+    getent passwd libvirt-qemu >/dev/null || useradd "$@" --system --gid kvm --groups libvirt-qemu --no-create-home \
         --home-dir /var/lib/libvirt --shell /usr/sbin/nologin libvirt-qemu
 }
 
