@@ -32,7 +32,8 @@ def test_the_first_part_that_differs_decides_and_a_literal_wins(tmp_path, monkey
             f"def show(request, **variables):\n    return {{'route': {path!r}}}\n"
         )
     monkeypatch.syspath_prepend(tmp_path)
-    service = Service("network", "", routes_of(importlib.import_module(name)), SimpleNamespace(public_url=""), None)
+    services = SimpleNamespace(public_url="", extras={})
+    service = Service("network", "", routes_of(importlib.import_module(name)), services, None)
 
     def answers(path):
         environ = {"PATH_INFO": path}
