@@ -36,7 +36,7 @@ def start(lease: Path, host: str, uid: int) -> None:
     while not _runs(lease):
         if child.poll() is not None:
             raise OSError(f"its watchdog has ended with {child.returncode}: try {' '.join(command)}")
-        time.sleep(0.02)
+        time.sleep(0.02)  # a lock says nothing when another takes it
 
 
 def _runs(lease: Path) -> bool:
