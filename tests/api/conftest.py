@@ -4,13 +4,10 @@ from gevent import monkey
 
 monkey.patch_all()
 
-import os  # noqa: E402
-import shutil  # noqa: E402
-from pathlib import Path  # noqa: E402
 
 import pytest  # noqa: E402
 from compute_cloud import compute as compute  # noqa: E402 - a fixture
-from served import PASSWORD, Clients, Cloud, client_env, served  # noqa: E402
+from served import PASSWORD, Clients, Cloud, client_env, clients_bin, served  # noqa: E402
 
 from nova0.controller.identity.bootstrap import bootstrap  # noqa: E402
 from tests import stores  # noqa: E402
@@ -29,8 +26,5 @@ def cloud(tmp_path_factory: pytest.TempPathFactory):
 
 @pytest.fixture(scope="module")
 def clients(cloud: Cloud):
-    """Clients logged in as demo. NOVA0_TEST_CLIENTS names their bin folder; else `openstack` on PATH."""
-    folder = os.environ.get("NOVA0_TEST_CLIENTS") or os.path.dirname(shutil.which("openstack") or "")
-    if not folder or not Path(folder, "openstack").exists():
-        pytest.skip("no openstack client: set NOVA0_TEST_CLIENTS to the bin folder of an environment that has it")
-    return Clients(Path(folder), client_env(cloud, "demo", "demo"))
+    """Clients logged in as demo."""
+    return Clients(clients_bin(), client_env(cloud, "demo", "demo"))

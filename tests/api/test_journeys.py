@@ -8,21 +8,15 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
+from tests.api.served import Clients, clients_bin
 from tests.faults.processes import Cloud, until
 
 pytestmark = pytest.mark.slow
 AT = [(), ("--os-compute-api-version", "2.1")]
 PUBLIC_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPQdPfIpXBhMxQrMqyEWG0NGcqx+N7Wd3NgGLLmHMjfP me"
-
-
-def client_bin() -> Path | None:
-    folder = os.environ.get("NOVA0_TEST_CLIENTS")
-    return Path(folder) if folder else None
 
 
 class Shell:
@@ -42,11 +36,7 @@ class Shell:
         }
 
     def __call__(self, program: str, *words: str, ok: bool = True) -> str:
-        folder = client_bin()
-        command = [str(folder / program) if folder else program, *words]
-        done = subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=120)
-        assert (done.returncode == 0) is ok, f"{' '.join(words)}\n{done.stdout}\n{done.stderr}"
-        return done.stdout if ok else done.stdout + done.stderr
+        return Clients(clients_bin(), self.environment)(program, *words, ok=ok)
 
     def openstack(self, *words: str, ok: bool = True) -> str:
         return self("openstack", *words, ok=ok)
@@ -163,7 +153,7 @@ def test_an_operators_day(admin, cloud, at):
 
 @pytest.mark.covers("S023", "S363")
 def test_the_sdk_and_the_nova_command(demo, cloud):
-    python = str(client_bin() / "python") if client_bin() else sys.executable
+    python = str(clients_bin() / "python")
     program = f"""
 import openstack
 cloud = openstack.connect()
