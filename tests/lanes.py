@@ -9,6 +9,7 @@ processes together. Ends with pytest's status, or 1 when a folder took more than
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -50,6 +51,7 @@ class Folder:
             if out:
                 out.close()
             self.seconds = time.monotonic() - began
+            shutil.rmtree(kept / self.name, ignore_errors=True)
 
     def end(self) -> None:
         if self._process is not None and self._process.poll() is None:

@@ -23,7 +23,7 @@ class Server:
     PostgreSQL's."""
 
     def __init__(self, primary: Server | None = None, **settings: str) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="nova0-pg-"))
+        self.folder = Path(tempfile.mkdtemp(prefix="nova0-pg-", dir=os.environ.get("NOVA0_TEST_MEMORY")))
         self._data, self._process = self.folder / "data", None
         atexit.register(self.remove)
         if _AS_USER:

@@ -67,7 +67,9 @@ def test_no_hostile_request_of_any_route_is_a_fault_or_slow(target):
         _try(target, mount, route, QUICK)
 
 
-@pytest.mark.parametrize("mount", sorted({mount for mount, _ in ROUTES}))
+@pytest.mark.parametrize(  # /v2 asks the store what /v2.1 does
+    "mount", [pytest.param(one, marks=[pytest.mark.once] * (one == "/v2")) for one in sorted(dict(ROUTES))]
+)
 def test_many_hostile_requests_of_every_route(target, mount):
     for where, route in ROUTES:
         if where == mount:

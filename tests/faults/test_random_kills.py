@@ -10,7 +10,7 @@ import gevent
 import pytest
 
 from nova0.objects.states import PowerState
-from tests.faults.processes import Cloud
+from tests.faults.processes import Cloud, until
 
 BOOTS = int(os.environ.get("NOVA0_KILL_BOOTS", "200"))
 
@@ -29,7 +29,9 @@ def test_boots_survive_a_controller_killed_at_random(tmp_path):
 
         def killer():
             while not ending:
-                gevent.sleep(dice.uniform(0.2, 2.5))
+                due = len(acknowledged) + dice.randint(1, 30)  # by boots, not by seconds: as often on a slow machine
+                until(lambda due=due: ending or len(acknowledged) >= due, 60, "boots are acknowledged")
+                gevent.sleep(dice.uniform(0, 0.1))
                 if not ending:
                     cloud.controller.kill()
                     kills[0] += 1

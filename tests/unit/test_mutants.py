@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 REPO = Path(__file__).resolve().parents[2]
-PARTS = 12
+A_DAY = 4  # each takes some seconds
 MUTANTS = {
     f"{path.stem}: {name}": entry
     for path in sorted((REPO / "tests/mutants").glob("*.toml"))
@@ -31,7 +31,8 @@ def test_a_mutants_place_and_its_tests_are_there(name):
 
 @pytest.mark.slow
 def test_todays_mutants_are_killed():
-    part = f"{datetime.date.today().toordinal() % PARTS + 1}/{PARTS}"
+    parts = len(MUTANTS) // A_DAY
+    part = f"{datetime.date.today().toordinal() % parts + 1}/{parts}"
     ran = subprocess.run(
         [sys.executable, "scripts/mutants", "--part", part], cwd=REPO, capture_output=True, text=True, check=False
     )

@@ -108,7 +108,7 @@ def test_an_empty_environment_gets_a_nova0_that_works_from_any_folder(built, for
         what = ["-e", str(copy)]
     else:
         what = [str(next(built.glob("*.whl" if form == "wheel" else "*.tar.gz")))]
-    run(python, "-m", "pip", "install", "-q", *what)
+    run(python, "-m", "pip", "install", "-q", "--no-compile", *what)
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     nova0 = tmp_path / "venv/bin/nova0"
