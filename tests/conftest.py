@@ -121,7 +121,7 @@ def pytest_runtest_makereport(item, call):
     if report.skipped and not hasattr(report, "wasxfail"):
         _skipped[report.nodeid] = str(report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr)
     if report.failed:
-        _failed[report.nodeid] = report.longreprtext
+        _failed[report.nodeid] = "\n".join([report.longreprtext, *(text[-3000:] for _, text in report.sections)])
 
 
 def pytest_collectreport(report: pytest.CollectReport) -> None:

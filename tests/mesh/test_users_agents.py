@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import gevent
 import msgspec
 import pytest
@@ -288,13 +290,13 @@ def test_a_user_who_lost_the_key_gets_the_name_back_with_a_new_one(lab):
 @pytest.mark.design("U7")
 @pytest.mark.slow
 def test_it_goes_on_when_its_machine_changes_its_key(lab):
-    """As `nova0 agent run` does: certified again as soon as its machine has another certificate."""
+    """As `nova0 agent run` does: certified again as soon as its machine has another certificate and answers."""
     mine = users(lab)
     until(lambda: up(mine, "lab1/host"), 15)
 
     def renewed():
         if mine.key_rotation.behind_its_machine():
-            with connect(lab.machine.settings.socket_path) as client:
+            with suppress(Unreachable), connect(lab.machine.settings.socket_path) as client:
                 given = client.ask("certify_agent", name="mine", key=mine.identity.pair.public)
                 identity.store_agent_identity(lab.folder / "own-mine", given)
             mine.key_rotation.look()

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from nova0.cli.failure import Failure
+from nova0.mesh.errors import Unreachable
 from nova0.mesh.surface import Surface
 
 if TYPE_CHECKING:
@@ -79,7 +80,10 @@ def run_file(file: str, args: argparse.Namespace) -> int:
         print(f"{node.node} answers {', '.join(agent.topic for agent in agents)}", flush=True)
         while not end.wait(1) and not node.out:
             if node.key_rotation.behind_its_machine():
-                _have_certified(name, args)  # the node takes up what is on disk
+                try:
+                    _have_certified(name, args)  # the node takes up what is on disk
+                except (Failure, Unreachable) as error:
+                    print(f"{node.node} is not certified again yet: {error}", file=sys.stderr, flush=True)
         node.stop()  # when evicted: perhaps only this machine's key is another now, then it is certified again
     return 0
 
