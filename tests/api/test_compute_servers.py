@@ -2,6 +2,7 @@
 
 import base64
 import itertools
+from functools import partial
 
 import pytest
 from compute_cloud import HOST
@@ -312,9 +313,12 @@ def test_a_short_list_is_of_one_moment(cloud, compute, monkeypatch):
     servers = [compute.boot(f"torn-{n}") for n in range(2)]
     states, read = itertools.cycle((("active", "stopped"), ("stopped", "active"))), cloud.store.read
 
+    def turn(to):
+        for server, state in zip(servers, to, strict=True):
+            InstanceRow.update(vm_state=state).where(InstanceRow.uuid == server).execute()
+
     def turning(closure):
-        for server, state in zip(servers, next(states), strict=True):
-            cloud.store.write(InstanceRow.update(vm_state=state).where(InstanceRow.uuid == server).execute)
+        cloud.store.write(partial(turn, next(states)))  # at once: the conductor reads, too
         return read(closure)
 
     monkeypatch.setattr(cloud.store, "read", turning)

@@ -50,6 +50,7 @@ def run(
         if at == (points[-1], points.count(points[-1]) - 1):
             world.crash(CONTROLLER if controller else host, returns)
 
+    until(lambda: not world.machines[CONTROLLER].engine._pool, "the last commit of what came before")
     world.on_point = on_point
     asked = case.ask(world, server)
     until(lambda: all(awaits_its_host(world, *one) for one in world.unfinished()), world.unfinished, world.timeout_s)
