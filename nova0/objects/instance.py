@@ -11,6 +11,8 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
 
+_TRUE = ("yes", "true", "1", "on")  # in properties of servers and images
+
 
 def storage_of(disk: str) -> str:
     """The shared storage on which the disk with that id lies; "" where it is on its host's own."""
@@ -25,7 +27,7 @@ def disk_on(storage: str, disk: str) -> str:
 
 def opts_in(metadata: dict[str, str], by_default: bool) -> bool:
     """Whether a server with these properties asks to be evacuated automatically. The name is Masakari's."""
-    return metadata.get("HA_Enabled", str(by_default)).lower() in ("yes", "true", "1", "on")
+    return metadata.get("HA_Enabled", str(by_default)).lower() in _TRUE
 
 
 class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -71,7 +73,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     def image_says(self, name: str) -> bool:
         """Whether that property of its image is true."""
-        return self.image_properties.get(name, "").lower() in ("yes", "true", "1", "on")
+        return self.image_properties.get(name, "").lower() in _TRUE
 
     def for_host(self) -> dict[str, Any]:
         """These fields, and none that a class made of this one adds: for its Instance."""

@@ -11,7 +11,7 @@ from nova0.controller.conductor import departure
 from nova0.controller.hosts import debts
 from nova0.controller.operations import live_migrate
 from nova0.host.operations import adopt, by_person, delete, outgoing
-from nova0.host.virt.fake import FakeDriver
+from nova0.host.virt.fake import FakeDriver, FakeMigration
 from nova0.mesh import wire
 from nova0.mesh.errors import Busy, StreamRefused
 from nova0.objects.errors import Stale, StartRefused
@@ -274,6 +274,25 @@ def test_post_copy_goes_on_without_a_pause_and_a_cut_costs_the_memory(
         assert world.guests(host)[server]["boots"] == boots
         assert ("boots again" in str(world.outcome(asked)[1])) == (boots == 2)
         option("live_migration_permit_post_copy", False, "libvirt")
+
+
+def test_a_post_copy_that_a_time_out_began_is_not_aborted(world, server, option, monkeypatch):
+    option("delays", {"migrate": "600"}, "fake")
+    option("live_migration_permit_post_copy", True, "libvirt")
+    option("live_migration_timeout_action", "force_complete", "libvirt")
+    option("live_migration_completion_timeout", 1, "libvirt")
+    switch, later = FakeMigration.start_post_copy, []
+    monkeypatch.setattr(FakeMigration, "start_post_copy", lambda *whose: not later.append(whose))
+    with boxes(world, monkeypatch):
+        world.act(server, "os-migrateLive", TO_LAB2)
+        path = under_way(world, server)
+        try:
+            until(lambda: '"by_post_copy":true' in str(world.sql("SELECT progress FROM migration")).replace(" ", ""))
+            assert "post-copy" in world.request("DELETE", path).json()["conflictingRequest"]["message"]
+        finally:
+            switch(*later[0])
+            option("live_migration_permit_post_copy", False, "libvirt")
+        assert (world.rested(server)["status"], world.show(server)[HOST]) == ("ACTIVE", "lab2")
 
 
 def test_the_two_hosts_finish_it_without_the_controller(world, server):

@@ -5,8 +5,11 @@ from __future__ import annotations
 from contextlib import contextmanager
 
 import pytest
+from gevent.event import Event
 
 from nova0.host.compute.removal import Removal
+from nova0.host.disk import shared_storage
+from nova0.host.disk.shared_storage import SharedStorage
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST, until
@@ -103,12 +106,40 @@ def test_no_evacuation_gives_up_a_disk_that_has_survived(world, server):
         assert world.rested(server)[HOST] == "lab1" and "shared storage of its disk" in world.outcome(asked)[1]
 
 
+def troubles(world):
+    return [one["what"] for one in world.request("GET", "/nova0/v1/troubles").json()["troubles"]]
+
+
+def test_a_file_server_that_hangs_is_named_and_asked_once(world, server, monkeypatch):
+    back, asked, measure = Event(), [], SharedStorage._measure
+    storage = world.machines["lab1"].guests.shared
+    with monkeypatch.context() as patch:
+        patch.setattr(shared_storage, "ANSWER_S", 0.02)
+        patch.setattr(storage, "_measure", lambda: (asked.append(1), back.wait(), measure(storage))[2])
+        try:
+            for _ in range(2):
+                assert "does not answer" in world.rested(world.create(host="lab1").server)["fault"]["message"]
+            assert len(asked) == 1
+        finally:
+            back.set()
+    world.boot(host="lab1")
+
+
+def test_a_server_that_opts_in_with_a_disk_of_one_host_is_named(world):
+    server = world.boot(host="lab3", metadata={"HA_Enabled": "True"})
+    world.machines["lab3"].resources.report()
+    assert "not evacuated automatically" in str(troubles(world))
+    world.do(server, "os-migrateLive", LIVE)
+    for host in HOSTS:
+        world.machines[host].resources.report()
+    until(lambda: not troubles(world), lambda: troubles(world))
+
+
 def test_a_storage_that_is_not_mounted_is_named_and_nothing_is_taken_for_gone(world, server):
     world.do(server, "os-stop")
     with unmounted(world):
         world.crash("lab1", returns=True)
-        troubles = lambda: world.request("GET", "/nova0/v1/troubles").json()["troubles"]  # noqa: E731
-        assert "its shared storage" in until(troubles)[0]["what"]
+        assert "its shared storage" in until(lambda: troubles(world))[0]
         new = world.create(host="lab1").server
         assert "mount it" in world.rested(new)["fault"]["message"]
         for action in ("os-start", "forceDelete"):

@@ -30,7 +30,7 @@ from nova0.native import Aside
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
-from nova0.objects.instance import disk_on, storage_of
+from nova0.objects.instance import storage_of
 
 T = TypeVar("T")
 ID_FILE = "storage-id"  # at its top, and among this host's records
@@ -96,13 +96,12 @@ class SharedStorage:
 
     def folder(self, uuid: str, disk: str) -> Path:
         """Where this host has that disk of that server, or would have it."""
-        if self._path is None or not self.has(disk):
+        if not self.has(disk):
             raise DriverError(
                 f"{self._host}: the disk of {uuid} is on the shared storage {storage_of(disk)}, which this host does "
                 "not have: set shared_storage_path as it was"
             )
-        self.usage()
-        return self._path / self._host / uuid
+        return self._own() / uuid
 
     def link(self, host: str, name: str, own: Path, owner: Owner) -> None:
         """Give the file `name` that `host` has of the same server the name `own`, too. Raises also OSError."""
@@ -130,14 +129,19 @@ class SharedStorage:
     def remove(self, uuid: str) -> None:
         """All names that this host has for that server. Raises also OSError."""
         with contextlib.suppress(FileNotFoundError):
-            offload(shutil.rmtree, self.folder(uuid, disk_on(self.id, "")))
+            offload(shutil.rmtree, self._own() / uuid)
 
     def servers(self) -> list[str]:
         """The uuids for which this host has a folder. Raises also OSError."""
         if self._path is None:
             return []
+        return [name for name in offload(os.listdir, self._own()) if not name.startswith(".")]
+
+    def _own(self) -> Path:
+        """This host's folder, once the storage has answered."""
+        assert self._path is not None
         self.usage()
-        return [name for name in offload(os.listdir, self._path / self._host) if not name.startswith(".")]
+        return self._path / self._host
 
     def _measure(self) -> tuple[int, int]:
         assert self._path is not None

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 from msgspec.structs import replace
 
-from nova0.cli.checks.reports import unlike
+from nova0.cli.checks.reports import unlike, unprotected
 from nova0.objects.host import Hardware, HostState
 from tests.unit.cli.test_up import box as box  # a fixture
 
@@ -94,6 +94,10 @@ def test_doctor_names_the_odd_box_and_what_leaving_it_out_would_gain():
         "old: older than QEMU 8.0 of a",
         "old: without it new servers everywhere would have aes, avx2",
         "slow: qemu x86_64, unlike most",
+    ]
+    stored = [replace(new, host=host, shared_storage=digit * 12) for host, digit in ("a1", "b1", "c2")]
+    assert [finding.found for finding in unprotected([*stored, old])] == [
+        "c: no other host has the same shared storage"
     ]
 
 

@@ -32,6 +32,7 @@ def test_it_has_all_of_its_image_and_libvirt_opens_nothing_under_it(tmp_path):
     assert [*shared.iterdir(), *disks.directory.glob("disk*")] == [disks.root(INSTANCE)]
     disk = ET.fromstring(guest_xml(INSTANCE, replace(DIRECT, shared=shared), MACHINE)).find("devices/disk")
     assert (disk.find("driver").get("cache"), len(disk.find("backingStore"))) == ("none", 0)
+    assert disk.find("source/seclabel").get("relabel") == "no", "libvirt would give it to root when the guest ends"
 
 
 @pytest.mark.parametrize("made", ["", "-b other -F raw", "-o data_file=other", "-f raw"])
