@@ -364,9 +364,7 @@ def test_options_of_a_user_are_kept_or_refused_by_name(cloud):
     assert made["options"] == harmless
     assert cloud.admin.get(path).json()["user"]["options"] == harmless
     for options in (
-        {"multi_factor_auth_enabled": True},
-        {"multi_factor_auth_rules": [["password", "totp"]]},
-        {"ignore_lockout_failure_attempts": True},
+        {"multi_factor_auth_rules": [["password", "fingerprint"]]},
         {"no_such_option": True},
         {"lock_password": "yes"},
         {"multi_factor_auth_rules": "password"},

@@ -6,13 +6,9 @@ import pytest
 @pytest.mark.parametrize(
     ("call", "code", "what"),
     [
-        ("GET /identity/v3/groups", 501, "groups of users"),
-        ("POST /identity/v3/groups", 501, "groups of users"),
-        ("PUT /identity/v3/projects/x/groups/y/roles/z", 501, "groups of users"),
-        ("GET /identity/v3/OS-TRUST/trusts/x", 501, "trusts"),
-        ("POST /identity/v3/users/x/credentials/OS-EC2", 501, "EC2 credentials"),
-        ("POST /identity/v3/services", 501, "services of your own"),
-        ("GET /identity/v3/registered_limits", 501, "unified limits"),
+        ("GET /identity/v3/OS-FEDERATION/mappings", 501, "identity providers"),
+        ("POST /identity/v3/OS-OAUTH1/consumers", 501, "OAuth"),
+        ("PUT /identity/v3/domains/x/config", 501, "configuration of single domains"),
         ("GET /network/v2.0/trunks", 404, "trunks"),
         ("POST /network/v2.0/routers", 404, "routers"),
         ("PUT /network/v2.0/routers/x/add_router_interface", 404, "routers"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from nova0.controller.api.http import connections
@@ -12,6 +13,8 @@ from nova0.controller.api.http.connections import GaveWay
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.attempts import Attempt, TooMany
+from nova0.controller.identity.credentials import Vault
+from nova0.controller.identity.login import Login
 from nova0.controller.identity.tokens import Identity, TokenInvalid, Tokens
 
 if TYPE_CHECKING:
@@ -35,8 +38,40 @@ def identify(environ: dict[str, Any], tokens: Tokens, public_url: str) -> Identi
         raise unauthorized(public_url) from None
 
 
+def check_access_rules(identity: Identity, service: str, method: str, path: str, public_url: str) -> None:
+    """ApiError 401 where its application credential has access rules, and none is for this call. A rule's path may
+    leave out the name of the service, with which ours begins."""
+    rules = identity.credential.access_rules if identity.credential else []
+    paths = {path, path.removeprefix(f"/{service}")}
+    ours = (rule for rule in rules if (rule["service"], rule["method"]) == (service, method))
+    if rules and not any(_fits(rule["path"], one) for rule in ours for one in paths):
+        raise unauthorized(
+            public_url, f"No access rule of this application credential allows {service} {method} {path}."
+        )
+
+
+def _fits(pattern: str, path: str) -> bool:
+    """`*` and `{name}` stand for one part of the path, `**` for any number."""
+    parts, ends = path.split("/"), {0}
+    for word in pattern.rstrip("/").split("/"):
+        if word == "**" and ends:
+            ends = set(range(min(ends), len(parts) + 1))
+        else:
+            is_any = word == "*" or (word.startswith("{") and word.endswith("}"))
+            ends = {at + 1 for at in ends if at < len(parts) and (is_any or parts[at] == word)}
+    return len(parts) in ends
+
+
+def login(request: Request) -> Login:
+    return Login(request.store, request.services.extras["tokens"], vault(request), partial(_judged, request))
+
+
+def vault(request: Request) -> Vault:
+    return Vault(request.services.state_dir)
+
+
 @contextmanager
-def judged(request: Request, account: str) -> Iterator[Attempt]:
+def _judged(request: Request, account: str) -> Iterator[Attempt]:
     """Around the look at a secret that proves `account`: see Attempts.judged."""
     connection = connections.of(request.environ)
     try:

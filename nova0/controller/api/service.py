@@ -94,6 +94,7 @@ class Service:
     def _read_path(self, environ: dict[str, Any]) -> None:
         """No slash at the end; a project id before the collection is taken out and kept."""
         path = "/" + environ["PATH_INFO"].strip("/")
+        environ["nova0.path"] = (self.mount + path).rstrip("/")
         in_place_of_id = path.endswith("/os-simple-tenant-usage") or (self.name == "image" and path != "/")
         if in_place_of_id and environ["PATH_INFO"].endswith("/"):
             return  # an empty id, which is no project's and no image's
@@ -133,6 +134,8 @@ class Service:
         if not open_to_all:
             identity = authentication.identify(environ, self.tokens, self.services.public_url)
             connections.of(environ).known = True
+            asked = environ["REQUEST_METHOD"], environ["nova0.path"]
+            authentication.check_access_rules(identity, self.name, *asked, self.services.public_url)
         context = authentication.context_of(
             identity,
             environ["nova0.request_id"],
@@ -176,7 +179,7 @@ class Service:
         try:
             return _made(chosen.function(request, **params), at(chosen.success, version) or 200)
         finally:
-            if self.name == "identity" and chosen.method not in ("GET", "HEAD") and chosen.path != "/auth/tokens":
+            if self.name == "identity" and chosen.method not in ("GET", "HEAD") and not chosen.path.endswith("tokens"):
                 self.tokens.forget()
 
     def _check_path_project(self, environ: dict[str, Any], project_id: str) -> None:

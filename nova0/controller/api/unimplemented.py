@@ -9,9 +9,6 @@ from __future__ import annotations
 from nova0.controller.api.microversion import Version
 from nova0.controller.errors import ApiError
 
-_GROUPS = "groups of users"
-_EC2 = "EC2 credentials"
-_FIXED = "of your own (they follow from the public address)"
 _FLOATING = "floating addresses (guests reach out through their host, and are reached by their own address from a host)"
 _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> what is missing
     "compute": {
@@ -29,29 +26,12 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "OS-ENDPOINT-POLICY": "policies of endpoints",
         "OS-EP-FILTER": "groups of endpoints",
         "OS-FEDERATION": "identity providers",
-        "OS-INHERIT": "inherited roles",
         "OS-OAUTH1": "OAuth",
         "OS-OAUTH2": "OAuth",
-        "OS-TRUST": "trusts",
         "auth/OS-FEDERATION": "identity providers",
-        "credentials": "credentials of other services",
         "domains/*/config": "configuration of single domains",
-        "domains/*/groups": _GROUPS,
         "domains/config": "configuration of single domains",
-        "ec2tokens": _EC2,
-        "endpoints": f"endpoints {_FIXED}",
-        "groups": _GROUPS,
-        "limits": "unified limits; `openstack quota set` sets quotas",
         "policies": "policies kept here",
-        "projects/*/groups": _GROUPS,
-        "regions": f"regions {_FIXED}",
-        "registered_limits": "unified limits; `openstack quota set` sets quotas",
-        "roles/*/implies": "implied roles of your own",
-        "s3tokens": _EC2,
-        "services": f"services {_FIXED}",
-        "system/groups": _GROUPS,
-        "users/*/access_rules": "access rules of application credentials",
-        "users/*/credentials": _EC2,
     },
     "image": {
         "cache": "control of the image cache",

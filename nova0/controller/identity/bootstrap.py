@@ -34,7 +34,7 @@ def bootstrap(store: Store, password: str, demo_password: str | None = None) -> 
     def closure() -> None:
         DomainRow.insert(id=DOMAIN_ID, name="Default", description="The default domain").on_conflict_ignore().execute()
         for name in ROLES:
-            if RoleRow.get_or_none(RoleRow.name == name) is None:
+            if RoleRow.get_or_none(name=name, domain_id="") is None:
                 RoleRow.create(id=uuid.uuid4().hex, name=name)
         for name, description in PROJECTS.items():
             if _named(ProjectRow, name) is None:
@@ -62,8 +62,8 @@ def _named(table: type, name: str):  # type: ignore[no-untyped-def]
 
 def _assign(user_id: str, target_type: str, target_id: str, role: str) -> None:
     AssignmentRow.insert(
-        user_id=user_id,
+        actor_id=user_id,
         target_type=target_type,
         target_id=target_id,
-        role_id=RoleRow.get(RoleRow.name == role).id,
+        role_id=RoleRow.get(name=role, domain_id="").id,
     ).on_conflict_ignore().execute()

@@ -1,9 +1,14 @@
-"""The service catalog, derived from the public address: nothing to configure, nothing to get wrong."""
+"""The service catalog. nova0's own services follow from the public address: nothing to configure, nothing to get wrong.
+Others are added by an administrator. All but `id_of` runs inside a closure of the store."""
 
 from __future__ import annotations
 
+import re
 import uuid
+from functools import cache
 from typing import Any
+
+from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
 
 # (type, name, path under the public address)
 SERVICES = (
@@ -14,27 +19,34 @@ SERVICES = (
 )
 INTERFACES = ("public", "internal", "admin")
 _SPACE = uuid.UUID("6ff6ac4c-9b7a-4d77-9d2c-6f6a6e6f7661")
+PLACEHOLDER = re.compile(r"[$%]\((project_id|tenant_id|user_id)\)s")  # in a URL
 
 
-def _id(*parts: str) -> str:
-    """Ids that stay the same over restarts without being stored."""
+@cache
+def id_of(*parts: str) -> str:
+    """Of one of our services by its type, or of its endpoint: the same over restarts without being stored."""
     return uuid.uuid5(_SPACE, "/".join(parts)).hex
 
 
+def regions(own: str) -> list[dict[str, Any]]:
+    added = [_shown(row) for row in RegionRow.where("id != ? ORDER BY id", own)]
+    return [{"id": own, "description": "", "parent_region_id": None}, *added]
+
+
 def services() -> list[dict[str, Any]]:
-    return [
-        {"id": _id(kind), "type": kind, "name": name, "enabled": True, "description": f"{kind.capitalize()} of nova0"}
+    own = [
+        {"id": id_of(kind), "type": kind, "name": name, "enabled": True, "description": f"{kind.capitalize()} of nova0"}
         for kind, name, _ in SERVICES
     ]
+    return own + [_shown(row) for row in CatalogServiceRow.where("TRUE ORDER BY type, id")]
 
 
 def endpoints(public_url: str, region: str) -> list[dict[str, Any]]:
-    return [
+    own = [
         {
-            "id": _id(kind, interface),
-            "service_id": _id(kind),
+            "id": id_of(kind, interface),
+            "service_id": id_of(kind),
             "interface": interface,
-            "region": region,
             "region_id": region,
             "url": public_url.rstrip("/") + path,
             "enabled": True,
@@ -42,18 +54,25 @@ def endpoints(public_url: str, region: str) -> list[dict[str, Any]]:
         for kind, _, path in SERVICES
         for interface in INTERFACES
     ]
+    added = [_shown(row) for row in EndpointRow.where("TRUE ORDER BY id")]
+    return [one | {"region": one["region_id"]} for one in own + added]
 
 
-def catalog(public_url: str, region: str) -> list[dict[str, Any]]:
-    """The `catalog` of a token."""
-    shown = ("id", "interface", "region", "region_id", "url")
-    every = endpoints(public_url, region)
+def catalog(public_url: str, region: str, user_id: str, project_id: str | None) -> list[dict[str, Any]]:
+    """The `catalog` of a token. One without a project is told no URL that would name it."""
+    values = {"user_id": user_id, "project_id": project_id or "", "tenant_id": project_id or ""}
+    of_service: dict[str, list[dict[str, Any]]] = {}
+    for one in endpoints(public_url, region):
+        if one["enabled"] and all(values[name] for name in PLACEHOLDER.findall(one["url"])):
+            shown = {key: one[key] for key in ("id", "interface", "region", "region_id")}
+            url = PLACEHOLDER.sub(lambda found: values[found[1]], one["url"])
+            of_service.setdefault(one["service_id"], []).append(shown | {"url": url})
     return [
-        {
-            "id": service["id"],
-            "type": service["type"],
-            "name": service["name"],
-            "endpoints": [{key: one[key] for key in shown} for one in every if one["service_id"] == service["id"]],
-        }
-        for service in services()
+        {"id": one["id"], "type": one["type"], "name": one["name"], "endpoints": of_service.get(one["id"], [])}
+        for one in services()
+        if one["enabled"]
     ]
+
+
+def _shown(row: Any) -> dict[str, Any]:
+    return row.extra | {name: value for name, value in row.__data__.items() if name != "extra"}

@@ -1,4 +1,4 @@
-"""Logging in: proof (password, token, application credential) and a scope become a token's claims."""
+"""Logging in: proofs (password, passcode, token, application credential) and a scope become a token's claims."""
 
 from __future__ import annotations
 
@@ -6,73 +6,204 @@ import hashlib
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
 from peewee import fn
 
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
+    CredentialRow,
     DomainRow,
     ProjectRow,
+    TrustRow,
     UserRow,
 )
 from nova0.controller.db.store import Store
-from nova0.controller.identity import passwords
+from nova0.controller.identity import assignments, credentials, passwords
 from nova0.controller.identity.attempts import Attempt
-from nova0.controller.identity.tokens import LIFETIME_S, Claims, TokenInvalid, Tokens, new_audit_id, roles_of
+from nova0.controller.identity.tokens import LIFETIME_S, Claims, Receipt, TokenInvalid, Tokens, new_audit_id
+
+METHODS = ("password", "totp", "token", "application_credential")
+TRUST = "OS-TRUST:trust"
+RECEIPT_S = 300
 
 
 class LoginRefused(Exception):
     """The proof or the scope does not hold. The message is for the log; the client does not learn why."""
 
 
-Judge = Callable[[str], AbstractContextManager[Attempt]]  # given the account; see Attempts.judged
+class PasswordExpired(LoginRefused):
+    """It was right; so the client is told."""
 
 
-def log_in(store: Store, tokens: Tokens, auth: dict[str, Any], judge: Judge) -> Claims:
-    """Claims for `auth`, the value of that key in POST auth/tokens (checked by schema). Raises LoginRefused, and
+class MoreProofNeeded(Exception):
+    """What was shown is right, and is not all of any of the user's `rules`."""
+
+    def __init__(self, receipt: Receipt, user: UserRow, rules: list[list[str]]) -> None:
+        super().__init__("more proof is needed")
+        self.receipt, self.user, self.rules = receipt, user, rules
+
+
+@dataclass
+class Login:
+    """One request's. `judge` is given the account: see Attempts.judged. Its methods raise LoginRefused, and
     attempts.TooMany."""
-    methods = auth["identity"]["methods"]
-    proved: Claims | None = None
-    for method in methods:
-        found = _PROOFS[method](store, tokens, auth["identity"].get(method) or {}, judge)
-        if proved is not None and proved.user_id != found.user_id:
+
+    store: Store
+    tokens: Tokens
+    vault: credentials.Vault
+    judge: Callable[[str], AbstractContextManager[Attempt]]
+
+    def claims(self, auth: dict[str, Any], receipt: str | None = None) -> Claims:
+        """For `auth`, the value of that key in POST auth/tokens (checked by schema), and the receipt for what was shown
+        before. Raises also MoreProofNeeded."""
+        methods = auth["identity"]["methods"]
+        proofs = [getattr(self, f"_by_{method}")(auth["identity"].get(method) or {}) for method in methods]
+        proved: Claims = min(proofs, key=lambda proof: proof.expires_at)
+        if len({(proof.user_id, proof.series) for proof in proofs}) > 1:
             raise LoginRefused("two methods name different users")
-        proved = found
-    if proved is None:
-        raise LoginRefused("no method")
-    if proved.credential_id:
-        if auth.get("scope") and proved.methods == ["application_credential"]:
-            raise LoginRefused("an application credential has its own scope")
-        return proved
-    scope, scope_id = store.read(lambda: _scope(auth.get("scope"), proved.user_id))
-    return Claims(
-        user_id=proved.user_id,
-        methods=sorted({*methods, *proved.methods}),
-        scope=scope,
-        scope_id=scope_id,
-        issued_at=time.time(),
-        expires_at=proved.expires_at,
-        audit_ids=proved.audit_ids,
-        series=proved.series,
-        ends=proved.ends,
-    )
+        delegated = [proof for proof in proofs if proof.is_delegated]
+        if len(delegated) > 1:
+            raise LoginRefused("two methods have scopes of their own")
+        if delegated:
+            if auth.get("scope") and "application_credential" in methods:
+                raise LoginRefused("an application credential has its own scope")
+            proved = replace(delegated[0], expires_at=proved.expires_at, ends=proved.ends)
+        shown = {method for proof in proofs for method in proof.methods}
+        proved = replace(proved, methods=sorted(shown | self._received(receipt, proved)))
+        user, scope = self.store.read(partial(_user_and_scope, proved, auth.get("scope")))
+        self._check_factors(user, proved)
+        if user.failed_log_ins and {"password", "totp"}.intersection(methods):
+            self.store.write(lambda: UserRow.change({"id": user.id}, failed_log_ins=0))
+        if isinstance(scope, str):
+            return self.store.write(partial(_use_trust, proved, scope))
+        return replace(proved, scope=scope[0], scope_id=scope[1])
+
+    def user_with(self, wanted: dict[str, Any]) -> UserRow:
+        """The user that is named there, if its `password` is right, though it may have expired."""
+
+        def is_right(user: UserRow | None, attempt: Attempt) -> bool:
+            return passwords.verify(user.password_hash if user else None, wanted.get("password") or "", attempt)
+
+        return self._proved(wanted, "", is_right)
+
+    def _proved(
+        self, wanted: dict[str, Any], kind: str, is_right: Callable[[UserRow | None, Attempt], bool]
+    ) -> UserRow:
+        """`kind`: of the secret; each has waits of its own, so that one that is known ends none of another."""
+        user = self.store.read(lambda: find_user(wanted))
+        account = user.id if user else unknown(wanted.get("id"), wanted.get("name"), wanted.get("domain"))
+        with self.judge(account + kind) as attempt:
+            if user is not None:  # it may have another password since the wait began
+                user = self.store.read(lambda: UserRow.one("id", account))
+            good = right = is_right(user, attempt)
+            if user is not None and passwords.can_be_locked_out(user):
+                good = self.store.write(lambda: passwords.count_attempt(account, right, self.store.clock.now()))
+            attempt.good = good and user is not None and user.enabled  # the wait shall not tell that it was right
+        if user is None or not right:
+            raise LoginRefused("unknown user or wrong password")
+        if not attempt.good:
+            raise LoginRefused("the user is disabled" if good else "the user is locked out")
+        return user
+
+    def _by_password(self, proof: dict[str, Any]) -> Claims:
+        user = self.user_with(proof.get("user") or {})
+        if passwords.has_expired(user):
+            raise PasswordExpired(
+                f"The password is expired and needs to be changed for user: {user.id}. "
+                f"POST /v3/users/{user.id}/password does that, without a token."
+            )
+        return fresh(self.store, user, "password")
+
+    def _by_totp(self, proof: dict[str, Any]) -> Claims:
+        wanted = proof.get("user") or {}
+
+        def is_right(user: UserRow | None, attempt: Attempt) -> bool:
+            rows = self.store.read(
+                partial(CredentialRow.where, "user_id = ? AND type = 'totp'", user.id if user else "")
+            )
+            return any(credentials.is_passcode(wanted["passcode"], seed) for seed in self.vault.blobs(rows) if seed)
+
+        return fresh(self.store, self._proved(wanted, " totp", is_right), "totp")
+
+    def _by_token(self, proof: dict[str, Any]) -> Claims:
+        try:
+            held = self.tokens.validate(proof.get("id") or "").claims
+        except TokenInvalid as error:
+            raise LoginRefused(f"token: {error}") from None
+        audit_ids = [new_audit_id(), held.audit_ids[-1]]
+        return replace(held, methods=[*held.methods, "token"], issued_at=time.time(), audit_ids=audit_ids)
+
+    def _by_application_credential(self, proof: dict[str, Any]) -> Claims:
+        def closure() -> tuple[ApplicationCredentialRow | None, UserRow | None]:
+            table = ApplicationCredentialRow
+            if proof.get("id"):
+                row = table.one("id", proof["id"])
+                return row, UserRow.one("id", row.user_id) if row else None
+            user = find_user(proof.get("user") or {})
+            return (table.get_or_none(user_id=user.id, name=proof.get("name")) if user else None), user
+
+        row, user = self.store.read(closure)
+        account = row.id if row else unknown(proof.get("id"), proof.get("name"), proof.get("user"))
+        with self.judge(account) as attempt:
+            if row is not None:
+                row, user = self.store.read(closure)
+            good = passwords.verify(row.secret_hash if row else None, proof.get("secret") or "", attempt)
+        if not good or row is None or user is None:
+            raise LoginRefused("unknown application credential or wrong secret")
+        claims = replace(fresh(self.store, user, "application_credential", row.project_id), credential_id=row.id)
+        return _until(claims, row.expires_at)
+
+    def _received(self, text: str | None, proved: Claims) -> set[str]:
+        """The methods of a receipt."""
+        if not text:
+            return set()
+        try:
+            receipt = self.tokens.receipt(text)
+        except TokenInvalid as error:
+            raise LoginRefused(f"receipt: {error}") from None
+        if (receipt.user_id, receipt.series) != (proved.user_id, proved.series):
+            raise LoginRefused("the receipt is another user's, or older than the password")
+        return set(receipt.proved)
+
+    def _check_factors(self, user: UserRow, proved: Claims) -> None:
+        rules = [rule for rule in user.options.get("multi_factor_auth_rules", []) if rule]
+        if not rules or user.options.get("multi_factor_auth_enabled") is False:
+            return
+        if any(set(rule) <= set(proved.methods) for rule in rules):
+            return
+        if proved.is_delegated:  # a receipt would let the rest of the log-in leave its scope
+            raise LoginRefused("its methods fit none of the user's multi-factor rules")
+        ends = self.store.clock.now() + RECEIPT_S
+        receipt = Receipt(
+            user_id=user.id, proved=proved.methods, series=user.token_series, issued_at=time.time(), ends=ends
+        )
+        raise MoreProofNeeded(receipt, user, rules)
 
 
-def _fresh(store: Store, user: UserRow, method: str, lasts_s: float = LIFETIME_S, **more: Any) -> Claims:
+def fresh(store: Store, user: UserRow, method: str, project_id: str = "") -> Claims:
     """`user` as it was when the proof was read: a password changed since then voids the token."""
     moment = time.time()
-    values: dict[str, Any] = {"scope": "", "scope_id": ""} | more
     return Claims(
         user_id=user.id,
         methods=[method],
+        scope="project" if project_id else "",
+        scope_id=project_id,
         issued_at=moment,
-        expires_at=moment + lasts_s,
+        expires_at=moment + LIFETIME_S,
         audit_ids=[new_audit_id()],
         series=user.token_series,
-        ends=store.clock.now() + lasts_s,
-        **values,
+        ends=store.clock.now() + LIFETIME_S,
     )
+
+
+def _until(claims: Claims, moment: float | None) -> Claims:
+    """Ending then at the latest, by both clocks."""
+    less_s = max(0.0, claims.expires_at - moment) if moment else 0.0
+    return replace(claims, expires_at=claims.expires_at - less_s, ends=claims.ends and claims.ends - less_s)
 
 
 def unknown(*names: Any) -> str:
@@ -80,89 +211,25 @@ def unknown(*names: Any) -> str:
     return "?" + hashlib.sha256(repr(names).encode(errors="surrogatepass")).hexdigest()
 
 
-def _by_password(store: Store, tokens: Tokens, proof: dict[str, Any], judge: Judge) -> Claims:
-    wanted = proof.get("user") or {}
-    user = store.read(lambda: find_user(wanted))
-    account = user.id if user else unknown(wanted.get("id"), wanted.get("name"), wanted.get("domain"))
-    with judge(account) as attempt:
-        if user is not None:  # it may have another password since the wait began
-            user = store.read(lambda: UserRow.get_or_none(UserRow.id == account))
-        passwords.verify(user.password_hash if user else None, wanted.get("password") or "", attempt)
-        disabled = attempt.good and user is not None and not user.enabled
-        attempt.good = attempt.good and not disabled  # the wait shall not tell that the password was right
-    if disabled:
-        raise LoginRefused("the user is disabled")
-    if user is None or not attempt.good:
-        raise LoginRefused("unknown user or wrong password")
-    return _fresh(store, user, "password")
+def _user_and_scope(proved: Claims, wanted: Any) -> tuple[UserRow, tuple[str, str] | str]:
+    """In a closure. The scope: its kind and id, or the id of a trust."""
+    user = UserRow.one("id", proved.user_id)
+    if user is None:
+        raise LoginRefused("the user is gone")
+    if proved.is_delegated:  # it may not leave its own
+        return user, (proved.scope, proved.scope_id)
+    return user, wanted[TRUST]["id"] if isinstance(wanted, dict) and TRUST in wanted else _scope(wanted, user)
 
 
-def _by_token(store: Store, tokens: Tokens, proof: dict[str, Any], judge: Judge) -> Claims:
-    try:
-        held = tokens.validate(proof.get("id") or "").claims
-    except TokenInvalid as error:
-        raise LoginRefused(f"token: {error}") from None
-    moment = time.time()
-    if held.credential_id:  # may not leave its scope
-        return Claims(
-            user_id=held.user_id,
-            methods=sorted({*held.methods, "token"}),
-            scope=held.scope,
-            scope_id=held.scope_id,
-            issued_at=moment,
-            expires_at=held.expires_at,
-            audit_ids=[new_audit_id(), held.audit_ids[-1]],
-            credential_id=held.credential_id,
-            series=held.series,
-            ends=held.ends,
-        )
-    return Claims(
-        user_id=held.user_id,
-        methods=held.methods,
-        scope="",
-        scope_id="",
-        issued_at=moment,
-        expires_at=held.expires_at,
-        audit_ids=[new_audit_id(), held.audit_ids[-1]],
-        series=held.series,
-        ends=held.ends,
-    )
-
-
-def _by_application_credential(store: Store, tokens: Tokens, proof: dict[str, Any], judge: Judge) -> Claims:
-    def closure() -> tuple[ApplicationCredentialRow | None, UserRow | None]:
-        table = ApplicationCredentialRow
-        if proof.get("id"):
-            row = table.get_or_none(table.id == proof["id"])
-            return row, UserRow.get_or_none(UserRow.id == row.user_id) if row else None
-        user = find_user(proof.get("user") or {})
-        return (table.get_or_none(table.user_id == user.id, table.name == proof.get("name")) if user else None), user
-
-    row, user = store.read(closure)
-    account = row.id if row else unknown(proof.get("id"), proof.get("name"), proof.get("user"))
-    with judge(account) as attempt:
-        if row is not None:
-            row, user = store.read(closure)
-        good = passwords.verify(row.secret_hash if row else None, proof.get("secret") or "", attempt)
-    if not good or row is None or user is None:
-        raise LoginRefused("unknown application credential or wrong secret")
-    lasts_s = min(LIFETIME_S, row.expires_at - time.time()) if row.expires_at else LIFETIME_S
-    return _fresh(
-        store,
-        user,
-        "application_credential",
-        lasts_s,
-        scope="project",
-        scope_id=row.project_id,
-        credential_id=row.id,
-    )
-
-
-_PROOFS = {
-    "password": _by_password,
-    "token": _by_token,
-    "application_credential": _by_application_credential,
-}
+def _use_trust(proved: Claims, trust_id: str) -> Claims:
+    """In a transaction."""
+    trust = TrustRow.one("id", trust_id)
+    if trust is None or trust.trustee_user_id != proved.user_id or trust.remaining_uses == 0:
+        raise LoginRefused("no such trust of this trustee, or it is used up")
+    if trust.remaining_uses:
+        TrustRow.change({"id": trust_id}, remaining_uses=trust.remaining_uses - 1)
+    scope = "project" if trust.project_id else ""
+    return _until(replace(proved, scope=scope, scope_id=trust.project_id or "", trust_id=trust_id), trust.expires_at)
 
 
 def find_user(wanted: dict[str, Any]) -> UserRow | None:
@@ -188,13 +255,12 @@ def domain_named(name: str) -> DomainRow | None:
     return next((row for row in alike if row.name == name), alike[0] if len(alike) == 1 else None)
 
 
-def _scope(wanted: Any, user_id: str) -> tuple[str, str]:
+def _scope(wanted: Any, user: UserRow) -> tuple[str, str]:
     """(kind, id) of the scope asked for; none asked: the user's default project where it has a role there."""
     if wanted is None:
-        user = UserRow.get_or_none(UserRow.id == user_id)
-        default = user.default_project_id if user else None
-        if default and ProjectRow.get_or_none(ProjectRow.id == default) and roles_of(user_id, "project", default):
-            return "project", default
+        default = ProjectRow.one("id", user.default_project_id or "")
+        if default and default.enabled and assignments.Roles().given_by(assignments.role_ids(user.id, default)):
+            return "project", default.id
         return "", ""
     if wanted == "unscoped" or "unscoped" in wanted:
         return "", ""

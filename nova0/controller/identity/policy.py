@@ -17,7 +17,7 @@ from oslo_config import cfg
 
 from nova0.config import declare
 from nova0.controller.context import RequestContext
-from nova0.controller.identity.tokens import implied
+from nova0.controller.identity.assignments import implied
 
 _OF_A_PROJECT = ("public", "any", "reader", "member", "manager")  # what a call may need, and stay within one
 

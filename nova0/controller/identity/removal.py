@@ -1,4 +1,4 @@
-"""Deleting users and projects with all that hangs on them. Inside a store closure.
+"""Deleting users, groups, roles and projects with all that hangs on them. Inside a store closure.
 
 What costs something (servers, images, networks) is never left without an owner, nor destroyed unsaid: a project that
 still has any stays.
@@ -9,7 +9,20 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow, KeypairRow, QuotaRow, ServerGroupRow
-from nova0.controller.db.identity_tables import ApplicationCredentialRow, AssignmentRow, ProjectRow, UserRow
+from nova0.controller.db.identity_tables import (
+    AccessRuleRow,
+    ApplicationCredentialRow,
+    AssignmentRow,
+    CredentialRow,
+    GroupRow,
+    ImplicationRow,
+    LimitRow,
+    MembershipRow,
+    ProjectRow,
+    RoleRow,
+    TrustRow,
+    UserRow,
+)
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.db.sql.pages import TRUE
@@ -27,10 +40,23 @@ class StillUsed(Exception):
 
 def user(user_id: str) -> None:
     """Servers are their project's and stay; key pairs are the user's."""
-    KeypairRow.delete().where(KeypairRow.user_id == user_id).execute()
-    AssignmentRow.delete().where(AssignmentRow.user_id == user_id).execute()
-    ApplicationCredentialRow.delete().where(ApplicationCredentialRow.user_id == user_id).execute()
-    UserRow.delete().where(UserRow.id == user_id).execute()
+    tables = (KeypairRow, ApplicationCredentialRow, AccessRuleRow, CredentialRow, MembershipRow)
+    trusts = (TrustRow.trustor_user_id, TrustRow.trustee_user_id)
+    _delete(user_id, *(table.user_id for table in tables), *trusts, AssignmentRow.actor_id, UserRow.id)
+
+
+def group(group_id: str) -> None:
+    _delete(group_id, MembershipRow.group_id, AssignmentRow.actor_id, GroupRow.id)
+
+
+def role(role_id: str) -> None:
+    _delete(role_id, AssignmentRow.role_id, ImplicationRow.prior_id, ImplicationRow.implied_id, RoleRow.id)
+
+
+def _delete(id: str, *columns: Any) -> None:
+    """All rows that have `id` in one of these."""
+    for column in columns:
+        column.model.delete().where(column == id).execute()
 
 
 def project(project_id: str, tables: dict[str, Any]) -> None:
@@ -41,11 +67,18 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
     groups = SecurityGroupRow.select(SecurityGroupRow.id).where(SecurityGroupRow.project_id == project_id)
     rules = SecurityGroupRuleRow
     rules.delete().where(rules.security_group_id.in_(groups) | rules.remote_group_id.in_(groups)).execute()
-    for table in (SecurityGroupRow, ServerGroupRow, QuotaRow, BackupPlanRow):
-        table.delete().where(table.project_id == project_id).execute()
+    owned = (
+        SecurityGroupRow,
+        ServerGroupRow,
+        QuotaRow,
+        BackupPlanRow,
+        ApplicationCredentialRow,
+        CredentialRow,
+        TrustRow,
+    )
+    _delete(project_id, *(table.project_id for table in owned))
     ImageMemberRow.delete().where(ImageMemberRow.member_id == project_id).execute()
-    assignments("project", project_id)
-    ApplicationCredentialRow.delete().where(ApplicationCredentialRow.project_id == project_id).execute()
+    grants(project_id)
     UserRow.update(default_project_id=None).where(UserRow.default_project_id == project_id).execute()
     ProjectRow.delete().where(ProjectRow.id == project_id).execute()
 
@@ -64,8 +97,6 @@ def holds(project_id: str, tables: dict[str, Any]) -> dict[str, int]:
     return found
 
 
-def assignments(target_type: str, target_id: str) -> None:
-    """Every role on a project or domain."""
-    AssignmentRow.delete().where(
-        AssignmentRow.target_type == target_type, AssignmentRow.target_id == target_id
-    ).execute()
+def grants(target_id: str) -> None:
+    """Every role on a project or domain, and its limits."""
+    _delete(target_id, AssignmentRow.target_id, LimitRow.owner_id)

@@ -17,7 +17,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field
 from mmap import mmap
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from cryptography.fernet import Fernet, InvalidToken
@@ -25,28 +25,29 @@ from cryptography.fernet import Fernet, InvalidToken
 from nova0 import atomic_file
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
-    AssignmentRow,
+    CredentialRow,
     DomainRow,
     ProjectRow,
     RevokedTokenRow,
-    RoleRow,
+    TrustRow,
     UserRow,
 )
 from nova0.controller.db.store import Store
+from nova0.controller.identity.assignments import Role, Roles, role_ids
 
+T = TypeVar("T")
 LIFETIME_S = 4 * 3600
 CLOCKS_DIFFER_S = 300.0  # a token issued so far ahead of the clock is still taken
 FORGOTTEN_AT_ONCE = 500  # of those taken back, in one transaction
 KEPT_S, KEPT_MOST = 5.0, 1000  # looked-up tokens; a look-up is a third of a small request's work
 GENERATION_BYTES = 8
-IMPLIED = {"admin": ("manager",), "manager": ("member",), "member": ("reader",)}
 
 
 class TokenInvalid(Exception):
     """Unknown, expired, taken back, or its user, project or roles are gone."""
 
 
-class Claims(msgspec.Struct, frozen=True, kw_only=True):
+class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What is sealed in a token."""
 
     user_id: str
@@ -57,8 +58,25 @@ class Claims(msgspec.Struct, frozen=True, kw_only=True):
     expires_at: float
     audit_ids: list[str]
     credential_id: str = ""  # application credential it was got with
+    ec2_credential_id: str = ""
+    trust_id: str = ""  # then `user_id` is its trustee
     series: str | None = None  # its user's when it was issued; None: a token of a nova0 before there were any
     ends: float | None = None  # by the store's steady clock; None as above
+
+    @property
+    def is_delegated(self) -> bool:
+        """Got by something that its user has handed out: it stays in its scope, and leads to no other secret."""
+        return bool(self.credential_id or self.ec2_credential_id or self.trust_id)
+
+
+class Receipt(msgspec.Struct, frozen=True, kw_only=True):
+    """What a user has proved so far, in a log-in that needs more. It is sealed as a token is, and is none."""
+
+    user_id: str
+    proved: list[str]  # methods
+    series: str
+    issued_at: float
+    ends: float  # by the store's steady clock
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,13 +87,15 @@ class Identity:
     user_id: str
     user_name: str
     user_domain: tuple[str, str]  # (id, name)
+    password_expires_at: float | None = None
     project_id: str | None = None
     project_name: str | None = None
     project_domain: tuple[str, str] | None = None
     domain: tuple[str, str] | None = None
     system: bool = False
-    roles: list[tuple[str, str]] = field(default_factory=list)
-    credential: dict[str, Any] | None = None
+    roles: list[Role] = field(default_factory=list)
+    credential: ApplicationCredentialRow | None = None
+    trust: TrustRow | None = None
 
     @property
     def effective_roles(self) -> frozenset[str]:
@@ -96,7 +116,17 @@ class Tokens:
     def issue(self, claims: Claims) -> tuple[str, Identity]:
         """(token text, its holder). TokenInvalid when the scope gives no role."""
         identity = self._store.read(lambda: look_up(claims))
-        return self._fernet.encrypt(msgspec.msgpack.encode(claims)).decode().rstrip("="), identity
+        return self.sealed(claims), identity
+
+    def sealed(self, statement: Claims | Receipt) -> str:
+        return self._fernet.encrypt(msgspec.msgpack.encode(statement)).decode().rstrip("=")
+
+    def receipt(self, text: str) -> Receipt:
+        """Raises TokenInvalid."""
+        receipt = self._unsealed(text, Receipt)
+        if receipt.ends <= self._store.clock.now():
+            raise TokenInvalid("expired")
+        return receipt
 
     def validate(self, text: str) -> Identity:
         """The holder of a token; TokenInvalid when it is not good now. What was looked up is kept for
@@ -119,15 +149,18 @@ class Tokens:
 
     def open(self, text: str) -> Claims:
         """What a token of ours says; TokenInvalid when it is none of ours, or not good at this time."""
+        claims = self._unsealed(text, Claims)
+        self._in_time(claims)
+        return claims
+
+    def _unsealed(self, text: str, kind: type[T]) -> T:
         if len(text) > 2048:
             raise TokenInvalid("not a token of ours")
         try:
             sealed = text.encode("ascii")
-            claims = msgspec.msgpack.decode(self._fernet.decrypt(sealed + b"=" * (-len(sealed) % 4)), type=Claims)
+            return msgspec.msgpack.decode(self._fernet.decrypt(sealed + b"=" * (-len(sealed) % 4)), type=kind)
         except (InvalidToken, UnicodeEncodeError, msgspec.DecodeError):
             raise TokenInvalid("not a token of ours") from None
-        self._in_time(claims)
-        return claims
 
     def _in_time(self, claims: Claims) -> None:
         """TokenInvalid for one that has ended by either clock, or was issued by a clock that was ahead."""
@@ -179,22 +212,24 @@ def _key(path: Path) -> bytes:
 
 def look_up(claims: Claims) -> Identity:
     """Inside a store closure: the holder as things stand now. TokenInvalid when any part of it is gone."""
-    user = UserRow.get_or_none(UserRow.id == claims.user_id)
-    if user is None or not user.enabled:
-        raise TokenInvalid("its user is gone or disabled")
+    user = _enabled_user(claims.user_id)
     if claims.series is None:
         void = bool(user.token_series) or claims.issued_at < user.tokens_not_before
     else:
         void = claims.series != user.token_series
     if void:
         raise TokenInvalid("its user has changed the password, or was disabled, since")
-    if RevokedTokenRow.get_or_none(RevokedTokenRow.audit_id == claims.audit_ids[0]):
+    if RevokedTokenRow.one("audit_id", claims.audit_ids[0]):
         raise TokenInvalid("taken back")
+    if claims.ec2_credential_id and CredentialRow.one("id", claims.ec2_credential_id) is None:
+        raise TokenInvalid("its EC2 credential is gone")
     more: dict[str, Any] = {}
+    target: ProjectRow | str = claims.scope_id
     if claims.scope == "project":
-        project = ProjectRow.get_or_none(ProjectRow.id == claims.scope_id)
+        project = ProjectRow.one("id", claims.scope_id)
         if project is None or not project.enabled:
             raise TokenInvalid("its project is gone or disabled")
+        target = project
         more = {
             "project_id": project.id,
             "project_name": project.name,
@@ -204,14 +239,25 @@ def look_up(claims: Claims) -> Identity:
         more = {"domain": _enabled_domain(claims.scope_id)}
     elif claims.scope == "system":
         more = {"system": True}
-    roles = roles_of(claims.user_id, claims.scope, claims.scope_id) if claims.scope else []
+    known, holder = Roles(), user
+    if claims.trust_id:
+        more["trust"] = trust = TrustRow.one("id", claims.trust_id)
+        if trust is None or (trust.expires_at and trust.expires_at < time.time()):
+            raise TokenInvalid("its trust is gone")
+        holder = _enabled_user(trust.trustor_user_id)
+        _enabled_domain((user if trust.impersonation else holder).domain_id)  # the other's is looked at below
+        user = holder if trust.impersonation else user
+    roles = known.given_by(role_ids(holder.id, target)) if claims.scope else []
+    if claims.trust_id:
+        if not set(more["trust"].role_ids) <= dict(roles).keys():
+            raise TokenInvalid("its trustor has lost a role of the trust")
+        roles = known.given_by(more["trust"].role_ids)
     if claims.credential_id:
-        credential = ApplicationCredentialRow.get_or_none(ApplicationCredentialRow.id == claims.credential_id)
+        more["credential"] = credential = ApplicationCredentialRow.one("id", claims.credential_id)
         if credential is None or (credential.expires_at and credential.expires_at < time.time()):
             raise TokenInvalid("its application credential is gone")
-        given = implied([role["name"] for role in credential.roles])
-        roles = [role for role in roles if role[1] in given]
-        more["credential"] = {"id": credential.id, "name": credential.name, "restricted": not credential.unrestricted}
+        given = known.given_by(role["id"] for role in credential.roles)
+        roles = [role for role in roles if role in given]
     if claims.scope and not roles:
         raise TokenInvalid("its user has no role there")
     return Identity(
@@ -219,42 +265,21 @@ def look_up(claims: Claims) -> Identity:
         user_id=user.id,
         user_name=user.name,
         user_domain=_enabled_domain(user.domain_id),
+        password_expires_at=user.password_expires_at,
         roles=roles,
         **more,
     )
 
 
-def roles_of(user_id: str, target_type: str, target_id: str) -> list[tuple[str, str]]:
-    """Inside a store closure: [(id, name)] of a user's roles on a target, implied ones included."""
-    assigned = (
-        RoleRow.select()
-        .join(AssignmentRow, on=(AssignmentRow.role_id == RoleRow.id))
-        .where(
-            AssignmentRow.user_id == user_id,
-            AssignmentRow.target_type == target_type,
-            AssignmentRow.target_id == target_id,
-        )
-    )
-    names = implied([role.name for role in assigned])
-    if not names:
-        return []
-    return [(role.id, role.name) for role in RoleRow.select().where(RoleRow.name.in_(names)).order_by(RoleRow.name)]
-
-
-def implied(names: list[str]) -> set[str]:
-    """These roles and all they imply."""
-    found: set[str] = set()
-    waiting = list(names)
-    while waiting:
-        name = waiting.pop()
-        if name not in found:
-            found.add(name)
-            waiting += IMPLIED.get(name, ())
-    return found
+def _enabled_user(user_id: str) -> UserRow:
+    user = UserRow.one("id", user_id)
+    if user is None or not user.enabled:
+        raise TokenInvalid("its user is gone or disabled")
+    return user
 
 
 def _enabled_domain(domain_id: str) -> tuple[str, str]:
-    row = DomainRow.get_or_none(DomainRow.id == domain_id)
+    row = DomainRow.one("id", domain_id)
     if row is None or not row.enabled:
         raise TokenInvalid("its domain is gone or disabled")
     return row.id, row.name

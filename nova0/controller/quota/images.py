@@ -16,7 +16,7 @@ from peewee import fn
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.quota.limits import CLASS, UNLIMITED, set_limits
+from nova0.controller.quota.limits import IMAGE, UNLIMITED, overridden, set_limits
 
 MIB = 1 << 20
 COUNT, SIZE = "image_count_total", "image_size_total"
@@ -42,11 +42,7 @@ class OverLimit(Exception):
 
 def limits_of(project_id: str) -> dict[str, int]:
     """Limits that hold for a project; -1 is no limit. Sizes in MiB, as they are configured."""
-    found = {name: int(CONF.quota[name]) for name in RESOURCES}
-    rows = QuotaRow.select().where(QuotaRow.project_id.in_([CLASS, project_id]), QuotaRow.resource.in_(RESOURCES))
-    for row in sorted(rows, key=lambda row: row.project_id != CLASS):  # the project's own word comes last
-        found[row.resource] = row.hard_limit
-    return found
+    return overridden({name: int(CONF.quota[name]) for name in RESOURCES}, IMAGE, project_id)
 
 
 def change(project_id: str, wanted: dict[str, int | None]) -> dict[str, int]:

@@ -1,4 +1,5 @@
-"""How much a project may have: defaults from the configuration, the class "default", then its own rows.
+"""How much a project may have. Of these the last that says anything holds: the configuration, a registered limit, the
+class "default", the project's limit, the project's quota.
 
 Everything here runs inside a transaction of the store; usage is counted from the rows themselves, so
 there is no separate count that could drift.
@@ -14,6 +15,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.identity import catalog
 
 UNLIMITED = -1
 CLASS = "default"  # project_id of rows that replace the configured defaults
@@ -58,6 +60,27 @@ RESOURCES = (
 )
 NETWORK_RESOURCES = ("fixed_ips", "floating_ips", "security_groups", "security_group_rules")  # kept, without effect:
 # the network service has its own; old clients set and read them here
+COMPUTE, IMAGE = catalog.id_of("compute"), catalog.id_of("image")
+UNIFIED = {  # by service: our names of the resources of unified limits, where they differ
+    COMPUTE: {
+        "servers": "instances",
+        "class:VCPU": "cores",
+        "class:MEMORY_MB": "ram",
+        "server_metadata_items": "metadata_items",
+        "server_injected_files": "injected_files",
+        "server_injected_file_content_bytes": "injected_file_content_bytes",
+        "server_injected_file_path_bytes": "injected_file_path_bytes",
+        "server_key_pairs": "key_pairs",
+    },
+    IMAGE: {},
+}
+_SET = """
+    SELECT CASE WHEN owner_id = '' THEN 0 ELSE 2 END AS turn, region_id, resource_name, value FROM unified_limit
+        WHERE owner_id IN ('', ?) AND service_id = ?
+    UNION ALL SELECT CASE WHEN project_id = 'default' THEN 1 ELSE 3 END, '', resource, hard_limit FROM quota
+        WHERE project_id IN ('default', ?)
+    ORDER BY turn, region_id
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -72,9 +95,7 @@ class Used:
 
 def defaults() -> dict[str, int]:
     """Limits of a project without rows of its own."""
-    limits = _configured()
-    limits.update(_rows(CLASS))
-    return limits
+    return limits_of("")
 
 
 def class_limits(name: str) -> dict[str, int]:
@@ -88,12 +109,14 @@ def set_class_limits(name: str, limits: dict[str, int]) -> None:
 
 def limits_of(project_id: str) -> dict[str, int]:
     """Limits that hold for a project; -1 is no limit."""
-    limits = _configured()
-    rows = QuotaRow.where("project_id IN (?, ?)", CLASS, project_id)
-    for row in sorted(rows, key=lambda row: row.project_id != CLASS):  # the project's own word comes last
-        if row.resource in limits:
-            limits[row.resource] = row.hard_limit
-    return limits
+    return overridden(_configured(), COMPUTE, project_id)
+
+
+def overridden(configured: dict[str, int], service_id: str, project_id: str) -> dict[str, int]:
+    """Those limits of a service, as they hold for a project."""
+    rows = DATABASE.rows(_SET, (project_id, service_id, project_id))
+    found = {UNIFIED[service_id].get(name, name): value for _, _, name, value in rows}
+    return {name: found.get(name, value) for name, value in configured.items()}
 
 
 def set_limits(project_id: str, limits: dict[str, int]) -> None:

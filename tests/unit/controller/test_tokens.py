@@ -27,7 +27,7 @@ def issued(store, tmp_path):
     """(the tokens, the text of one that a user of a project has)."""
     made = Tokens(store, tmp_path)
     held = store.read(lambda: AssignmentRow.get(AssignmentRow.target_type == "project"))
-    user = store.read(lambda: UserRow.get(UserRow.id == held.user_id))
+    user = store.read(lambda: UserRow.get(UserRow.id == held.actor_id))
     now = time.time()
     claims = Claims(
         user_id=user.id, methods=["password"], scope="project", scope_id=held.target_id, issued_at=now,

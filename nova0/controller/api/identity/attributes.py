@@ -1,4 +1,4 @@
-"""What domains, projects, users and roles keep beside their own fields: attributes under names of the caller's, and
+"""What the things of identity keep beside their own fields: attributes under names of the caller's, and
 options. Nothing sent is dropped: it is kept and shown, or refused by name."""
 
 from __future__ import annotations
@@ -16,14 +16,13 @@ IMMUTABLE = v.obj({"immutable": {"type": ["boolean", "null"]}})  # `options` of 
 
 
 class Kept(Protocol):
-    """A row that keeps attributes and options."""
+    """A row that has options."""
 
     id: Any
-    extra: Any
     options: Any
 
 
-def take(row: Kept, kind: str, wanted: dict[str, Any], fields: Collection[str]) -> None:
+def take(row: Any, kind: str, wanted: dict[str, Any], fields: Collection[str], most_bytes: int = MOST_BYTES) -> None:
     """Set on `row` (not saved) what `wanted` holds beside `fields`. ApiError 400 for another id, and beyond the bounds.
 
     A thing sent back whole, with its own id and links, is taken.
@@ -35,11 +34,12 @@ def take(row: Kept, kind: str, wanted: dict[str, Any], fields: Collection[str]) 
     if len(extra) > v.MOST_PROPERTIES:
         raise errors.BadRequest(f"{kind}: {len(extra)} attributes of its own; at most {v.MOST_PROPERTIES} are kept.")
     size = len(msgspec.json.encode(extra)) if more else 0
-    if size > MOST_BYTES:
-        raise errors.BadRequest(f"{kind}: its own attributes have {size} bytes as JSON, at most {MOST_BYTES} are kept")
+    if size > most_bytes:
+        raise errors.BadRequest(f"{kind}: its own attributes have {size} bytes as JSON, at most {most_bytes} are kept")
     row.extra = extra
-    options = row.options | wanted.get("options", {})
-    row.options = {name: value for name, value in options.items() if value is not None}  # null takes one away
+    if "options" in fields:
+        options = row.options | wanted.get("options", {})
+        row.options = {name: value for name, value in options.items() if value is not None}  # null takes one away
 
 
 def is_immutable(row: Kept) -> bool:

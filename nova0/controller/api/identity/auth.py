@@ -10,15 +10,15 @@ from nova0.controller.api import authentication
 from nova0.controller.api import validation as v
 from nova0.controller.api.http.bodies import JSON_MOST_BYTES
 from nova0.controller.api.identity import domains, projects
-from nova0.controller.api.identity.listing import collection
+from nova0.controller.api.identity.listing import collection, expiry
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.api.times import iso_micro_z
-from nova0.controller.db.identity_tables import AssignmentRow, DomainRow, ProjectRow
 from nova0.controller.errors import ApiError
 from nova0.controller.identity import catalog as service_catalog
 from nova0.controller.identity import passwords
-from nova0.controller.identity.login import LoginRefused, log_in
+from nova0.controller.identity.assignments import targets
+from nova0.controller.identity.login import METHODS, RECEIPT_S, TRUST, LoginRefused, MoreProofNeeded, PasswordExpired
 from nova0.controller.identity.tokens import Identity, TokenInvalid, Tokens
 
 LOG = logging.getLogger(__name__)
@@ -27,6 +27,9 @@ _TEXT = {"type": "string", "minLength": 1, "maxLength": 4096}
 _REF = v.obj({"id": _TEXT, "name": _TEXT}, extra=True)
 _PASSWORD = {"type": "string", "maxLength": JSON_MOST_BYTES}  # too long a one is a wrong one, and looks like it
 _USER = v.obj({"id": _TEXT, "name": _TEXT, "password": _PASSWORD, "domain": _REF}, extra=True)
+_WITH_PASSCODE = v.obj({"id": _TEXT, "name": _TEXT, "passcode": _TEXT, "domain": _REF}, ["passcode"], extra=True)
+_UNBUILT = ["external", "kerberos", "mapped", "oauth1", "openid", "saml2"]
+_RECEIPT = "Openstack-Auth-Receipt"
 _AUTH = v.obj(
     {
         "auth": v.obj(
@@ -36,11 +39,12 @@ _AUTH = v.obj(
                         "methods": {
                             "type": "array",
                             "minItems": 1,
-                            "maxItems": 3,
+                            "maxItems": len(METHODS),
                             "uniqueItems": True,
-                            "items": {"enum": ["password", "token", "application_credential"]},
+                            "items": {"enum": [*METHODS, *_UNBUILT]},
                         },
                         "password": v.obj({"user": _USER}, ["user"], extra=True),
+                        "totp": v.obj({"user": _WITH_PASSCODE}, ["user"], extra=True),
                         "token": v.obj({"id": _TEXT}, ["id"], extra=True),
                         "application_credential": v.obj(
                             {"id": _TEXT, "name": _TEXT, "secret": _TEXT, "user": _USER}, ["secret"], extra=True
@@ -56,6 +60,7 @@ _AUTH = v.obj(
                         v.obj(
                             {"project": v.obj({"id": _TEXT, "name": _TEXT, "domain": _REF}, extra=True)}, ["project"]
                         ),
+                        v.obj({TRUST: v.obj({"id": _TEXT}, ["id"], extra=True)}, [TRUST]),
                         v.obj({"domain": _REF}, ["domain"]),
                         v.obj({"system": v.obj({"all": {"const": True}}, ["all"])}, ["system"]),
                     ]
@@ -84,7 +89,7 @@ def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> 
             "id": identity.user_id,
             "name": identity.user_name,
             "domain": dict(zip(("id", "name"), identity.user_domain, strict=True)),
-            "password_expires_at": None,
+            "password_expires_at": expiry(identity.password_expires_at),
         },
         "audit_ids": claims.audit_ids,
         "expires_at": iso_micro_z(claims.expires_at),
@@ -104,10 +109,21 @@ def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> 
     if claims.scope:
         token["roles"] = [{"id": id, "name": name} for id, name in identity.roles]
         if with_catalog:
-            token["catalog"] = service_catalog.catalog(request.services.public_url, request.services.region)
-    if identity.credential:
-        token["application_credential"] = identity.credential
+            token["catalog"] = _catalog(request, identity)
+    if credential := identity.credential:
+        shown = {"id": credential.id, "name": credential.name, "restricted": not credential.unrestricted}
+        token["application_credential"] = shown | (
+            {"access_rules": rules} if (rules := credential.access_rules) else {}
+        )
+    if trust := identity.trust:
+        parties = {"trustor_user": {"id": trust.trustor_user_id}, "trustee_user": {"id": trust.trustee_user_id}}
+        token[TRUST] = {"id": trust.id, "impersonation": trust.impersonation} | parties
     return {"token": token}
+
+
+def _catalog(request: Request, identity: Identity) -> list[dict[str, Any]]:
+    url, region = request.services.public_url, request.services.region
+    return request.store.read(lambda: service_catalog.catalog(url, region, identity.user_id, identity.project_id))
 
 
 _NAMED: dict[str, Any] = {"id": None, "name": None}
@@ -115,10 +131,11 @@ _NAMED_IN_DOMAIN = _NAMED | {"domain": _NAMED}
 _IDENTITY = {
     "methods": None,
     "password": {"user": _NAMED_IN_DOMAIN | {"password": None}},
+    "totp": {"user": _NAMED_IN_DOMAIN | {"passcode": None}},
     "token": {"id": None},
     "application_credential": _NAMED | {"secret": None, "user": _NAMED_IN_DOMAIN},
 }
-_SCOPE = {"project": _NAMED_IN_DOMAIN, "domain": _NAMED, "system": {"all": None}}
+_SCOPE = {"project": _NAMED_IN_DOMAIN, "domain": _NAMED, "system": {"all": None}, TRUST: {"id": None}}
 
 
 def _essential(auth: dict[str, Any]) -> dict[str, Any]:
@@ -148,14 +165,35 @@ def _shaped(value: dict[str, Any], shape: dict[str, Any]) -> dict[str, Any]:
 def issue(request: Request) -> Answer:
     auth = _essential(request.body["auth"])
     request.body.clear()  # the log-in may have to wait, and shall hold little
+    for method in auth["identity"]["methods"]:
+        if method in _UNBUILT:
+            raise errors.Unimplemented(f"nova0 has no log-in by {method}: use one of {', '.join(METHODS)}.")
+        if method not in auth["identity"]:
+            raise errors.BadRequest(f"auth.identity.{method}: it is among the methods, and is missing.")
     try:
-        claims = log_in(request.store, _tokens(request), auth, lambda account: authentication.judged(request, account))
-        text, identity = _tokens(request).issue(claims)
+        text, identity = _tokens(request).issue(authentication.login(request).claims(auth, request.header(_RECEIPT)))
+    except MoreProofNeeded as needed:
+        return _receipt(request, needed)
+    except PasswordExpired as error:
+        raise authentication.unauthorized(request.services.public_url, str(error)) from None
     except (LoginRefused, TokenInvalid) as error:
         LOG.info("log-in from %s refused: %s", request.environ.get("REMOTE_ADDR", "-"), error)
         raise authentication.unauthorized(request.services.public_url) from None
     body = view(request, identity, with_catalog="nocatalog" not in request.query)
     return Answer(body, headers={"X-Subject-Token": text, "Vary": "X-Auth-Token"})
+
+
+def _receipt(request: Request, needed: MoreProofNeeded) -> Answer:
+    receipt, user = needed.receipt, needed.user
+    domain = request.store.read(lambda: domains.get(user.domain_id))
+    shown = {
+        "methods": receipt.proved,
+        "user": {"id": user.id, "name": user.name, "domain": {"id": domain.id, "name": domain.name}},
+        "issued_at": iso_micro_z(receipt.issued_at),
+        "expires_at": iso_micro_z(receipt.issued_at + RECEIPT_S),
+    }
+    headers = {_RECEIPT: _tokens(request).sealed(receipt)}
+    return Answer({"receipt": shown, "required_auth_methods": needed.rules}, status=401, headers=headers)
 
 
 def _subject(request: Request) -> tuple[str, Identity]:
@@ -175,6 +213,12 @@ def _subject(request: Request) -> tuple[str, Identity]:
 @route("GET", "/auth/tokens", needs="any", query=_NOCATALOG | {"allow_expired": v.TEXT})
 def check(request: Request) -> Answer:
     text, identity = _subject(request)
+    if (
+        identity.credential
+        and identity.credential.access_rules
+        and not request.header("OpenStack-Identity-Access-Rules")
+    ):
+        raise ApiError(404, "This token has access rules, and is shown only to a service that says it heeds them.")
     body = view(request, identity, with_catalog="nocatalog" not in request.query)
     return Answer(body, headers={"X-Subject-Token": text, "Vary": "X-Auth-Token"})
 
@@ -189,35 +233,23 @@ def revoke(request: Request) -> None:
 def show_catalog(request: Request) -> dict[str, Any]:
     if not request.who.claims.scope:
         raise errors.Forbidden("A token without a scope has no catalog.")
-    found = service_catalog.catalog(request.services.public_url, request.services.region)
+    found = _catalog(request, request.who)
     return {"catalog": found, "links": {"self": f"{request.prefix}/auth/catalog", "previous": None, "next": None}}
-
-
-def _targets(user_id: str, kind: str) -> Any:
-    return AssignmentRow.select(AssignmentRow.target_id).where(
-        AssignmentRow.user_id == user_id, AssignmentRow.target_type == kind
-    )
 
 
 @route("GET", "/auth/projects", needs="any")
 def my_projects(request: Request) -> dict[str, Any]:
-    table = ProjectRow
-    rows = request.store.read(
-        lambda: list(table.select().where(table.id.in_(_targets(request.who.user_id, "project")), table.enabled))
-    )
-    return collection(request, "projects", [projects.view(request, row) for row in rows])
+    rows = request.store.read(lambda: projects.with_a_role(request.who.user_id))
+    return collection(request, "projects", [projects.view(request, row) for row in rows if row.enabled])
 
 
 @route("GET", "/auth/domains", needs="any")
 def my_domains(request: Request) -> dict[str, Any]:
-    table = DomainRow
-    rows = request.store.read(
-        lambda: list(table.select().where(table.id.in_(_targets(request.who.user_id, "domain")), table.enabled))
-    )
-    return collection(request, "domains", [domains.view(request, row) for row in rows])
+    rows = request.store.read(lambda: [domains.get(id) for id in sorted(targets(request.who.user_id, "domain"))])
+    return collection(request, "domains", [domains.view(request, row) for row in rows if row.enabled])
 
 
 @route("GET", "/auth/system", needs="any")
 def my_system(request: Request) -> dict[str, Any]:
-    found = request.store.read(lambda: _targets(request.who.user_id, "system").exists())
+    found = request.store.read(lambda: targets(request.who.user_id, "system"))
     return collection(request, "system", [{"all": True}] if found else [])

@@ -5,17 +5,15 @@ from __future__ import annotations
 import uuid
 from typing import Any
 
-import peewee
-
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.identity import attributes
+from nova0.controller.api.identity import access, attributes
 from nova0.controller.api.identity.listing import DESCRIPTION, collection, filters, matching, narrowed
-from nova0.controller.api.identity.rows import found
+from nova0.controller.api.identity.rows import found, saved
 from nova0.controller.api.network import resources
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.identity_tables import DomainRow, ProjectRow, UserRow
+from nova0.controller.db.identity_tables import DomainRow, GroupRow, ProjectRow, RoleRow, UserRow
 from nova0.controller.identity import login, removal
 
 _TAG = {"type": "string", "minLength": 1, "maxLength": 255, "pattern": r"[^,/\x00-\x1f\x7f]*"}
@@ -49,90 +47,79 @@ def get(domain_id: str) -> DomainRow:
     return found(DomainRow, domain_id, "domain")
 
 
-@route("GET", "/domains", needs="admin", query=filters("name", "enabled"))
+@route("GET", "/domains", needs="reader", query=filters("name", "enabled"))
 def index(request: Request) -> dict[str, Any]:
-    asked = request.query.get("name")
-    if asked:
+    return collection(request, "domains", matching(request, [view(request, row) for row in listed(request)]))
+
+
+def listed(request: Request) -> list[DomainRow]:
+    """Those that the caller may see, by the query's name in any case."""
+    own = access.listed_domain(request, "list_domains")
+    if asked := request.query.get("name"):
         named = request.store.read(lambda: login.domain_named(asked))
         request.query.values["name"] = [named.name if named else asked]
-    rows = narrowed(request, DomainRow)
-    return collection(request, "domains", matching(request, [view(request, row) for row in rows]))
+    return [row for row in narrowed(request, DomainRow) if own in (None, row.id)]
 
 
 @route("GET", "/domains/<domain_id>", needs="any")
 def show(request: Request, domain_id: str) -> dict[str, Any]:
-    own = {request.who.user_domain[0], *(request.who.project_domain or ())}
-    if not request.context.is_admin and domain_id not in own:
-        raise errors.Forbidden("You are not authorized to perform the requested action: identity:get_domain.")
+    if domain_id not in (request.who.user_domain[0], (request.who.project_domain or [None])[0]):
+        access.require(request, "get_domain", domain_id)
     return {"domain": view(request, request.store.read(lambda: get(domain_id)))}
 
 
 @route("POST", "/domains", needs="admin", success=201, body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
-    wanted = request.body["domain"]
-
-    def closure() -> DomainRow:
-        row = DomainRow(
-            id=uuid.uuid4().hex,
-            name=wanted["name"],
-            description=wanted.get("description") or "",
-            enabled=wanted.get("enabled", True),
-            tags=wanted.get("tags", []),
-        )
-        attributes.take(row, "domain", wanted, _FIELDS)
-        try:
-            row.save(force_insert=True)
-            return row
-        except peewee.IntegrityError:
-            raise _taken(wanted["name"]) from None
-
-    return {"domain": view(request, request.store.write(closure))}
+    return {"domain": view(request, request.store.write(lambda: make(request.body["domain"])))}
 
 
 @route("PATCH", "/domains/<domain_id>", needs="admin", body=_UPDATE)
 def update(request: Request, domain_id: str) -> dict[str, Any]:
-    wanted = request.body["domain"]
-
-    def closure() -> DomainRow:
-        row = get(domain_id)
-        attributes.may_change(row, "domain", wanted)
-        if domain_id == "default" and wanted.get("enabled") is False:
-            raise errors.Forbidden("The default domain can't be disabled: every user of this cloud is in it.")
-        for key in ("name", "description", "enabled", "tags"):
-            if wanted.get(key) is not None:
-                setattr(row, key, wanted[key])
-        attributes.take(row, "domain", wanted, _FIELDS)
-        try:
-            row.save()
-        except peewee.IntegrityError:
-            raise _taken(wanted["name"]) from None
-        return row
-
-    return {"domain": view(request, request.store.write(closure))}
+    return {"domain": view(request, request.store.write(lambda: change(get(domain_id), request.body["domain"])))}
 
 
 @route("DELETE", "/domains/<domain_id>", needs="admin", success=204)
 def delete(request: Request, domain_id: str) -> None:
-    def closure() -> None:
-        row = get(domain_id)
-        attributes.may_delete(row, "domain")
-        if row.enabled:
-            raise errors.Forbidden("Cannot delete a domain that is enabled, please disable it first.")
-        for user in UserRow.select().where(UserRow.domain_id == domain_id):
-            removal.user(user.id)
-        for project in ProjectRow.select().where(ProjectRow.domain_id == domain_id):
-            attributes.may_delete(project, "project")
-            try:
-                removal.project(project.id, resources.tables())
-            except removal.StillUsed as left:
-                raise errors.Conflict(str(left)) from None
-        removal.assignments("domain", domain_id)
-        row.delete_instance()
-
-    request.store.write(closure)
+    request.store.write(lambda: remove(get(domain_id)))
 
 
-def _taken(name: str) -> errors.ApiError:
-    return errors.Conflict(
-        f"Conflict occurred attempting to store domain - it is not permitted to have two with the name {name}."
-    )
+def make(wanted: dict[str, Any]) -> DomainRow:
+    """This and the next two: in a transaction. The API of projects does them, too."""
+    return _saved(DomainRow(id=uuid.uuid4().hex), wanted, new=True)
+
+
+def change(row: DomainRow, wanted: dict[str, Any]) -> DomainRow:
+    attributes.may_change(row, "domain", wanted)
+    if row.id == "default" and wanted.get("enabled") is False:
+        raise errors.Forbidden("The default domain can't be disabled: every user of this cloud is in it.")
+    return _saved(row, wanted, new=False)
+
+
+def remove(row: DomainRow) -> None:
+    attributes.may_delete(row, "domain")
+    if row.enabled:
+        raise errors.Forbidden("Cannot delete a domain that is enabled, please disable it first.")
+    for table, remove_one in ((UserRow, removal.user), (GroupRow, removal.group), (RoleRow, removal.role)):
+        for one in table.where("domain_id = ?", row.id):
+            remove_one(one.id)
+    for project in ProjectRow.where("domain_id = ?", row.id):
+        remove_project(project)
+    removal.grants(row.id)
+    row.delete_instance()
+
+
+def remove_project(row: ProjectRow) -> None:
+    """In a transaction. ApiError 403, 409."""
+    attributes.may_delete(row, "project")
+    try:
+        removal.project(row.id, resources.tables())
+    except removal.StillUsed as left:
+        raise errors.Conflict(str(left)) from None
+
+
+def _saved(row: DomainRow, wanted: dict[str, Any], new: bool) -> DomainRow:
+    for key in ("name", "description", "enabled", "tags"):
+        if wanted.get(key) is not None:
+            setattr(row, key, wanted[key])
+    attributes.take(row, "domain", wanted, _FIELDS)
+    return saved(row, "domain", row.name, new=new)

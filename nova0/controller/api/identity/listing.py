@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
+from nova0.controller.api.times import iso_micro_z, seconds_of
 from nova0.controller.db.sql.pages import all_of
+from nova0.controller.errors import BadRequest
 
 TEXT = v.LONG_TEXT
 DESCRIPTION = {**v.LONG_TEXT, "type": ["string", "null"]}
 REFERENCE = {**v.TEXT, "type": ["string", "null"]}  # an id
+ROLES = {"type": "array", "maxItems": 64, "items": v.obj({"id": v.TEXT, "name": v.TEXT}, extra=True)}
 _COMPARE: dict[str, Callable[[str, str], bool]] = {
     "": lambda have, want: have == want,
     "contains": lambda have, want: want in have,
@@ -29,8 +33,32 @@ def filters(*names: str) -> dict[str, Any]:
     return {name: TEXT for name in names} | ops
 
 
-def narrowed(request: Request, table: Any, *conditions: Any) -> list[Any]:
-    """The table's rows by name, as far as SQL can filter them; `matching` does the rest. Keystone has no pages."""
+def expiry(seconds: float | None) -> str | None:
+    """As Keystone writes those of passwords and application credentials."""
+    return None if seconds is None else iso_micro_z(seconds).removesuffix("Z")
+
+
+def future(text: str | None) -> float | None:
+    """An `expires_at` that has the form of a time. ApiError 400."""
+    if text and seconds_of(text) <= time.time():
+        raise BadRequest(f"Invalid input for field/attribute expires_at. Value: {text}. It is in the past.")
+    return seconds_of(text) if text else None
+
+
+def flag(request: Request, name: str) -> bool:
+    """A word of the query that is true by being there."""
+    return name in request.query and _is_true(request.query.get(name) or "")
+
+
+def _is_true(text: str) -> bool:
+    return text.lower() not in ("false", "0", "no", "off")
+
+
+def narrowed(request: Request, table: Any, *conditions: Any, within: str | None = None) -> list[Any]:
+    """The table's rows by name, as far as SQL can filter them; `matching` does the rest. Keystone has no pages.
+    `within`: only those of that domain."""
+    if within is not None:
+        conditions += (table.domain_id == within,)
     exact = [
         key for key in ("name", "domain_id", "default_project_id") if request.query.get(key) and hasattr(table, key)
     ]
@@ -49,7 +77,7 @@ def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, An
 
 def _matches(have: Any, want: str, compare: Callable[[str, str], bool]) -> bool:
     if isinstance(have, bool):
-        return have is (want.lower() not in ("false", "0", "no", "off"))
+        return have is _is_true(want)
     return compare("" if have is None else str(have), want)
 
 

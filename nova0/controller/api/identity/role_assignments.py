@@ -1,190 +1,122 @@
-"""Who has which role where: on a project, a domain or the system. Only users have roles; groups are not offered."""
+"""Who has which role where: as it was given, or in effect (for each member of a group, project below, implied role)."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import cache
+from itertools import islice, product
 from typing import Any
 
-from nova0.controller import errors
-from nova0.controller.api.identity import domains, projects, roles, users
-from nova0.controller.api.identity.listing import TEXT, collection
+from nova0.controller import errors, turns
+from nova0.controller.api.identity import access, grants
+from nova0.controller.api.identity.listing import TEXT, collection, flag
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.identity_tables import AssignmentRow, DomainRow, ProjectRow, RoleRow, UserRow
-from nova0.controller.identity.tokens import implied
+from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow
+from nova0.controller.db.sql.pages import all_of
+from nova0.controller.identity import assignments
 
-Found = tuple[AssignmentRow, RoleRow]
+MOST_LISTED = 50_000  # groups times projects times roles: in effect they may be millions
+_INHERITED = "OS-INHERIT:inherited_to"
+_FILTERS = ("user.id", "group.id", "role.id", "scope.project.id", "scope.domain.id", "scope.system")
+_WORDS = ("effective", "include_names", "include_subtree", f"scope.{_INHERITED}")
 
-
-def _target(kind: str, target_id: str) -> None:
-    """Inside a store closure: ApiError 404 when there is no such project or domain."""
-    if kind == "project":
-        projects.get(target_id)
-    elif kind == "domain":
-        domains.get(target_id)
-
-
-def _grant(request: Request, kind: str, target_id: str, user_id: str, role_id: str) -> None:
-    def closure() -> None:
-        users.get(user_id)
-        roles.get(role_id)
-        _target(kind, target_id)
-        AssignmentRow.insert(
-            user_id=user_id, target_type=kind, target_id=target_id, role_id=role_id
-        ).on_conflict_ignore().execute()
-
-    request.store.write(closure)
+Named = tuple[str, str]  # kind, id
+Found = tuple[AssignmentRow, Named, Named, str]  # what was given; and by that an actor has on a target a role
 
 
-def _row(kind: str, target_id: str, user_id: str, role_id: str) -> AssignmentRow:
-    users.get(user_id)
-    roles.get(role_id)
-    _target(kind, target_id)
-    row = AssignmentRow.get_or_none(user_id=user_id, target_type=kind, target_id=target_id, role_id=role_id)
-    if row is None:
-        raise errors.ApiError(404, f"Could not find role assignment with role: {role_id}, user: {user_id}.")
-    return row
-
-
-def _list(request: Request, kind: str, target_id: str, user_id: str) -> dict[str, Any]:
-    def closure() -> list[RoleRow]:
-        users.get(user_id)
-        _target(kind, target_id)
-        held = AssignmentRow.select(AssignmentRow.role_id).where(
-            AssignmentRow.user_id == user_id, AssignmentRow.target_type == kind, AssignmentRow.target_id == target_id
-        )
-        return list(RoleRow.select().where(RoleRow.id.in_(held)).order_by(RoleRow.name))
-
-    return collection(request, "roles", [roles.view(request, row) for row in request.store.read(closure)])
-
-
-@route("GET", "/projects/<target_id>/users/<user_id>/roles", needs="admin")
-def list_on_project(request: Request, target_id: str, user_id: str) -> dict[str, Any]:
-    return _list(request, "project", target_id, user_id)
-
-
-@route("PUT", "/projects/<target_id>/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def grant_on_project(request: Request, target_id: str, user_id: str, role_id: str) -> None:
-    _grant(request, "project", target_id, user_id, role_id)
-
-
-@route("GET", "/projects/<target_id>/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def check_on_project(request: Request, target_id: str, user_id: str, role_id: str) -> None:
-    request.store.read(lambda: _row("project", target_id, user_id, role_id))
-
-
-@route("DELETE", "/projects/<target_id>/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def revoke_on_project(request: Request, target_id: str, user_id: str, role_id: str) -> None:
-    request.store.write(lambda: _row("project", target_id, user_id, role_id).delete_instance())
-
-
-@route("GET", "/domains/<target_id>/users/<user_id>/roles", needs="admin")
-def list_on_domain(request: Request, target_id: str, user_id: str) -> dict[str, Any]:
-    return _list(request, "domain", target_id, user_id)
-
-
-@route("PUT", "/domains/<target_id>/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def grant_on_domain(request: Request, target_id: str, user_id: str, role_id: str) -> None:
-    _grant(request, "domain", target_id, user_id, role_id)
-
-
-@route("GET", "/domains/<target_id>/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def check_on_domain(request: Request, target_id: str, user_id: str, role_id: str) -> None:
-    request.store.read(lambda: _row("domain", target_id, user_id, role_id))
-
-
-@route("DELETE", "/domains/<target_id>/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def revoke_on_domain(request: Request, target_id: str, user_id: str, role_id: str) -> None:
-    request.store.write(lambda: _row("domain", target_id, user_id, role_id).delete_instance())
-
-
-@route("GET", "/system/users/<user_id>/roles", needs="admin")
-def list_on_system(request: Request, user_id: str) -> dict[str, Any]:
-    return _list(request, "system", "all", user_id)
-
-
-@route("PUT", "/system/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def grant_on_system(request: Request, user_id: str, role_id: str) -> None:
-    _grant(request, "system", "all", user_id, role_id)
-
-
-@route("GET", "/system/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def check_on_system(request: Request, user_id: str, role_id: str) -> None:
-    request.store.read(lambda: _row("system", "all", user_id, role_id))
-
-
-@route("DELETE", "/system/users/<user_id>/roles/<role_id>", needs="admin", success=204)
-def revoke_on_system(request: Request, user_id: str, role_id: str) -> None:
-    request.store.write(lambda: _row("system", "all", user_id, role_id).delete_instance())
-
-
-_FILTERS = ("user.id", "role.id", "scope.project.id", "scope.domain.id", "scope.system", "group.id")
-_WORDS = ("effective", "include_names", "include_subtree", "scope.OS-INHERIT:inherited_to")
-
-
-@route("GET", "/role_assignments", needs="admin", query={name: TEXT for name in _FILTERS + _WORDS})
+@route("GET", "/role_assignments", needs="reader", query={name: TEXT for name in _FILTERS + _WORDS})
 def index(request: Request) -> dict[str, Any]:
+    query, effective = request.query, flag(request, "effective")
+    if query.get("group.id") and (query.get("user.id") or effective):
+        raise errors.BadRequest("group.id goes neither with user.id nor with effective.")
+    if sum(bool(query.get(f"scope.{key}")) for key in ("project.id", "domain.id", "system")) > 1:
+        raise errors.BadRequest("scope: name a project, a domain or the system, and not two of them.")
+    if flag(request, "include_subtree") and not query.get("scope.project.id"):
+        raise errors.BadRequest("include_subtree needs scope.project.id.")
+
+    def closure() -> tuple[list[Found], dict[Named, dict[str, Any]]]:
+        found = list(islice(_found(request, effective), MOST_LISTED + 1))
+        if len(found) > MOST_LISTED:
+            raise errors.BadRequest(f"They are more than {MOST_LISTED}: name a user.id or a scope.project.id.")
+        if not flag(request, "include_names"):
+            return found, {}
+        return found, {
+            one: _names(*one) for one in {one for _, *both, role in found for one in (*both, ("role", role))}
+        }
+
+    found, names = request.store.read(closure)
+    return collection(request, "role_assignments", list(turns.each(lambda one: _view(request, one, names), found)))
+
+
+def _targets(request: Request) -> set[str] | None:
+    """Inside a store closure: the ids of those that are asked for, and that the caller may see; None for all."""
     query = request.query
-    effective = "effective" in query and query.get("effective") not in ("0", "False", "false")
-    names = "include_names" in query and query.get("include_names") not in ("0", "False", "false")
-    if "group.id" in query or "scope.OS-INHERIT:inherited_to" in query:
-        return collection(request, "role_assignments", [])
-
-    def closure() -> list[dict[str, Any]]:
-        known = _Names()
-        shown = []
-        for row in AssignmentRow.select():
-            role_ids = [row.role_id]
-            if effective and row.role_id in known.roles:
-                role_ids = [
-                    known.role_ids[name] for name in implied([known.roles[row.role_id]]) if name in known.role_ids
-                ]
-            for role_id in role_ids:
-                if _wanted(query, row, role_id):
-                    shown.append(_view(request, row, role_id, known if names else None))
-        return shown
-
-    unique = {(str(one["user"]), str(one["scope"]), one["role"]["id"]): one for one in request.store.read(closure)}
-    return collection(request, "role_assignments", list(unique.values()))
+    asked = (
+        query.get("scope.project.id") or query.get("scope.domain.id") or ("all" if query.get("scope.system") else "")
+    )
+    targets = {asked, *(assignments.below(asked) if flag(request, "include_subtree") else ())} if asked else None
+    if access.manages_project(request) and not request.context.is_admin:
+        visible = {request.context.project_id}
+    elif own := access.listed_domain(request, "list_role_assignments"):
+        visible = {own, *assignments.below(own)}
+    else:
+        return targets
+    return visible if targets is None else visible & targets
 
 
-def _wanted(query: Any, row: AssignmentRow, role_id: str) -> bool:
-    scope = {
-        "scope.project.id": row.target_id if row.target_type == "project" else None,
-        "scope.domain.id": row.target_id if row.target_type == "domain" else None,
-    }
-    have = {"user.id": row.user_id, "role.id": role_id} | scope
-    if query.get("scope.system") and row.target_type != "system":
-        return False
-    return all(query.get(key) in (None, value) for key, value in have.items())
+def _found(request: Request, effective: bool) -> Iterator[Found]:
+    """Inside a store closure."""
+    query, table, targets = request.query, AssignmentRow, _targets(request)
+    user_id, role_id, known = query.get("user.id"), query.get("role.id"), assignments.Roles()
+    below = cache(assignments.below)
+    if effective and user_id:
+        rows = assignments.of_user(user_id)
+    else:
+        conditions = [(table.actor_type == kind) & (table.actor_id == id) for kind in ("user", "group")
+                      if (id := query.get(f"{kind}.id"))]  # fmt: skip
+        if targets is not None and len(targets) == 1:
+            conditions.append(table.target_id.in_(targets) | table.inherited)
+        rows = list(table.select().where(all_of(conditions)).order_by(table.id))
+    seen = set()
+    for row in rows:
+        if f"scope.{_INHERITED}" in query and not row.inherited:
+            continue
+        actors, places, role_ids = [(row.actor_type, row.actor_id)], [(row.target_type, row.target_id)], [row.role_id]
+        if effective:
+            role_ids = [id for id, _ in known.given_by(role_ids)]
+            if row.inherited:
+                places = [("project", id) for id in below(row.target_id)]
+            if row.actor_type == "group":
+                members = [user_id] if user_id else [one.user_id for one in assignments.members(row.actor_id)]
+                actors = [("user", id) for id in members]
+        places = [place for place in places if targets is None or place[1] in targets]
+        for one in product(actors, places, [id for id in role_ids if role_id in (None, id)]):
+            if not effective or one not in seen:
+                seen.add(one)
+                yield row, *one
 
 
-class _Names:
-    """Names of everything an assignment may name, read at once."""
-
-    def __init__(self) -> None:
-        self.roles = {row.id: row.name for row in RoleRow.select()}
-        self.role_ids = {name: id for id, name in self.roles.items()}
-        self.users = {row.id: row for row in UserRow.select()}
-        self.domains = {row.id: row.name for row in DomainRow.select()}
-        self.projects = {row.id: row for row in ProjectRow.select()}
-
-    def domain(self, domain_id: str) -> dict[str, str]:
-        return {"id": domain_id, "name": self.domains.get(domain_id, "")}
+def _names(kind: str, id: str) -> dict[str, Any]:
+    """Inside a store closure: its name, and its domain where it has one."""
+    table: type[RoleRow | ProjectRow] | None = RoleRow if kind == "role" else grants.TABLES.get(kind)
+    row = table.one("id", id) if table else None
+    if row is None:
+        return {}
+    domain_id = getattr(row, "domain_id", "")
+    return {"name": row.name} | ({"domain": {"id": domain_id} | _names("domain", domain_id)} if domain_id else {})
 
 
-def _view(request: Request, row: AssignmentRow, role_id: str, known: _Names | None) -> dict[str, Any]:
-    scope: dict[str, Any] = {"all": True} if row.target_type == "system" else {"id": row.target_id}
-    user: dict[str, Any] = {"id": row.user_id}
-    role: dict[str, Any] = {"id": role_id}
-    if known:
-        role["name"] = known.roles.get(role_id, "")
-        if row.user_id in known.users:
-            user |= {"name": known.users[row.user_id].name, "domain": known.domain(known.users[row.user_id].domain_id)}
-        if row.target_type == "domain":
-            scope["name"] = known.domains.get(row.target_id, "")
-        elif row.target_id in known.projects:
-            project = known.projects[row.target_id]
-            scope |= {"name": project.name, "domain": known.domain(project.domain_id)}
-    where = "system" if row.target_type == "system" else f"{row.target_type}s/{row.target_id}"
-    link = f"{request.prefix}/{where}/users/{row.user_id}/roles/{row.role_id}"
-    return {"scope": {row.target_type: scope}, "user": user, "role": role, "links": {"assignment": link}}
+def _view(request: Request, found: Found, names: dict[Named, dict[str, Any]]) -> dict[str, Any]:
+    row, actor, target, role_id = found
+
+    def shown(kind: str, id: str) -> dict[str, Any]:
+        return {kind: {"all": True} if kind == "system" else {"id": id} | names.get((kind, id), {})}
+
+    links = {"assignment": request.prefix + grants.path_of(row)}
+    if actor[0] != row.actor_type:
+        links["membership"] = f"{request.prefix}/groups/{row.actor_id}/users/{actor[1]}"
+    if role_id != row.role_id:
+        links["prior_role"] = f"{request.prefix}/roles/{row.role_id}"
+    scope = shown(*target) | ({_INHERITED: "projects"} if row.inherited else {})
+    return {"scope": scope, **shown(*actor), **shown("role", role_id), "links": links}

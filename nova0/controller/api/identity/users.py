@@ -5,38 +5,39 @@ from __future__ import annotations
 import uuid
 from typing import Any
 
-import peewee
-
 from nova0.controller import errors
 from nova0.controller.api import authentication
 from nova0.controller.api import validation as v
-from nova0.controller.api.identity import attributes, domains, projects
-from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching, narrowed
-from nova0.controller.api.identity.rows import found
+from nova0.controller.api.identity import access, attributes, domains, projects
+from nova0.controller.api.identity.listing import (
+    DESCRIPTION,
+    REFERENCE,
+    collection,
+    expiry,
+    filters,
+    matching,
+    narrowed,
+)
+from nova0.controller.api.identity.rows import found, saved
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, UserRow
+from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.identity import login, passwords, removal
 from nova0.controller.identity.tokens import void_all
 
 _SWITCH = {"type": ["boolean", "null"]}
-_METHODS = {"type": "array", "maxItems": 16, "items": v.TEXT}
+_METHODS = {"type": "array", "maxItems": 16, "items": {"enum": list(login.METHODS)}}
 _OPTIONS = v.obj(
     {
-        "ignore_change_password_upon_first_use": _SWITCH,  # nothing here asks for what these three spare a user
+        "ignore_change_password_upon_first_use": _SWITCH,
         "ignore_password_expiry": _SWITCH,
-        "ignore_user_inactivity": _SWITCH,
+        "ignore_user_inactivity": _SWITCH,  # nobody is disabled for that here
         "ignore_lockout_failure_attempts": _SWITCH,
         "lock_password": _SWITCH,
         "multi_factor_auth_enabled": _SWITCH,
         "multi_factor_auth_rules": {"type": ["array", "null"], "maxItems": 16, "items": _METHODS},
     }
 )
-_UNBUILT = {
-    "ignore_lockout_failure_attempts": "every account waits after log-ins that failed; this is not built",
-    "multi_factor_auth_enabled": "log-ins by several proofs are not built; the user would get in by one",
-    "multi_factor_auth_rules": "log-ins by several proofs are not built; the user would get in by one",
-}
 _PASSWORD = {"type": "string", "minLength": 1, "maxLength": passwords.MOST_LENGTH}
 _FIELDS = {
     "name": v.NAME | {"pattern": v.VISIBLE},
@@ -47,7 +48,7 @@ _FIELDS = {
     "default_project_id": REFERENCE,
     "password": {"oneOf": [_PASSWORD, {"type": "null"}]},
     "options": _OPTIONS,
-    "password_expires_at": v.missing("passwords that expire"),
+    "password_expires_at": v.or_null(v.TEXT),
 }
 _CREATE = v.wrapped("user", _FIELDS, ["name"], extra=True)
 _UPDATE = v.wrapped("user", _FIELDS, extra=True)
@@ -62,7 +63,7 @@ def view(request: Request, row: UserRow) -> dict[str, Any]:
         "domain_id": row.domain_id,
         "enabled": row.enabled,
         "options": row.options,
-        "password_expires_at": None,
+        "password_expires_at": expiry(row.password_expires_at),
         "links": {"self": f"{request.prefix}/users/{row.id}"},
     }
     for key in ("email", "description", "default_project_id"):
@@ -76,121 +77,111 @@ def get(user_id: str) -> UserRow:
     return found(UserRow, user_id, "user")
 
 
-def _refuse_unbuilt(wanted: dict[str, Any]) -> None:
-    """ApiError 400 for what would be believed to protect the user and does not."""
-    for name, why in _UNBUILT.items():
-        if wanted.get("options", {}).get(name):
-            raise errors.BadRequest(f"user.options.{name}: {why}.")
-    if "original_password" in wanted:  # what is no field is kept and shown
-        raise errors.BadRequest("user.original_password: it goes with POST /users/{user_id}/password alone.")
+def _seen(request: Request, user_id: str) -> UserRow:
+    """Inside a store closure. A project's manager sees those to whom it may give roles."""
+    row = UserRow.one("id", user_id)
+    if row and (user_id == request.context.user_id or access.manages_project(request, row.domain_id)):
+        return row
+    return access.reached(request, "get_user", UserRow, user_id)
 
 
-def only_self(request: Request, user_id: str, action: str) -> None:
-    """ApiError 403 unless it is the user themselves or an admin."""
-    if user_id != request.context.user_id and not request.context.is_admin:
-        raise errors.Forbidden(f"You are not authorized to perform the requested action: identity:{action}.")
+def _changed(request: Request, action: str, user_id: str) -> UserRow:
+    """Inside a store closure: one that the caller may change."""
+    row = access.reached(request, action, UserRow, user_id, "manager")
+    access.may_take_over(request, action, user_id)
+    return row
 
 
-@route("GET", "/users", needs="admin", query=filters("name", "domain_id", "enabled", "default_project_id"))
+@route("GET", "/users", needs="reader", query=filters("name", "domain_id", "enabled", "default_project_id"))
 def index(request: Request) -> dict[str, Any]:
-    rows = narrowed(request, UserRow)
+    """A project's manager finds one of its domain whose name it knows."""
+    domain, asks_for_one = request.who.project_domain, request.query.get("name") and not request.context.is_admin
+    if domain and asks_for_one and access.manages_project(request):
+        within: str | None = domain[0]
+    else:
+        within = access.listed_domain(request, "list_users")
+    rows = narrowed(request, UserRow, within=within)
     return collection(request, "users", matching(request, [view(request, row) for row in rows]))
 
 
 @route("GET", "/users/<user_id>", needs="any")
 def show(request: Request, user_id: str) -> dict[str, Any]:
-    only_self(request, user_id, "get_user")
-    return {"user": view(request, request.store.read(lambda: get(user_id)))}
+    return {"user": view(request, request.store.read(lambda: _seen(request, user_id)))}
 
 
-@route("POST", "/users", needs="admin", success=201, body=_CREATE)
+@route("POST", "/users", needs="manager", success=201, body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["user"]
-    _refuse_unbuilt(wanted)
-    domain_id = wanted.get("domain_id") or request.who.user_domain[0]
-    hashed = passwords.hash_password(wanted["password"]) if wanted.get("password") else None
+    domain_id = wanted.get("domain_id") or access.own_domain(request)
+    access.require(request, "create_user", domain_id, "manager")
+    hashed = _hashed(wanted)
 
     def closure() -> UserRow:
         domains.get(domain_id)
-        row = UserRow(
-            id=uuid.uuid4().hex,
-            name=wanted["name"],
-            domain_id=domain_id,
-            password_hash=hashed,
-            enabled=wanted.get("enabled", True),
-            email=wanted.get("email"),
-            description=wanted.get("description"),
-            default_project_id=wanted.get("default_project_id"),
-        )
-        attributes.take(row, "user", wanted, _FIELDS)
-        try:
-            row.save(force_insert=True)
-            return row
-        except peewee.IntegrityError:
-            raise _taken(wanted["name"]) from None
+        return _saved(UserRow(id=uuid.uuid4().hex, domain_id=domain_id), wanted, hashed, new=True)
 
     return {"user": view(request, request.store.write(closure))}
 
 
-@route("PATCH", "/users/<user_id>", needs="admin", body=_UPDATE)
+@route("PATCH", "/users/<user_id>", needs="manager", body=_UPDATE)
 def update(request: Request, user_id: str) -> dict[str, Any]:
     wanted = request.body["user"]
-    _refuse_unbuilt(wanted)
-    hashed = passwords.hash_password(wanted["password"]) if wanted.get("password") else None
+    request.store.read(lambda: _changed(request, "update_user", user_id))
+    hashed = _hashed(wanted)
 
     def closure() -> UserRow:
-        row = get(user_id)
+        row = _changed(request, "update_user", user_id)
         if wanted.get("domain_id", row.domain_id) != row.domain_id:
             raise errors.BadRequest("domain_id of a user can't be changed.")
-        for key in ("description", "email", "default_project_id", "name", "enabled"):
-            if key in wanted and (wanted[key] is not None or key not in ("name", "enabled")):
-                setattr(row, key, wanted[key])
-        attributes.take(row, "user", wanted, _FIELDS)
-        if hashed:
-            row.password_hash = hashed
         if hashed or wanted.get("enabled") is False:
             void_all(row)
-        try:
-            row.save()
-        except peewee.IntegrityError:
-            raise _taken(wanted["name"]) from None
-        return row
+        if hashed or wanted.get("enabled"):
+            row.failed_log_ins = 0
+        return _saved(row, wanted, hashed, new=False)
 
     return {"user": view(request, request.store.write(closure))}
 
 
-@route("DELETE", "/users/<user_id>", needs="admin", success=204)
-def delete(request: Request, user_id: str) -> None:
-    def closure() -> None:
-        get(user_id)
-        removal.user(user_id)
+def _hashed(wanted: dict[str, Any]) -> str | None:
+    if "original_password" in wanted:  # what is no field is kept and shown
+        raise errors.BadRequest("user.original_password: it goes with POST /users/{user_id}/password alone.")
+    return passwords.hash_new(wanted["password"]) if wanted.get("password") else None
 
-    request.store.write(closure)
+
+def _saved(row: UserRow, wanted: dict[str, Any], hashed: str | None, new: bool) -> UserRow:
+    if wanted.get("password_expires_at") not in (None, expiry(row.password_expires_at)):
+        raise errors.BadRequest("user.password_expires_at: it follows from the option password_expires_days.")
+    for key in ("description", "email", "default_project_id", "name", "enabled"):
+        if key in wanted:
+            setattr(row, key, wanted[key])
+    attributes.take(row, "user", wanted, _FIELDS)
+    if hashed:
+        passwords.give(row, hashed, by_itself=False)
+    return saved(row, "user", row.name, new=new)
+
+
+@route("DELETE", "/users/<user_id>", needs="manager", success=204)
+def delete(request: Request, user_id: str) -> None:
+    request.store.write(lambda: removal.user(_changed(request, "delete_user", user_id).id))
 
 
 @route("POST", "/users/<user_id>/password", needs="public", success=204, body=_CHANGE)
 def change_password(request: Request, user_id: str) -> None:
     """The old password is the proof, so no token is asked for. Tokens issued until now are void."""
-    wanted = {key: request.body["user"][key] for key in ("password", "original_password")}
+    new, old = (request.body["user"][key] for key in ("password", "original_password"))
     request.body.clear()  # it may have to wait, and shall hold little
-
-    def found() -> UserRow | None:
-        return UserRow.get_or_none(UserRow.id == user_id)
-
-    exists = request.store.read(found) is not None
-    with authentication.judged(request, user_id if exists else login.unknown(user_id)) as attempt:
-        row = request.store.read(found)
-        passwords.verify(row.password_hash if row else None, wanted["original_password"], attempt)
-        attempt.good = attempt.good and row is not None and row.enabled
-    if not attempt.good:
-        raise authentication.unauthorized(request.services.public_url)
-    if row is not None and row.options.get("lock_password"):
-        raise errors.BadRequest("user.password: it is locked; an administrator changes it (option lock_password).")
-    hashed = passwords.hash_password(wanted["password"])
+    try:
+        proved = authentication.login(request).user_with({"id": user_id, "password": old})
+    except login.LoginRefused:
+        raise authentication.unauthorized(request.services.public_url) from None
+    passwords.may_choose(proved, new)
+    hashed = passwords.hash_new(new)
 
     def closure() -> None:
         user = get(user_id)
-        user.password_hash = hashed
+        if user.password_hash != proved.password_hash:
+            raise authentication.unauthorized(request.services.public_url)
+        passwords.give(user, hashed, by_itself=True)
         void_all(user)
         user.save()
 
@@ -199,26 +190,12 @@ def change_password(request: Request, user_id: str) -> None:
 
 @route("GET", "/users/<user_id>/projects", needs="any", query=filters("name", "domain_id", "enabled"))
 def list_projects(request: Request, user_id: str) -> dict[str, Any]:
-    only_self(request, user_id, "list_user_projects")
+    is_own = user_id == request.context.user_id
 
     def closure() -> list[ProjectRow]:
-        get(user_id)
-        held = AssignmentRow.select(AssignmentRow.target_id).where(
-            AssignmentRow.user_id == user_id, AssignmentRow.target_type == "project"
-        )
-        return list(ProjectRow.select().where(ProjectRow.id.in_(held)).order_by(ProjectRow.name))
+        if not is_own:
+            access.reached(request, "list_projects_for_user", UserRow, user_id)
+        return [row for row in projects.with_a_role(user_id) if is_own or access.reaches(request, row.domain_id)]
 
     rows = request.store.read(closure)
     return collection(request, "projects", matching(request, [projects.view(request, row) for row in rows]))
-
-
-@route("GET", "/users/<user_id>/groups", needs="any")
-def list_groups(request: Request, user_id: str) -> dict[str, Any]:
-    """Groups are not offered, so nobody is in one; clients ask all the same."""
-    only_self(request, user_id, "list_groups_for_user")
-    request.store.read(lambda: get(user_id))
-    return collection(request, "groups", [])
-
-
-def _taken(name: str) -> errors.ApiError:
-    return errors.Conflict(f"Conflict occurred attempting to store user - Duplicate entry found with name {name}.")

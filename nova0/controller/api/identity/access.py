@@ -1,0 +1,97 @@
+"""Who may see and change what of identity, beside an administrator, who may all.
+
+A reader of the system sees everything, a reader of a domain what lies in that. A manager of a domain changes that,
+too; a manager of a project gives roles on it. No manager gets at more than a manager's roles in its own domain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NoReturn
+
+from nova0.controller import errors
+from nova0.controller.api.identity.rows import Row, found
+from nova0.controller.api.request import Request
+from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow, TrustRow
+from nova0.controller.identity import assignments
+
+OF_MANAGERS = ("reader", "member", "manager")  # the roles that they give
+
+
+def refuse(action: str, why: str = "") -> NoReturn:
+    raise errors.Forbidden(f"You are not authorized to perform the requested action: identity:{action}.{why}")
+
+
+def reaches(request: Request, domain_id: str | None, role: str = "reader") -> bool:
+    """Whether the caller is that, or more, of a domain; for None, of all."""
+    who, context = request.who, request.context
+    in_scope = (who.system and role == "reader") or (who.domain is not None and who.domain[0] == domain_id)
+    return context.is_admin or (role in context.roles and in_scope)
+
+
+def require(request: Request, action: str, domain_id: str | None, role: str = "reader") -> None:
+    """ApiError 403 unless it `reaches`."""
+    if not reaches(request, domain_id, role):
+        refuse(action)
+
+
+def listed_domain(request: Request, action: str) -> str | None:
+    """The one domain whose things the caller may list; None for all. ApiError 403."""
+    if reaches(request, None):
+        return None
+    own = request.who.domain[0] if request.who.domain else None
+    require(request, action, own)
+    return own
+
+
+def own_domain(request: Request) -> str:
+    """Where that is made whose domain is not named."""
+    return (request.who.domain or request.who.user_domain)[0]
+
+
+def manages_project(request: Request, domain_id: str | None = None) -> bool:
+    """Whether the caller is a manager of the project of its token; and that lies in this domain, if one is named."""
+    domain = request.who.project_domain
+    return domain is not None and "manager" in request.context.roles and domain_id in (None, domain[0])
+
+
+def reached(request: Request, action: str, table: type[Row], id: str, role: str = "reader") -> Row:
+    """In a closure: the user, group or project, where the caller is `role` of its domain. `action` ends with its kind.
+    ApiError 403, also for one that is not there unless the caller sees all; 404."""
+    row = table.one("id", id)
+    require(request, action, getattr(row, "domain_id", None), role)
+    return row or found(table, id, action.rpartition("_")[2])
+
+
+def only_self(request: Request, user_id: str, action: str) -> None:
+    """ApiError 403 unless it is the user, or one who sees all."""
+    if user_id != request.context.user_id:
+        require(request, action, None)
+
+
+def not_delegated(request: Request, action: str) -> None:
+    """ApiError 403 for a token whose bounds this would be a way around."""
+    if request.who.claims.is_delegated:
+        refuse(action, " It needs a token of the user's own, not one of an application credential, EC2 key or trust.")
+
+
+def is_of_managers(role: RoleRow | None) -> bool:
+    return role is not None and not role.domain_id and role.name in OF_MANAGERS
+
+
+def may_take_over(request: Request, action: str, actor_id: str) -> None:
+    """In a closure: ApiError 403 where a manager would change a user or group through which it would get at more than
+    it has: by a new password, say, or by joining it."""
+    if request.context.is_admin:
+        return
+    trustors = {trust.trustor_user_id for trust in TrustRow.where("trustee_user_id = ?", actor_id)}
+    held = (row for one in {actor_id, *trustors} for row in assignments.of_user(one))
+    if not _lie_in(held, own_domain(request)):
+        refuse(action, " It has roles that a manager can't give: ask an administrator.")
+
+
+def _lie_in(held: Iterable[AssignmentRow], domain_id: str) -> bool:
+    rows = list(held)
+    projects = (ProjectRow.one("id", id) for id in {row.target_id for row in rows} - {domain_id})
+    roles = (RoleRow.one("id", id) for id in {row.role_id for row in rows})
+    return all(one and one.domain_id == domain_id for one in projects) and all(map(is_of_managers, roles))
