@@ -328,3 +328,29 @@ def test_a_short_list_is_of_one_moment(cloud, compute, monkeypatch):
     for server in servers:
         cloud.demo.delete(f"/v2.1/servers/{server}")
         compute.wait(server, "gone")
+
+
+def test_filters_and_sort_keys_are_taken_as_each_microversion_takes_them(cloud, compute):
+    servers = [compute.boot(name) for name in ("find-1", "find-22")]
+
+    def found(query, version="2.1", http=cloud.demo):
+        answer = http.get(f"/v2.1/servers?name=find&{query}", version=version)
+        return sorted(one["name"] for one in answer.json()["servers"]) if answer.ok else answer.status_code
+
+    both, admin = ["find-1", "find-22"], cloud.as_user("admin", "demo")
+    assert (found("hostname=d-1", "2.89"), found("hostname=d-1", "2.90")) == (both, ["find-1"])
+    assert (found("hostname=2{2}$", "2.90"), found("hostname=(", "2.90"), found("key_name=.", "2.83")) == (
+        ["find-22"],
+        400,
+        [],
+    )
+    assert [found("sort_key=vcpus", version) for version in ("2.74", "2.75")] == [both, 400]
+    assert (found("status=ACTIVE&status=odd", "2.38"), found("status=odd", "2.38")) == (both, 400)
+    assert found("changes-since=2030-01-02&changes-before=2030-01-01", "2.66") == 400
+    assert (found("info_cache=x"), found("info_cache=x", http=admin), found("deleted=odd", http=admin)) == (
+        both,
+        400,
+        both,
+    )
+    for server in servers:
+        cloud.demo.delete(f"/v2.1/servers/{server}")

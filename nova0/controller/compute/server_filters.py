@@ -63,6 +63,7 @@ class Asked:
 
     where: list[Expression] = field(default_factory=list)
     name: str | None = None
+    texts: dict[str, str] = field(default_factory=dict)  # by key of SORT_COLUMNS, or reservation_id
     ip: str | None = None
     ip6: str | None = None
     sort: list[tuple[str, str]] = field(default_factory=lambda: [("created_at", "desc"), ("uuid", "desc")])
@@ -78,14 +79,19 @@ class Search:
     def __init__(self, asked: Asked, *, brief: bool) -> None:
         self._asked, self._brief = asked, brief
         self._order = Order([(SORT_COLUMNS[key], way) for key, way in asked.sort], I.uuid)
-        self._few = list({column.name: column for column in (I.name, *self._order.columns)}.values())
         self._scope = TRUE if asked.in_project is None else I.project_id == asked.in_project
-        texts = {"name": asked.name, "ip": asked.ip, "ip6": asked.ip6}
-        self._patterns = {name: Pattern(name, text) for name, text in texts.items() if text}
         self._where = [self._scope, *asked.where]
-        if asked.name and _PLAIN.fullmatch(asked.name):
-            self._where.append(I.name.contains(asked.name))
-            del self._patterns["name"]
+        self._patterns = {name: Pattern(name, text) for name, text in (("ip", asked.ip), ("ip6", asked.ip6)) if text}
+        searched = []
+        for name, text in (asked.texts | ({"name": asked.name} if asked.name else {})).items():
+            column, pattern = SORT_COLUMNS[name] if name in SORT_COLUMNS else getattr(I, name), Pattern(name, text)
+            if _PLAIN.fullmatch(text):
+                self._where.append(column.contains(text))
+            else:
+                self._patterns[column.name] = pattern
+                searched.append(column)
+        self._searched = [column.name for column in searched]
+        self._few = list({column.name: column for column in (I.name, *searched, *self._order.columns)}.values())
 
     def piece(self, position: Position | None, most: int) -> tuple[list[Any], Position | None]:
         """Up to `most` servers after `position` (None: after the marker, which need not pass the filters any more), and
@@ -105,8 +111,9 @@ class Search:
         return I.select(*(self._few if self._brief else ())).where(which)
 
     def _matching(self, rows: list[Any]) -> list[str]:
-        name, four, six = map(self._patterns.get, ("name", "ip", "ip6"))
-        uuids = [row.uuid for row in rows if name is None or name(row.name)]
+        for name in self._searched:
+            rows = [row for row in rows if (text := getattr(row, name)) is not None and self._patterns[name](text)]
+        uuids, four, six = [row.uuid for row in rows], self._patterns.get("ip"), self._patterns.get("ip6")
         if four is None and six is None:
             return uuids
         fitting = set()

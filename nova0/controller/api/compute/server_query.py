@@ -45,18 +45,18 @@ _STATES: dict[str, tuple[Any, Any]] = {  # status -> (vm_state, task_states or N
     "REVERT_RESIZE": (None, None),
     "UNKNOWN": (None, None),
 }
-_EQUAL = {  # filters that compare with text
-    **{
-        name: SORT_COLUMNS[name]
-        for name in (
-            "uuid", "user_id", "host", "node", "hostname", "availability_zone", "key_name", "vm_state", "task_state",
-            "access_ip_v4", "access_ip_v6", "root_device_name", "locked_by", "auto_disk_config", "kernel_id",
-            "ramdisk_id", "display_description",
-        )
-    },
-    "description": SORT_COLUMNS["display_description"],
-    "reservation_id": I.reservation_id,
+_EQUAL = ("uuid", "user_id", "host", "vm_state", "task_state")  # filters that compare with text
+_SEARCHED = (  # and those that are regular expressions
+    "node", "hostname", "availability_zone", "key_name", "access_ip_v4", "access_ip_v6", "root_device_name",
+    "locked_by", "kernel_id", "ramdisk_id", "display_description", "reservation_id",
+)  # fmt: skip
+_NO_FILTERS = ("block_device_mapping", "services", "system_metadata", "info_cache", "security_groups", "pci_devices")
+_NOT_SORTED_BY = {  # taken, and left out, before 2.75
+    "architecture", "cell_name", "cleaned", "default_ephemeral_device", "default_swap_device", "deleted", "deleted_at",
+    "disable_terminate", "ephemeral_gb", "ephemeral_key_uuid", "id", "key_data", "launched_on", "locked", "memory_mb",
+    "os_type", "reservation_id", "root_gb", "shutdown_terminate", "user_data", "vcpus", "vm_mode",
 }  # fmt: skip
+_NEWEST_FIRST = [("created_at", "desc"), ("uuid", "desc")]
 _NUMBERS = {name: SORT_COLUMNS[name] for name in ("launch_index", "power_state", "progress")}
 _TIMES = {name: SORT_COLUMNS[name] for name in ("created_at", "updated_at", "launched_at", "terminated_at")}
 _USERS = {"changes-since", "changes-before", "flavor", "image", "ip", "name", "status", "reservation_id", "locked"}
@@ -84,9 +84,14 @@ def read(request: Request) -> Asked | None:
     if not _status(request, conditions, deleted):
         return None
     _flavor_and_image(given, conditions)
-    for name, column in _EQUAL.items():
-        if given.get(name):
-            conditions.append(column == given[name])
+    if refused := [name for name in _NO_FILTERS if name in given]:
+        raise BadRequest(f"Invalid filter field: {refused[0]}.")
+    conditions += [SORT_COLUMNS[name] == given[name] for name in _EQUAL if given.get(name)]
+    given.setdefault("display_description", given.get("description", ""))
+    asked.texts = {name: given[name] for name in _SEARCHED if given.get(name)}
+    if given.get("auto_disk_config"):
+        is_auto = given["auto_disk_config"] == "AUTO" or v.truth(given["auto_disk_config"])
+        conditions.append(I.disk_config == ("AUTO" if is_auto else "MANUAL"))
     for name, column in _NUMBERS.items():
         if given.get(name):
             conditions.append(column == _number(name, given[name]))
@@ -113,21 +118,25 @@ def _allowed(request: Request) -> set[str]:
         allowed |= _USERS_2_26
     if request.at_least("2.83"):
         allowed |= _USERS_2_83
+    if request.at_least("2.90"):
+        allowed.add("hostname")
     return allowed
 
 
 def _sort(request: Request) -> list[tuple[str, str]]:
-    keys = paging.sort_keys(request.query, [("created_at", "desc"), ("uuid", "desc")])
+    keys = paging.sort_keys(request.query, _NEWEST_FIRST)
     known = []
     for key, way in keys:
         if key == "locked" and request.at_least("2.73"):
             key = "locked_by"
+        if key in _NOT_SORTED_BY and not request.at_least("2.75"):
+            continue
         if key not in SORT_COLUMNS:
             raise BadRequest(f"Invalid input for field/attribute sort_key. Value: {key}. It is no key to sort by.")
         if key in ADMIN_SORT_COLUMNS and not request.context.is_admin:
             raise Forbidden(f"Only administrators can sort servers by {key}")
         known.append((key, way))
-    return list(dict.fromkeys(known))
+    return list(dict.fromkeys(known)) or _NEWEST_FIRST
 
 
 def _project(request: Request) -> str | None:
@@ -145,7 +154,7 @@ def _project(request: Request) -> str | None:
 def _deleted(request: Request, given: dict[str, str]) -> bool | None:
     """True: only deleted, False: only living, None: both (the poll by changes-since)."""
     if request.context.is_admin and request.query.get("deleted") not in (None, ""):
-        return _boolean("deleted", str(request.query.get("deleted")))
+        return v.truth(request.query.get("deleted")) or request.query.get("deleted") in ("t", "y")
     return None if given.get("changes-since") or given.get("changes-before") else False
 
 
@@ -153,15 +162,18 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
     """Adds what status and times ask; False: nothing can match."""
     query = request.query
     changed = fn.COALESCE(I.updated_at, I.created_at)
-    if query.get("changes-since"):
-        conditions.append(changed >= _time("changes-since", str(query.get("changes-since"))))
-    if query.get("changes-before"):
-        conditions.append(changed < _time("changes-before", str(query.get("changes-before")), times.until))
+    since = _time("changes-since", text) if (text := query.get("changes-since")) else None
+    if since is not None:
+        conditions.append(changed >= since)
+    if text := query.get("changes-before"):
+        if since is not None and since > _time("changes-before", text):
+            raise BadRequest("The value of changes-since must be less than or equal to changes-before.")
+        conditions.append(changed < _time("changes-before", text, times.until))
     several = list(dict.fromkeys(status.upper() for status in query.all("status") if status))
     if several:
         unknown = [status for status in several if status not in _STATES]
         several = [status for status in several if status in _STATES]  # a condition each: as many as there are
-        if unknown and request.at_least("2.38"):
+        if not several and request.at_least("2.38"):
             raise BadRequest(f"Invalid status value: {', '.join(unknown)}")
         either = None
         evicted = list(request.services.hosts.evicted())

@@ -102,6 +102,8 @@ def _check_pin(row: InstanceRow, zone: str) -> None:
     """A pin moves nothing. Raises Conflict."""
     if zone == row.spec.zone:
         return
+    if row.spec.zone:
+        raise Conflict(f"pinned_availability_zone: instance {row.uuid} is pinned to {row.spec.zone}: unpin it first.")
     if zone != row.availability_zone or not row.host:
         where = f"in {row.availability_zone}" if row.host else "on no host"
         raise Conflict(f"pinned_availability_zone: instance {row.uuid} is {where}: it is pinned only to where it is.")
