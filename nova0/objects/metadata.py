@@ -48,11 +48,11 @@ EC2_VERSIONS = (
 )
 
 
-def tree(instance: Instance, random_seed: bytes | None = None) -> dict[str, bytes]:
+def tree(instance: Instance, random_seed: bytes | None = None, vendor_data: Any = None) -> dict[str, bytes]:
     """path -> content of everything served over HTTP, e.g. "openstack/latest/meta_data.json" and
     "latest/meta-data/instance-id". `random_seed`: fresh random bytes for the guest's own generator, left
-    out where None."""
-    files = openstack_tree(instance, random_seed)
+    out where None. `vendor_data`: the operator's, in plain values."""
+    files = openstack_tree(instance, random_seed, vendor_data)
     user_data = _user_data(instance)
     for version in EC2_VERSIONS:
         for path, value in _flat(ec2_meta_data(instance, version)).items():
@@ -62,7 +62,7 @@ def tree(instance: Instance, random_seed: bytes | None = None) -> dict[str, byte
     return files
 
 
-def openstack_tree(instance: Instance, random_seed: bytes | None = None) -> dict[str, bytes]:
+def openstack_tree(instance: Instance, random_seed: bytes | None = None, vendor_data: Any = None) -> dict[str, bytes]:
     """The part of `tree` below openstack/."""
     files = {f"openstack/content/{n:04}": _decoded(text) for n, text in enumerate(instance.files.values())}
     user_data = _user_data(instance)
@@ -72,17 +72,19 @@ def openstack_tree(instance: Instance, random_seed: bytes | None = None) -> dict
         if user_data is not None:
             files[f"{root}/user_data"] = user_data
         if version >= "2013-10-17":  # "latest" sorts after every date
-            files[f"{root}/vendor_data.json"] = _json({})
+            files[f"{root}/vendor_data.json"] = _json({} if vendor_data is None else vendor_data)
         if version >= "2015-10-15":
             files[f"{root}/network_data.json"] = _json(network_data(instance))
         if version >= "2016-10-06":
-            files[f"{root}/vendor_data2.json"] = _json({})
+            files[f"{root}/vendor_data2.json"] = _json({} if vendor_data is None else {"static": vendor_data})
     return files
 
 
-def config_drive_tree(instance: Instance, random_seed: bytes | None = None) -> dict[str, bytes]:
+def config_drive_tree(
+    instance: Instance, random_seed: bytes | None = None, vendor_data: Any = None
+) -> dict[str, bytes]:
     """path -> content of a config drive: the OpenStack form, and the EC2 form as one file a version."""
-    files = openstack_tree(instance, random_seed)
+    files = openstack_tree(instance, random_seed, vendor_data)
     if instance.admin_password:
         for version in OPENSTACK_VERSIONS:
             data = openstack_meta_data(instance, version, random_seed) | {"admin_pass": instance.admin_password}

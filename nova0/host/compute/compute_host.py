@@ -24,6 +24,7 @@ from nova0.host.guests.guests import Guests
 from nova0.host.guests.networks import Networks, fetch_views
 from nova0.host.guests.records import Records
 from nova0.host.image.cache import ImageCache
+from nova0.host.metadata import vendor_data
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
@@ -86,6 +87,7 @@ class ComputeHost:
         """Measure and open everything; returns notes for people. Comparison with the store begins when a
         controller answers."""
         s = self.settings
+        vendor_data.configured()  # a file that can't be used is told now, not to a guest
         try:
             self._open_files()
         except OSError as error:

@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from gevent import pywsgi, socket
 from gevent.pool import Pool
 
+from nova0.host.metadata import vendor_data
 from nova0.mesh.errors import MeshError
 from nova0.objects import metadata
 from nova0.objects.instance import Instance
@@ -135,7 +136,7 @@ def answer(instance: Instance | None, method: str, path: str) -> tuple[str, str,
         return "405 Method Not Allowed", "text/plain", b"metadata is read only\n"
     if path in PASSWORD:
         return "200 OK", "text/plain", instance.encrypted_password.encode()
-    files = metadata.tree(instance, os.urandom(SEED_BYTES))
+    files = metadata.tree(instance, os.urandom(SEED_BYTES), vendor_data.configured())
     if path in files:
         return "200 OK", _kind(path), files[path]
     listed = metadata.listing(instance, files, path)

@@ -15,6 +15,7 @@ from gevent.util import wrap_errors
 from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import Record, without_password
+from nova0.host.metadata import vendor_data
 from nova0.host.virt.driver import GuestDisks, config_drive_name
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
@@ -155,7 +156,7 @@ def _write_config_drive(guests: Guests, instance: Instance, disks: GuestDisks) -
         owner = guests.driver.owner()
         owner.folder(disks.directory)
         if not path.exists():  # it may hold a password that nobody else has any more
-            write(config_drive_tree(instance, os.urandom(512)), path)
+            write(config_drive_tree(instance, os.urandom(512), vendor_data.configured()), path)
         owner.file(path)
     except OSError as error:
         raise DriverError(

@@ -12,6 +12,7 @@ import pytest
 
 from nova0.host.metadata import server as metadata_server
 from nova0.host.metadata.server import MetadataServer
+from nova0.objects.errors import DriverError
 from nova0.objects.image import ImageRef
 from nova0.objects.metadata import config_drive_tree, tree
 from nova0.objects.network import in_piece
@@ -176,6 +177,20 @@ def test_files_are_served_and_others_are_not_found(guest):
     assert json.loads(guest("/openstack/latest/meta_data.json")[1])["uuid"] == UUID
     for path in ("/latest/meta-data/nope", "/openstack/1999-01-01/meta_data.json", "/etc/passwd", "/../../etc/passwd"):
         assert guest(path)[0] == 404
+
+
+def test_the_operators_vendor_data_is_served_and_on_config_drives(lab, instance, option, tmp_path, monkeypatch):
+    (file := tmp_path / "vendor.json").write_text('{"cloud-init": "#cloud-config"')
+    option("vendordata_jsonfile_path", str(file), "api")
+    with pytest.raises(DriverError, match="vendordata_jsonfile_path"):
+        lab.host()
+    file.write_text('{"cloud-init": "#cloud-config"}')
+    served = [metadata_server.answer(instance, "GET", f"/openstack/latest/vendor_data{n}.json")[2] for n in ("", "2")]
+    assert [json.loads(one) for one in served] == [json.loads(file.read_text()), {"static": json.loads(served[0])}]
+    server = an_instance(config_drive=True)
+    monkeypatch.setattr(lab.host().driver, "needs_files", lambda: True)
+    lab.compute().prepare(server, [in_piece(a_view(server))])
+    assert served[0] in next(tmp_path.rglob("*.config")).read_bytes()
 
 
 def test_each_guest_gets_fresh_random_bytes(guest):

@@ -1,0 +1,43 @@
+"""What the operator tells every guest of this host, as vendor_data.json."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.objects.errors import DriverError
+
+MOST_BYTES = 64 << 10
+
+declare(
+    [
+        cfg.StrOpt(
+            "vendordata_jsonfile_path",
+            help="A JSON file on this host that all its guests can read as vendor data, from the metadata service and "
+            'on config drives; cloud-init runs what stands under "cloud-init". Read at the start.',
+        )
+    ],
+    group="api",
+)
+
+
+def configured() -> Any:
+    """In plain values; None where there is none. Raises DriverError."""
+    path = CONF.api.vendordata_jsonfile_path
+    return _read(path) if path else None
+
+
+@cache
+def _read(path: str) -> Any:
+    try:
+        with open(path, "rb") as file:
+            text = file.read(MOST_BYTES + 1)
+        if len(text) > MOST_BYTES:
+            raise OSError(f"it has more than {MOST_BYTES} bytes")
+        return msgspec.json.decode(text)
+    except (OSError, msgspec.DecodeError) as error:
+        raise DriverError(f"vendordata_jsonfile_path {path}: {error}: mend it, or take the option away") from None
