@@ -209,12 +209,22 @@ def test_nobody_asks_what_another_project_has_or_may(cloud, compute):
     cloud.demo.delete(f"/v2.1/servers/{uuid}")
 
 
-def test_a_quota_of_one_user_is_not_one_of_the_project(cloud):
-    path = f"/v2.1/os-quota-sets/{cloud.demo.project_id}?user_id={cloud.demo.user_id}"
-    before = cloud.demo.get(path).json()
-    for answer in (cloud.admin.put(path, {"quota_set": {"instances": 3}}), cloud.admin.delete(path)):
-        assert (answer.status_code, "user_id" in answer.text) == (501, True)
-    assert cloud.demo.get(path).json() == before
+def test_a_quota_of_one_user_holds_for_it_alone_within_the_projects(cloud, compute):
+    one, other = (cloud.new_user(name, "class", "member") for name in ("pupil", "teacher"))
+    project = f"/v2.1/os-quota-sets/{one.project_id}"
+    path = f"{project}?user_id={one.user_id}"
+    for wrong in ({"instances": 11}, {"instances": -1}, {"metadata_items": 1}):
+        answer = cloud.admin.put(path, {"quota_set": wrong})
+        assert (answer.status_code, next(iter(wrong)) in answer.text) == (400, True)
+    assert cloud.admin.put(path, {"quota_set": {"instances": 1}}).json()["quota_set"]["instances"] == 1
+    assert [one.get(asked).json()["quota_set"]["instances"] for asked in (path, project)] == [1, 10]
+    body = {"server": {"name": "s", "imageRef": compute.image_id, "flavorRef": compute.flavor_id, "networks": "none"}}
+    made = [http.post("/v2.1/servers", body, version="2.37") for http in (other, one, one, other)]
+    assert [answer.status_code for answer in made] == [202, 202, 403, 202]
+    assert one.get(f"{project}/detail?user_id={one.user_id}").json()["quota_set"]["instances"]["in_use"] == 1
+    assert cloud.admin.delete(path).status_code == 202 and one.get(path).json()["quota_set"]["instances"] == 10
+    for server in other.get("/v2.1/servers").json()["servers"]:
+        other.delete(f"/v2.1/servers/{server['id']}")
 
 
 def test_a_quota_below_use_needs_force(cloud, compute):

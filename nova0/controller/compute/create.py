@@ -91,6 +91,7 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     check.metadata_items(context.project_id, len(wanted.metadata))
     count = check.servers_allowed(
         context.project_id,
+        context.user_id,
         at_least=wanted.at_least,
         at_most=wanted.at_most,
         vcpus=flavor.vcpus,

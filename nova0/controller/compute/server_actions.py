@@ -44,7 +44,7 @@ def begin_task(
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
         raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting: ask again when they are done.")
     if task.quota:
-        quota.more(row.project_id, task.quota)
+        quota.more(row.project_id, row.user_id, task.quota)
     accepted = kinds.known()[kind].accept(row, context, body)
     _touch(row, task_state=task.state)
     data = task.data | accepted | (data or {}) | {"task_state": task.state}

@@ -17,7 +17,7 @@ SOFT_POLICIES = ("soft-anti-affinity", "soft-affinity")
 
 
 def create(context: RequestContext, name: str, policy: str, rules: dict[str, Any]) -> ServerGroupRow:
-    check.server_groups(context.project_id)
+    check.server_groups(context.project_id, context.user_id)
     return ServerGroupRow.create(
         name=name, project_id=context.project_id, user_id=context.user_id, policy=policy, rules=rules
     )

@@ -376,3 +376,17 @@ class QuotaRow(Table):
     class Meta:
         table_name = "quota"
         indexes = ((("project_id", "resource"), True),)
+
+
+class UserQuotaRow(Table):
+    """What one user may have in a project, within the project's limit."""
+
+    id = AutoField()
+    project_id = CharField()
+    user_id = CharField()
+    resource = CharField()
+    hard_limit = IntegerField()
+
+    class Meta:
+        table_name = "user_quota"
+        indexes = ((("project_id", "user_id", "resource"), True),)

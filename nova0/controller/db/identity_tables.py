@@ -177,6 +177,7 @@ class CredentialRow(Table):
     project_id = CharField(null=True)
     type = CharField()
     sealed = TextField()  # its blob: see identity.credentials
+    series = CharField()  # its user's token_series when it was made
     extra = JsonField(default=dict)
 
     class Meta:

@@ -83,7 +83,7 @@ def set_target(migration_uuid: str, status: str, host: str) -> None:
 def reserve(row: InstanceRow, flavor: Flavor) -> dict[str, Any]:
     """The columns by which a move holds what that flavor takes more of the quota. Raises Forbidden."""
     vcpus, memory_mb = max(0, flavor.vcpus - row.vcpus), max(0, flavor.memory_mb - row.memory_mb)
-    quota.more(row.project_id, {"cores": vcpus, "ram": memory_mb})
+    quota.more(row.project_id, row.user_id, {"cores": vcpus, "ram": memory_mb})
     return {"more_vcpus": vcpus, "more_memory_mb": memory_mb}
 
 

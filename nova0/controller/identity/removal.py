@@ -8,7 +8,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow, KeypairRow, QuotaRow, ServerGroupRow
+from nova0.controller.db.compute_tables import (
+    BackupPlanRow,
+    InstanceRow,
+    KeypairRow,
+    QuotaRow,
+    ServerGroupRow,
+    UserQuotaRow,
+)
 from nova0.controller.db.identity_tables import (
     AccessRuleRow,
     ApplicationCredentialRow,
@@ -40,7 +47,7 @@ class StillUsed(Exception):
 
 def user(user_id: str) -> None:
     """Servers are their project's and stay; key pairs are the user's."""
-    tables = (KeypairRow, ApplicationCredentialRow, AccessRuleRow, CredentialRow, MembershipRow)
+    tables = (KeypairRow, ApplicationCredentialRow, AccessRuleRow, CredentialRow, MembershipRow, UserQuotaRow)
     trusts = (TrustRow.trustor_user_id, TrustRow.trustee_user_id)
     _delete(user_id, *(table.user_id for table in tables), *trusts, AssignmentRow.actor_id, UserRow.id)
 
@@ -71,6 +78,7 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
         SecurityGroupRow,
         ServerGroupRow,
         QuotaRow,
+        UserQuotaRow,
         BackupPlanRow,
         ApplicationCredentialRow,
         CredentialRow,

@@ -2,43 +2,36 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
+
 from nova0.controller.errors import Forbidden
 from nova0.controller.quota import limits
 
 
-def servers_allowed(project_id: str, *, at_least: int, at_most: int, vcpus: int, memory_mb: int) -> int:
+def _limited(project_id: str, user_id: str, resources: Collection[str]) -> Iterator[tuple[str, int, int]]:
+    """(resource, used, limit) of the project, then of the user in it; nothing is counted where there is no limit."""
+    for whose, quota in ((None, limits.limits_of(project_id)), (user_id, limits.of_user(project_id, user_id))):
+        if bounded := [name for name in resources if quota.get(name, limits.UNLIMITED) != limits.UNLIMITED]:
+            used = limits.used_by(project_id, whose)
+            yield from ((name, getattr(used, name), quota[name]) for name in bounded)
+
+
+def servers_allowed(project_id: str, user_id: str, *, at_least: int, at_most: int, vcpus: int, memory_mb: int) -> int:
     """How many of `at_most` equal servers fit; raises Forbidden when fewer than `at_least` do."""
-    quota = limits.limits_of(project_id)
-    if all(quota[resource] == limits.UNLIMITED for resource in ("instances", "cores", "ram")):
-        return at_most  # using is counted from all the project's servers: not where it does not matter
-    used = limits.used_by(project_id)
-    allowed, over = at_most, []
-    for resource, have, each in (
-        ("instances", used.instances, 1),
-        ("cores", used.cores, vcpus),
-        ("ram", used.ram, memory_mb),
-    ):
-        limit = quota[resource]
-        if limit == limits.UNLIMITED:
-            continue
-        room = max(0, limit - have) // each
+    each, allowed, over = {"instances": 1, "cores": vcpus, "ram": memory_mb}, at_most, []
+    for resource, have, limit in _limited(project_id, user_id, each):
+        room = max(0, limit - have) // each[resource]
         allowed = min(allowed, room)
         if room < at_least:
-            over.append((resource, each * at_least, have, limit))
+            over.append((resource, each[resource] * at_least, have, limit))
     _refuse(over)
     return allowed
 
 
-def more(project_id: str, wanted: dict[str, int]) -> None:
-    """Whether a project may have so much beside what it has. Raises Forbidden."""
-    quota, used = limits.limits_of(project_id), limits.used_by(project_id)
-    _refuse(
-        [
-            (name, count, getattr(used, name), quota[name])
-            for name, count in wanted.items()
-            if count > 0 and not limits.fits(quota[name], getattr(used, name), count)
-        ]
-    )
+def more(project_id: str, user_id: str, wanted: dict[str, int]) -> None:
+    """Whether a project, and that user in it, may have so much beside what they have. Raises Forbidden."""
+    found = _limited(project_id, user_id, [name for name, count in wanted.items() if count > 0])
+    _refuse([(name, wanted[name], have, limit) for name, have, limit in found if have + wanted[name] > limit])
 
 
 def _refuse(over: list[tuple[str, int, int, int]]) -> None:
@@ -71,13 +64,13 @@ def injected_files(project_id: str, files: dict[str, bytes]) -> None:
 
 
 def key_pairs(user_id: str, project_id: str) -> None:
-    if not limits.fits(limits.limits_of(project_id)["key_pairs"], limits.keypairs_of(user_id), 1):
+    quota = limits.limits_of(project_id) | limits.of_user(project_id, user_id)
+    if not limits.fits(quota["key_pairs"], limits.keypairs_of(user_id), 1):
         raise Forbidden("Quota exceeded, too many key pairs.")
 
 
-def server_groups(project_id: str) -> None:
-    quota, used = limits.limits_of(project_id), limits.used_by(project_id)
-    if not limits.fits(quota["server_groups"], used.server_groups, 1):
+def server_groups(project_id: str, user_id: str) -> None:
+    if any(have >= limit for _, have, limit in _limited(project_id, user_id, ["server_groups"])):
         raise Forbidden("Quota exceeded, too many server groups.")
 
 

@@ -1,5 +1,5 @@
 """How much a project may have. Of these the last that says anything holds: the configuration, a registered limit, the
-class "default", the project's limit, the project's quota.
+class "default", the project's limit, the project's quota. A user may have a lower quota of its own in a project.
 
 Everything here runs inside a transaction of the store; usage is counted from the rows themselves, so
 there is no separate count that could drift.
@@ -13,7 +13,7 @@ from typing import Any
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.db.compute_tables import KeypairRow, QuotaRow
+from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.identity import catalog
 
@@ -39,12 +39,16 @@ declare(
 _USED = """
     SELECT * FROM
     (SELECT count(*), coalesce(sum(vcpus), 0) AS cores, coalesce(sum(memory_mb), 0) AS ram FROM instance
-        WHERE project_id = ? AND deleted_at IS NULL
+        WHERE project_id = ? {user} AND deleted_at IS NULL
         AND (vm_state != 'soft-delete' OR task_state = 'restoring')) AS used,
     (SELECT coalesce(sum(more_vcpus), 0) AS cores, coalesce(sum(more_memory_mb), 0) AS ram FROM migration
-        WHERE project_id = ?) AS resizes,
-    (SELECT count(*) FROM server_group WHERE project_id = ?) AS server_groups
+        WHERE project_id = ? {servers}) AS resizes,
+    (SELECT count(*) FROM server_group WHERE project_id = ? {user}) AS server_groups
 """
+_USED_BY_PROJECT = _USED.format(user="", servers="")
+_USED_BY_USER = _USED.format(
+    user="AND user_id = ?", servers="AND EXISTS (SELECT 1 FROM instance WHERE uuid = instance_uuid AND user_id = ?)"
+)
 
 RESOURCES = (
     "instances",
@@ -60,6 +64,8 @@ RESOURCES = (
 )
 NETWORK_RESOURCES = ("fixed_ips", "floating_ips", "security_groups", "security_group_rules")  # kept, without effect:
 # the network service has its own; old clients set and read them here
+COUNTED = ("instances", "cores", "ram", "server_groups")  # the fields of Used
+OF_USERS = (*COUNTED, "key_pairs")  # what a user's own quota may name
 COMPUTE, IMAGE = catalog.id_of("compute"), catalog.id_of("image")
 UNIFIED = {  # by service: our names of the resources of unified limits, where they differ
     COMPUTE: {
@@ -127,16 +133,31 @@ def set_limits(project_id: str, limits: dict[str, int]) -> None:
         ).execute()
 
 
+def of_user(project_id: str, user_id: str) -> dict[str, int]:
+    """Only those that are set for it."""
+    rows = UserQuotaRow.where("project_id = ? AND user_id = ?", project_id, user_id)
+    return {row.resource: row.hard_limit for row in rows}
+
+
+def set_of_user(project_id: str, user_id: str, limits: dict[str, int]) -> None:
+    """In place of all that it had."""
+    UserQuotaRow.delete().where(UserQuotaRow.project_id == project_id, UserQuotaRow.user_id == user_id).execute()
+    for resource, hard_limit in limits.items():
+        UserQuotaRow.create(project_id=project_id, user_id=user_id, resource=resource, hard_limit=hard_limit)
+
+
 def forget_limits(project_id: str) -> None:
-    """Back to the defaults."""
+    """Back to the defaults, its users too."""
+    UserQuotaRow.delete().where(UserQuotaRow.project_id == project_id).execute()
     ours = QuotaRow.resource.in_(RESOURCES + NETWORK_RESOURCES)
     QuotaRow.delete().where(QuotaRow.project_id == project_id, ours).execute()
 
 
-def used_by(project_id: str) -> Used:
+def used_by(project_id: str, user_id: str | None = None) -> Used:
     """Counted from the rows that exist; deleted servers free their share when they are gone or soft-deleted. One that
     is being resized counts with the larger of its flavors."""
-    [(count, cores, ram, more_cores, more_ram, groups)] = DATABASE.rows(_USED, (project_id,) * 3)
+    statement, whose = (_USED_BY_USER, (project_id, user_id)) if user_id else (_USED_BY_PROJECT, (project_id,))
+    [(count, cores, ram, more_cores, more_ram, groups)] = DATABASE.rows(statement, whose * 3)
     return Used(instances=int(count), cores=int(cores + more_cores), ram=int(ram + more_ram), server_groups=int(groups))
 
 

@@ -1,4 +1,4 @@
-"""Quotas of projects and of the class "default"."""
+"""Quotas of projects, of users in them, and of the class "default"."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Any
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.identity_tables import ProjectRow
-from nova0.controller.errors import BadRequest, Forbidden, Unimplemented
+from nova0.controller.db.identity_tables import ProjectRow, UserRow
+from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.quota import limits
 
 _FILES = ("injected_files", "injected_file_content_bytes", "injected_file_path_bytes")
@@ -48,8 +48,8 @@ def show(request: Request, project_id: str) -> dict[str, Any]:
 @route("GET", "/os-quota-sets/<project_id>/detail", needs="reader", query=_QUERY, query_strict="2.75")
 def detail(request: Request, project_id: str) -> dict[str, Any]:
     quota = _shown(request, _limits(request, project_id))
-    used = request.store.read(lambda: limits.used_by(project_id))
-    counts = {"instances": used.instances, "cores": used.cores, "ram": used.ram, "server_groups": used.server_groups}
+    used = request.store.read(lambda: limits.used_by(project_id, request.query.get("user_id")))
+    counts = {name: getattr(used, name) for name in limits.COUNTED}
     return {
         "quota_set": {"id": project_id}
         | {name: {"limit": limit, "in_use": counts.get(name, 0), "reserved": 0} for name, limit in quota.items()}
@@ -65,31 +65,36 @@ def defaults(request: Request, project_id: str) -> dict[str, Any]:
 @route("PUT", "/os-quota-sets/<project_id>", needs="admin", body=_SET, query=_QUERY, query_strict="2.75")
 def update(request: Request, project_id: str) -> dict[str, Any]:
     """A limit below what is used needs `force`; -1 is no limit."""
-    _refuse_users(request)
     _check_project(request, project_id)
-    body = request.body["quota_set"]
+    body, user_id = request.body["quota_set"], request.query.get("user_id")
     wanted = _wanted(body)
     forced = v.truth(body.get("force", False))
 
     def closure() -> dict[str, int]:
-        used = limits.used_by(project_id)
-        for name in ("instances", "cores", "ram", "server_groups"):
+        used = limits.used_by(project_id, user_id)
+        for name in limits.COUNTED:
             limit = wanted.get(name, limits.UNLIMITED)
             if limit != limits.UNLIMITED and limit < getattr(used, name) and not forced:
                 raise BadRequest(
                     f"Quota limit {limit} for {name} must be greater than or equal to already used and reserved "
                     f"{getattr(used, name)}."
                 )
-        limits.set_limits(project_id, wanted)
-        return limits.limits_of(project_id)
+        if user_id:
+            _check_for_user(project_id, user_id, wanted, forced)
+            limits.set_of_user(project_id, user_id, limits.of_user(project_id, user_id) | wanted)
+        else:
+            limits.set_limits(project_id, wanted)
+        return limits.limits_of(project_id) | limits.of_user(project_id, user_id or "")
 
     return {"quota_set": _shown(request, request.store.write(closure))}
 
 
 @route("DELETE", "/os-quota-sets/<project_id>", needs="admin", success=202, query=_QUERY, query_strict="2.75")
 def delete(request: Request, project_id: str) -> None:
-    _refuse_users(request)
-    request.store.write(lambda: limits.forget_limits(project_id))
+    user_id = request.query.get("user_id")
+    request.store.write(
+        lambda: limits.set_of_user(project_id, user_id, {}) if user_id else limits.forget_limits(project_id)
+    )
 
 
 @route("GET", "/os-quota-class-sets/<name>", needs="admin")
@@ -113,13 +118,19 @@ def update_class(request: Request, name: str) -> dict[str, Any]:
 
 def _limits(request: Request, project_id: str) -> dict[str, int]:
     _check_project(request, project_id)
-    return request.store.read(lambda: limits.limits_of(project_id))
+    user_id = request.query.get("user_id") or ""
+    return request.store.read(lambda: limits.limits_of(project_id) | limits.of_user(project_id, user_id))
 
 
-def _refuse_users(request: Request) -> None:
-    """A change meant for one user would be one for all of the project."""
-    if request.query.get("user_id"):
-        raise Unimplemented("user_id: nova0 has quotas of projects, not of single users in them: leave it out.")
+def _check_for_user(project_id: str, user_id: str, wanted: dict[str, int], forced: bool) -> None:
+    if UserRow.one("id", user_id) is None:
+        raise BadRequest(f"user_id: there is no user {user_id}.")
+    quota = limits.limits_of(project_id)
+    for name, limit in wanted.items():
+        if name not in limits.OF_USERS and limit != quota[name]:
+            raise BadRequest(f"{name}: it is set for a whole project; a user has {', '.join(limits.OF_USERS)}.")
+        if not forced and quota[name] != limits.UNLIMITED and not 0 <= limit <= quota[name]:
+            raise BadRequest(f"Quota limit {limit} for {name} must be less than or equal to {quota[name]}.")
 
 
 def _check_project(request: Request, project_id: str) -> None:

@@ -19,7 +19,7 @@ CREATE INDEX "access_rule_user_id" ON "access_rule" ("user_id");
 CREATE INDEX "role_assignment_target_id" ON "role_assignment" ("target_id");
 CREATE UNIQUE INDEX "role_assignment_actor_id_target_id_role_id_inherited" ON "role_assignment" ("actor_id", "target_id", "role_id", "inherited");
 CREATE TABLE "catalog_service" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "type" VARCHAR(255) NOT NULL, "name" VARCHAR(255) NOT NULL, "enabled" BOOLEAN NOT NULL, "extra" TEXT NOT NULL);
-CREATE TABLE "credential" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "user_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255), "type" VARCHAR(255) NOT NULL, "sealed" TEXT NOT NULL, "extra" TEXT NOT NULL);
+CREATE TABLE "credential" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "user_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255), "type" VARCHAR(255) NOT NULL, "sealed" TEXT NOT NULL, "series" VARCHAR(255) NOT NULL, "extra" TEXT NOT NULL);
 CREATE INDEX "credential_user_id" ON "credential" ("user_id");
 CREATE TABLE "endpoint" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "service_id" VARCHAR(255) NOT NULL, "interface" VARCHAR(255) NOT NULL, "region_id" VARCHAR(255), "url" TEXT NOT NULL, "enabled" BOOLEAN NOT NULL, "extra" TEXT NOT NULL);
 CREATE TABLE "user_group" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "name" VARCHAR(255) NOT NULL, "domain_id" VARCHAR(255) NOT NULL, "description" TEXT NOT NULL, "extra" TEXT NOT NULL);
@@ -35,3 +35,5 @@ CREATE TABLE "region" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "description" TEX
 CREATE TABLE "trust" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "trustor_user_id" VARCHAR(255) NOT NULL, "trustee_user_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255), "role_ids" TEXT NOT NULL, "impersonation" BOOLEAN NOT NULL, "expires_at" REAL, "remaining_uses" INTEGER, "extra" TEXT NOT NULL);
 CREATE INDEX "trust_trustor_user_id" ON "trust" ("trustor_user_id");
 CREATE INDEX "trust_trustee_user_id" ON "trust" ("trustee_user_id");
+CREATE TABLE "user_quota" ("id" INTEGER NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "resource" VARCHAR(255) NOT NULL, "hard_limit" INTEGER NOT NULL);
+CREATE UNIQUE INDEX "user_quota_project_id_user_id_resource" ON "user_quota" ("project_id", "user_id", "resource");
