@@ -2,6 +2,7 @@
 
 import base64
 import json
+import time
 
 import pytest
 
@@ -50,6 +51,9 @@ def test_a_trustee_gets_the_roles_of_the_trust_as_often_as_it_says(cloud, impers
     trustor, trustee = member(cloud), cloud.stranger
     trust = trust_of(trustor, trustee, impersonation=impersonation, remaining_uses=1)
     assert by_trust(cloud, cloud.demo, trust).status_code == 401
+    cloud.admin.patch(f"{V3}/projects/{trustor.project_id}", {"project": {"enabled": False}})
+    assert by_trust(cloud, trustee, trust).status_code == 401, "and that uses nothing up"
+    cloud.admin.patch(f"{V3}/projects/{trustor.project_id}", {"project": {"enabled": True}})
     trusted = holder(cloud, by_trust(cloud, trustee, trust))
     assert (trusted.user_id, trusted.project_id) == (
         (trustor if impersonation else trustee).user_id,
@@ -70,7 +74,7 @@ def test_a_trust_is_of_its_trustors_own_roles(cloud):
     assert [one.delete(path).status_code for one in (stranger, demo)] == [403, 204]
 
 
-@pytest.mark.parametrize("end", ["deleted", "role lost", "trustor disabled"])
+@pytest.mark.parametrize("end", ["deleted", "role lost", "trustor disabled", "new password"])
 def test_its_tokens_end_with_a_trust(cloud, end):
     trustor = member(cloud)
     give(cloud, f"projects/{trustor.project_id}", f"users/{trustor.user_id}", "reader")
@@ -84,7 +88,8 @@ def test_its_tokens_end_with_a_trust(cloud, end):
             f"{V3}/projects/{trustor.project_id}/users/{trustor.user_id}/roles/{role_id(cloud, 'member')}"
         )
     else:
-        cloud.admin.patch(f"{V3}/users/{trustor.user_id}", {"user": {"enabled": False}})
+        for change in [{"password": "another"}] if end == "new password" else [{"enabled": False}, {"enabled": True}]:
+            cloud.admin.patch(f"{V3}/users/{trustor.user_id}", {"user": change})
     assert roles_of(trusted) is None
 
 
@@ -94,21 +99,30 @@ def test_what_was_handed_out_leads_to_no_other_scope_and_no_other_secret(cloud, 
     give(cloud, f"projects/{other}", f"users/{owner.user_id}", "member")
     assert ec2_key(owner).status_code == 201
     if kind == "trust":
-        lent = holder(cloud, by_trust(cloud, cloud.stranger, trust_of(owner, cloud.stranger, impersonation=True)))
+        delegated = holder(cloud, by_trust(cloud, cloud.stranger, trust_of(owner, cloud.stranger, impersonation=True)))
     else:
-        lent = by_credential(cloud, owner, roles=[{"name": "reader"}])
-    again = holder(cloud, ask_token(cloud, {"token": {"id": lent.token}}, {"project": {"id": other}}))
+        delegated = by_credential(cloud, owner, roles=[{"name": "reader"}])
+    again = holder(cloud, ask_token(cloud, {"token": {"id": delegated.token}}, {"project": {"id": other}}))
     assert (again.project_id, roles_of(again)) == (owner.project_id, ["reader"])
     seed = {"user_id": owner.user_id, "type": "totp", "blob": "A" * 32}
     for answer in (
-        lent.get(f"{V3}/credentials"),
-        lent.get(f"{V3}/users/{owner.user_id}/credentials/OS-EC2"),
-        lent.post(f"{V3}/credentials", {"credential": seed}),
-        ec2_key(lent),
-        trust_of(lent, cloud.stranger),
-        lent.post(f"{V3}/users/{owner.user_id}/application_credentials", {"application_credential": {"name": "more"}}),
+        delegated.get(f"{V3}/credentials"),
+        delegated.get(f"{V3}/users/{owner.user_id}/credentials/OS-EC2"),
+        delegated.post(f"{V3}/credentials", {"credential": seed}),
+        ec2_key(delegated),
+        trust_of(delegated, cloud.stranger),
+        delegated.post(
+            f"{V3}/users/{owner.user_id}/application_credentials", {"application_credential": {"name": "more"}}
+        ),
     ):
         assert answer.status_code == 403, answer.url
+
+
+def test_a_trustee_does_not_make_its_roles_last(cloud):
+    manager, trustee = member(cloud, "manager"), cloud.stranger
+    trusted = holder(cloud, by_trust(cloud, trustee, trust_of(manager, trustee, roles=[{"name": "manager"}])))
+    path = f"{V3}/projects/{manager.project_id}/users/{trustee.user_id}/roles/{role_id(cloud, 'member')}"
+    assert (trusted.put(path).status_code, manager.put(path).status_code) == (403, 204)
 
 
 def test_access_rules_leave_a_credential_those_calls_alone(cloud):
@@ -131,6 +145,13 @@ def test_access_rules_leave_a_credential_those_calls_alone(cloud):
     assert owner.delete(rule).status_code == 403
     assert owner.delete(f"{V3}/users/{owner.user_id}/application_credentials/{credential['id']}").status_code == 204
     assert owner.delete(rule).status_code == 204
+
+
+def test_no_rule_and_no_path_make_the_comparison_long(cloud):
+    rules = [{"service": "compute", "method": "GET", "path": f"/**{'/*' * 108}/{number}"} for number in range(32)]
+    robot, began = by_credential(cloud, member(cloud), access_rules=rules), time.thread_time()
+    assert robot.get("/v2.1/os-cells" + "/" * 8000 + "a").status_code == 401
+    assert time.thread_time() - began < 0.3
 
 
 def test_a_credential_is_its_users_and_sealed_in_the_store(cloud):
@@ -167,7 +188,9 @@ def test_a_service_learns_who_has_signed_a_request(cloud, clients):
     assert [ask(signed).status_code for signed in stale] == [401, 401]
     assert ec2_key(theirs).status_code == 403
     assert owner.delete(f"{V3}/users/{owner.user_id}/credentials/OS-EC2/{key['access']}").status_code == 204
-    assert roles_of(theirs) is None
+    other = cloud.stranger
+    make(other, "credential", user_id=other.user_id, project_id=other.project_id, type="ec2", blob=json.dumps(key))
+    assert roles_of(theirs) is None, "though another key has its access id now"
 
 
 @pytest.mark.parametrize(

@@ -63,6 +63,8 @@ def test_a_passcode_is_good_for_a_minute_at_most(cloud):
     assert ask_token(cloud, by_passcode(user)).json()["token"]["methods"] == ["totp"]
     for proof in (by_passcode(user, passcode(90)), by_passcode(user, "é"), by_passcode(cloud.demo.user_id)):
         assert ask_token(cloud, proof).status_code == 401
+    cloud.admin.patch(f"{V3}/users/{user}", {"user": {"password": "after a theft"}})
+    assert ask_token(cloud, by_passcode(user)).status_code == 401, "the thief may have made the seed"
 
 
 def test_a_rule_asks_for_all_its_factors_at_once_or_with_a_receipt(cloud):

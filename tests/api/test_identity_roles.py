@@ -2,6 +2,7 @@
 
 import pytest
 
+from nova0.controller.api.identity import access, role_assignments
 from tests.api.identity_requests import V3, ask_token, by_password, give, logged_in, make, member, role_id, roles_of
 
 
@@ -129,6 +130,8 @@ def test_a_manager_of_a_domain_has_that_and_no_other(cloud, managed):
     for method, path, body in (
         ("GET", f"users/{demo.user_id}", None),
         ("GET", "users/nobody", None),
+        ("PATCH", f"users/{manager.user_id}", {"user": {"options": {"multi_factor_auth_enabled": False}}}),
+        ("PATCH", f"users/{manager.user_id}", {"user": {"password": "without the old one"}}),
         ("POST", "users", {"user": {"name": "x", "domain_id": "default"}}),
         ("POST", "projects", {"project": {"name": "x", "parent_id": demo.project_id}}),
         ("POST", "projects", {"project": {"name": "x", "is_domain": True}}),
@@ -160,7 +163,22 @@ def test_a_manager_takes_over_no_user_that_has_more_than_it(cloud, managed, by):
         trust = {"trustor_user_id": cloud.admin.user_id, "trustee_user_id": user, "impersonation": True}
         assert cloud.admin.post(f"{V3}/OS-TRUST/trusts", {"trust": trust}).status_code == 201
     assert manager.patch(f"{V3}/users/{user}", {"user": {"password": "mine now"}}).status_code == 403
-    assert manager.delete(f"{V3}/users/{user}").status_code == 403
+    if by in ("a role", "a group"):
+        assert manager.patch(f"{V3}/projects/{project}", {"project": {"enabled": False}}).status_code == 403
+        assert manager.delete(f"{V3}/projects/{project}").status_code == 403
+    assert manager.delete(f"{V3}/users/{user}").status_code == (204 if by == "a trust" else 403)
+
+
+def test_a_manager_makes_and_lists_within_bounds(cloud, managed, monkeypatch):
+    domain, manager = managed
+    monkeypatch.setattr(access, "MOST_IN_DOMAIN", 1)
+    monkeypatch.setattr(role_assignments, "MOST_STEPS", 4)
+    for kind in ("group", "project"):
+        make(manager, kind)
+    for kind in ("user", "group", "project"):
+        assert "up to 1" in manager.post(f"{V3}/{kind}s", {kind: {"name": "more"}}).text
+        make(cloud.admin, kind, domain_id=domain)
+    assert "too many" in manager.get(f"{V3}/role_assignments?effective").text
 
 
 @pytest.mark.covers("S350")

@@ -86,3 +86,14 @@ def test_a_file_that_can_not_be_meant_so_is_refused_with_its_place(load, tmp_pat
         (tmp_path / "policy.toml").write_text(text)
     with pytest.raises(ValueError, match=words):
         load(tmp_path / "policy.toml")
+
+
+def test_no_file_shows_credentials_or_lets_a_role_promote_itself(cloud, load, tmp_path):
+    (tmp_path / "policy").write_text('[audit]\ncalls = ["* GET *"]\neverywhere = true\n[local]\ncalls = ["identity *"]')
+    load(tmp_path / "policy")
+    audit, local = holder(cloud, "audit", "demo"), holder(cloud, "local", "demo")
+    assert audit.get(f"/identity/v3/credentials?user_id={cloud.admin.user_id}").status_code == 403
+    manager = audit.get("/identity/v3/roles?name=manager").json()["roles"][0]["id"]
+    assert (
+        local.put(f"/identity/v3/projects/{local.project_id}/users/{local.user_id}/roles/{manager}").status_code == 403
+    )

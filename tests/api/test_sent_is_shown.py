@@ -98,7 +98,11 @@ class World:
         other = self.made(IDENTITY, "/projects", "project", {"name": unique()})["id"]
         self.key = key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPQdPfIpXBhMxQrMqyEWG0NGcqx+N7Wd3NgGLLmHMjfP me\n"
         self.http.post(COMPUTE + "/os-keypairs", {"keypair": {"name": "walked", "public_key": key}})
+        self.service = self.made(IDENTITY, "/services", "service", {"type": "walked"})["id"]
         self.values = {
+            "service_id": [self.service], "url": ["http://walked.example"], "user_id": [self.http.user_id],
+            "trustor_user_id": [self.http.user_id], "trustee_user_id": [cloud.demo.user_id],
+            "/OS-TRUST/trusts project_id": [project], "/OS-TRUST/trusts expires_at": ["2036-01-01T00:00:00.000000Z"],
             "project_id": [project, other], "default_project_id": [project], "domain_id": ["default"],
             "parent_id": ["default"], "network_id": [self.network], "security_group_id": [self.group],
             "remote_group_id": [self.group], "name": [unique("name"), "Ünï 名"], "hostname": ["box-a"],
@@ -136,6 +140,12 @@ class World:
             "/flavors": {"name": unique(), "ram": 64, "vcpus": 1, "disk": 1},
             "/os-keypairs": {"name": unique(), "public_key": self.key},
             "/os-server-groups": {"name": unique(), "policy": "anti-affinity"},
+            "/services": {"type": unique()},
+            "/endpoints": {"service_id": self.service, "interface": "public", "url": "http://least.example"},
+            "/credentials": {"user_id": self.http.user_id, "type": "cert", "blob": "least"},
+            "/OS-TRUST/trusts": {"trustor_user_id": self.http.user_id, "trustee_user_id": self.http.user_id,
+                                 "impersonation": False, "project_id": self.http.project_id,
+                                 "roles": [{"name": "member"}]},
         }  # fmt: skip
         if path == "/subnets":
             network = self.made(NETWORK, "/networks", "network", {})["id"]
@@ -152,7 +162,8 @@ MADE = {  # what is made by POST and shown at its own address
     f"{mount}{route.path}": (mount, route)
     for mount, route in routes()
     if mount in (NETWORK, COMPUTE, IDENTITY) and route.method == "POST" and "<" not in route.path
-    and route.action is None and route.path not in ("/auth/tokens", "/os-volumes_boot", "/os-server-external-events")
+    and route.action is None and not route.path.endswith(("tokens", "limits"))  # limits are made several at once
+    and route.path not in ("/os-volumes_boot", "/os-server-external-events")
     and body_schema(mount, route) is not None
 }  # fmt: skip
 

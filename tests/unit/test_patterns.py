@@ -19,6 +19,7 @@ FUNCTIONS = {"compile", "match", "fullmatch", "search", "sub", "subn", "split", 
 MADE = {
     "nova0/controller/flavors/extra_specs.py": 2,  # of a fixed table
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2
+    "nova0/controller/identity/passwords.py": 2,  # the operator's
     "nova0/host/network/dnsmasq.py": 1,  # of labels that stand beside it
 }
 LINES = {"nova0/host/image/tiny/packages.py"}  # reads apt's answer to the machine that builds an image

@@ -20,6 +20,7 @@ from nova0.controller.identity.tokens import Identity, TokenInvalid, Tokens
 if TYPE_CHECKING:
     from nova0.controller.api.request import Request
 
+_PARTS_MOST = 12  # of a path that a rule can fit
 _REQUIRED = "The request you have made requires authentication."
 
 
@@ -52,9 +53,12 @@ def check_access_rules(identity: Identity, service: str, method: str, path: str,
 
 def _fits(pattern: str, path: str) -> bool:
     """`*` and `{name}` stand for one part of the path, `**` for any number."""
-    parts, ends = path.split("/"), {0}
+    parts = path.split("/")
+    ends = {0} if len(parts) <= _PARTS_MOST else set()
     for word in pattern.rstrip("/").split("/"):
-        if word == "**" and ends:
+        if not ends:
+            break
+        if word == "**":
             ends = set(range(min(ends), len(parts) + 1))
         else:
             is_any = word == "*" or (word.startswith("{") and word.endswith("}"))

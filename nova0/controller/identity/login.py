@@ -24,7 +24,16 @@ from nova0.controller.db.identity_tables import (
 from nova0.controller.db.store import Store
 from nova0.controller.identity import assignments, credentials, passwords
 from nova0.controller.identity.attempts import Attempt
-from nova0.controller.identity.tokens import LIFETIME_S, Claims, Receipt, TokenInvalid, Tokens, new_audit_id
+from nova0.controller.identity.tokens import (
+    LIFETIME_S,
+    Claims,
+    Receipt,
+    TokenInvalid,
+    Tokens,
+    look_up,
+    mark_of,
+    new_audit_id,
+)
 
 METHODS = ("password", "totp", "token", "application_credential")
 TRUST = "OS-TRUST:trust"
@@ -122,9 +131,8 @@ class Login:
         wanted = proof.get("user") or {}
 
         def is_right(user: UserRow | None, attempt: Attempt) -> bool:
-            rows = self.store.read(
-                partial(CredentialRow.where, "user_id = ? AND type = 'totp'", user.id if user else "")
-            )
+            passwords.verify(None, "", attempt)  # a guess shall cost what that of a password does, and queue with those
+            rows = self.store.read(lambda: _seeds(user) if user else [])
             return any(credentials.is_passcode(wanted["passcode"], seed) for seed in self.vault.blobs(rows) if seed)
 
         return fresh(self.store, self._proved(wanted, " totp", is_right), "totp")
@@ -170,10 +178,8 @@ class Login:
         return set(receipt.proved)
 
     def _check_factors(self, user: UserRow, proved: Claims) -> None:
-        rules = [rule for rule in user.options.get("multi_factor_auth_rules", []) if rule]
-        if not rules or user.options.get("multi_factor_auth_enabled") is False:
-            return
-        if any(set(rule) <= set(proved.methods) for rule in rules):
+        rules = rules_of(user)
+        if not rules or any(set(rule) <= set(proved.methods) for rule in rules):
             return
         if proved.is_delegated:  # a receipt would let the rest of the log-in leave its scope
             raise LoginRefused("its methods fit none of the user's multi-factor rules")
@@ -200,6 +206,23 @@ def fresh(store: Store, user: UserRow, method: str, project_id: str = "") -> Cla
     )
 
 
+def _seeds(user: UserRow) -> list[CredentialRow]:
+    """In a closure. Where no rule asks for a passcode, a new password ends the seeds from before: else whoever had the
+    old one could have left a way in."""
+    rows = CredentialRow.where("user_id = ? AND type = 'totp'", user.id)
+    return (
+        rows
+        if any("totp" in rule for rule in rules_of(user))
+        else [row for row in rows if row.series == user.token_series]
+    )
+
+
+def rules_of(user: UserRow) -> list[list[str]]:
+    """Its multi-factor rules, where they are in force."""
+    rules = [rule for rule in user.options.get("multi_factor_auth_rules", []) if rule]
+    return [] if user.options.get("multi_factor_auth_enabled") is False else rules
+
+
 def _until(claims: Claims, moment: float | None) -> Claims:
     """Ending then at the latest, by both clocks."""
     less_s = max(0.0, claims.expires_at - moment) if moment else 0.0
@@ -222,14 +245,17 @@ def _user_and_scope(proved: Claims, wanted: Any) -> tuple[UserRow, tuple[str, st
 
 
 def _use_trust(proved: Claims, trust_id: str) -> Claims:
-    """In a transaction."""
+    """In a transaction. Raises also TokenInvalid."""
     trust = TrustRow.one("id", trust_id)
     if trust is None or trust.trustee_user_id != proved.user_id or trust.remaining_uses == 0:
         raise LoginRefused("no such trust of this trustee, or it is used up")
     if trust.remaining_uses:
         TrustRow.change({"id": trust_id}, remaining_uses=trust.remaining_uses - 1)
     scope = "project" if trust.project_id else ""
-    return _until(replace(proved, scope=scope, scope_id=trust.project_id or "", trust_id=trust_id), trust.expires_at)
+    mark = mark_of(UserRow.one("id", trust.trustor_user_id))
+    claims = replace(proved, scope=scope, scope_id=trust.project_id or "", trust_id=trust_id, source_mark=mark)
+    look_up(claims)  # a log-in that is refused uses nothing up
+    return _until(claims, trust.expires_at)
 
 
 def find_user(wanted: dict[str, Any]) -> UserRow | None:

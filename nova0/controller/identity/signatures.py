@@ -71,16 +71,16 @@ def _v2(request: Signed, secret: str) -> str:
 def _v4(request: Signed, secret: str) -> str:
     headers = {name.lower(): " ".join(value.split()) for name, value in request.headers.items()}
     if headers.get("authorization", "").startswith(_V4):
-        told = dict(re.findall(r"\b(Credential|SignedHeaders)=([^, ]+)", headers["authorization"]))
+        named = dict(re.findall(r"\b(Credential|SignedHeaders)=([^, ]+)", headers["authorization"]))
         moment, query = (
             headers["x-amz-date"],
             {} if request.verb == "POST" else request.params,
         )  # then they are its body
     else:
-        told = {name.removeprefix("X-Amz-"): value for name, value in request.params.items()}
-        moment, query = told["Date"], request.params
+        named = {name.removeprefix("X-Amz-"): value for name, value in request.params.items()}
+        moment, query = named["Date"], request.params
     _check_age(moment)
-    scope, names = told["Credential"].partition("/")[2], told["SignedHeaders"]
+    scope, names = named["Credential"].partition("/")[2], named["SignedHeaders"]
     if len(set(names.split(";"))) != len(names.split(";")):
         raise ValueError("a header is named twice")
     signed_headers = "".join(f"{name}:{headers[name]}\n" for name in names.split(";"))

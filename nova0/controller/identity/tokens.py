@@ -11,6 +11,7 @@ old one by a mark that they carry (`token_series`), not by the time they were is
 
 from __future__ import annotations
 
+import hashlib
 import os
 import time
 from collections import OrderedDict
@@ -60,6 +61,7 @@ class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     credential_id: str = ""  # application credential it was got with
     ec2_credential_id: str = ""
     trust_id: str = ""  # then `user_id` is its trustee
+    source_mark: str = ""  # of that EC2 key or trustor, as it was: see `mark_of`
     series: str | None = None  # its user's when it was issued; None: a token of a nova0 before there were any
     ends: float | None = None  # by the store's steady clock; None as above
 
@@ -196,6 +198,12 @@ def void_all(user: UserRow) -> None:
     user.token_series = os.urandom(9).hex()
 
 
+def mark_of(source: CredentialRow | UserRow | None) -> str:
+    """Changes with a credential's secret, and whenever a user's own tokens are void."""
+    text = "" if source is None else source.sealed if isinstance(source, CredentialRow) else source.token_series
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
 def new_audit_id() -> str:
     return os.urandom(12).hex()
 
@@ -221,8 +229,8 @@ def look_up(claims: Claims) -> Identity:
         raise TokenInvalid("its user has changed the password, or was disabled, since")
     if RevokedTokenRow.one("audit_id", claims.audit_ids[0]):
         raise TokenInvalid("taken back")
-    if claims.ec2_credential_id and CredentialRow.one("id", claims.ec2_credential_id) is None:
-        raise TokenInvalid("its EC2 credential is gone")
+    if claims.ec2_credential_id and mark_of(CredentialRow.one("id", claims.ec2_credential_id)) != claims.source_mark:
+        raise TokenInvalid("its EC2 credential is gone or changed")
     more: dict[str, Any] = {}
     target: ProjectRow | str = claims.scope_id
     if claims.scope == "project":
@@ -245,6 +253,8 @@ def look_up(claims: Claims) -> Identity:
         if trust is None or (trust.expires_at and trust.expires_at < time.time()):
             raise TokenInvalid("its trust is gone")
         holder = _enabled_user(trust.trustor_user_id)
+        if mark_of(holder) != claims.source_mark:
+            raise TokenInvalid("its trustor has changed the password, or was disabled, since")
         _enabled_domain((user if trust.impersonation else holder).domain_id)  # the other's is looked at below
         user = holder if trust.impersonation else user
     roles = known.given_by(role_ids(holder.id, target)) if claims.scope else []

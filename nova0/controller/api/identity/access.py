@@ -7,7 +7,7 @@ too; a manager of a project gives roles on it. No manager gets at more than a ma
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from nova0.controller import errors
 from nova0.controller.api.identity.rows import Row, found
@@ -16,6 +16,8 @@ from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleR
 from nova0.controller.identity import assignments
 
 OF_MANAGERS = ("reader", "member", "manager")  # the roles that they give
+MOST_IN_DOMAIN = 1000  # users, groups, projects: each
+_ASK = " It has roles that a manager can't give: ask an administrator."
 
 
 def refuse(action: str, why: str = "") -> NoReturn:
@@ -24,9 +26,9 @@ def refuse(action: str, why: str = "") -> NoReturn:
 
 def reaches(request: Request, domain_id: str | None, role: str = "reader") -> bool:
     """Whether the caller is that, or more, of a domain; for None, of all."""
-    who, context = request.who, request.context
+    who = request.who  # its own roles: what policy_file grants within a project gives no roles to anybody
     in_scope = (who.system and role == "reader") or (who.domain is not None and who.domain[0] == domain_id)
-    return context.is_admin or (role in context.roles and in_scope)
+    return request.context.is_admin or (role in who.effective_roles and in_scope)
 
 
 def require(request: Request, action: str, domain_id: str | None, role: str = "reader") -> None:
@@ -52,7 +54,7 @@ def own_domain(request: Request) -> str:
 def manages_project(request: Request, domain_id: str | None = None) -> bool:
     """Whether the caller is a manager of the project of its token; and that lies in this domain, if one is named."""
     domain = request.who.project_domain
-    return domain is not None and "manager" in request.context.roles and domain_id in (None, domain[0])
+    return domain is not None and "manager" in request.who.effective_roles and domain_id in (None, domain[0])
 
 
 def reached(request: Request, action: str, table: type[Row], id: str, role: str = "reader") -> Row:
@@ -79,15 +81,29 @@ def is_of_managers(role: RoleRow | None) -> bool:
     return role is not None and not role.domain_id and role.name in OF_MANAGERS
 
 
-def may_take_over(request: Request, action: str, actor_id: str) -> None:
-    """In a closure: ApiError 403 where a manager would change a user or group through which it would get at more than
-    it has: by a new password, say, or by joining it."""
+def may_change_actor(request: Request, action: str, actor_id: str, *, by_trusts: bool = False) -> None:
+    """In a closure: ApiError 403 where a manager would change a user or group that has more than it could give: by a
+    new password, or by joining it, it would get at that. `by_trusts`: what it has as a trustee counts, too."""
     if request.context.is_admin:
         return
-    trustors = {trust.trustor_user_id for trust in TrustRow.where("trustee_user_id = ?", actor_id)}
+    trusts = TrustRow.where("trustee_user_id = ? AND (impersonation OR project_id IS NOT NULL)", actor_id)
+    trustors = {trust.trustor_user_id for trust in trusts if by_trusts}
     held = (row for one in {actor_id, *trustors} for row in assignments.of_user(one))
     if not _lie_in(held, own_domain(request)):
-        refuse(action, " It has roles that a manager can't give: ask an administrator.")
+        refuse(action, _ASK)
+
+
+def may_shut(request: Request, action: str, project_id: str) -> None:
+    """In a closure: ApiError 403 where a manager would take a project from somebody who is more there."""
+    held = AssignmentRow.where("target_id = ?", project_id)
+    if not request.context.is_admin and not _lie_in(held, own_domain(request)):
+        refuse(action, _ASK)
+
+
+def room_in_domain(request: Request, table: Any, domain_id: str, what: str) -> None:
+    """In a closure: ApiError 403 where a manager has filled its domain."""
+    if not request.context.is_admin and table.select().where(table.domain_id == domain_id).count() >= MOST_IN_DOMAIN:
+        raise errors.Forbidden(f"A manager makes up to {MOST_IN_DOMAIN} {what} in a domain; an administrator more.")
 
 
 def _lie_in(held: Iterable[AssignmentRow], domain_id: str) -> bool:

@@ -194,7 +194,7 @@ def _check_region(request: Request, row: RegionRow) -> None:
     if row.parent_region_id in _within(row.id):
         raise errors.BadRequest("region.parent_region_id: it would lie in itself.")
     if row.parent_region_id and row.parent_region_id not in every(request, "region"):
-        missing("region", row.parent_region_id)
+        raise errors.NotFound(f"region.parent_region_id: there is no region {row.parent_region_id}.")
 
 
 @route("POST", "/regions", needs="admin", success=201, body=_body("region"))

@@ -21,7 +21,7 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import credentials, login, signatures
-from nova0.controller.identity.tokens import TokenInvalid
+from nova0.controller.identity.tokens import TokenInvalid, mark_of
 
 CREDENTIALS_MOST = 64  # of one user
 _FIELDS = {
@@ -46,9 +46,14 @@ _EC2_TOKEN = v.wrapped("credentials", _SIGNED | _REQUEST, list(_SIGNED), extra=T
 _S3_TOKEN = v.wrapped("credentials", _SIGNED | {"token": v.LONG_TEXT}, [*_SIGNED, "token"], extra=True)
 
 
+def _is_admin(request: Request) -> bool:
+    """By its own roles: no policy_file makes anybody one here."""
+    return "admin" in request.who.effective_roles
+
+
 def _may(request: Request, action: str, user_id: str | None) -> None:
     """Their user by a token of its own, and an administrator. No reader: who reads one logs in with it."""
-    if not request.context.is_admin:
+    if not _is_admin(request):
         access.not_delegated(request, action)
         if user_id != request.context.user_id:
             access.refuse(action)
@@ -96,7 +101,8 @@ def _make(request: Request, wanted: dict[str, Any]) -> CredentialRow:
     id, sealed = _id_for(wanted) or uuid.uuid4().hex, authentication.vault(request).sealed(wanted["blob"])
 
     def closure() -> CredentialRow:
-        row = CredentialRow(id=id, user_id=users.get(wanted["user_id"]).id, type=wanted["type"], sealed=sealed)
+        user = users.get(wanted["user_id"])
+        row = CredentialRow(id=id, user_id=user.id, series=user.token_series, type=wanted["type"], sealed=sealed)
         row.project_id = projects.get(wanted["project_id"]).id if wanted.get("project_id") else None
         room_for_one(CredentialRow.user_id, row.user_id, CREDENTIALS_MOST, "credentials")
         attributes.take(row, "credential", wanted, _FIELDS, most_bytes=1024)
@@ -113,7 +119,7 @@ def create(request: Request) -> dict[str, Any]:
 @route("GET", "/credentials", needs="any", query=filters("user_id", "type"))
 def index(request: Request) -> dict[str, Any]:
     asked = {key: request.query.get(key) for key in request.query}
-    if not request.context.is_admin:
+    if not _is_admin(request):
         _may(request, "list_credentials", asked.setdefault("user_id", request.context.user_id))
     return collection(
         request, "credentials", list(turns.each(lambda row: _view(request, row), _listed(request, **asked)))
@@ -209,7 +215,8 @@ def _signed_in(request: Request, is_signed_with: Callable[[str], bool]) -> tuple
     if found and (blob := _blob(request, found[0])) and is_signed_with(credentials.ec2_key(blob).secret):
         claims = login.fresh(request.store, found[1], "ec2credential", str(found[0].project_id))
         with suppress(TokenInvalid):
-            text, identity = request.services.extras["tokens"].issue(replace(claims, ec2_credential_id=found[0].id))
+            claims = replace(claims, ec2_credential_id=found[0].id, source_mark=mark_of(found[0]))
+            text, identity = request.services.extras["tokens"].issue(claims)
             return text, auth.view(request, identity)
     raise authentication.unauthorized(
         request.services.public_url, "The signature is wrong or stale, or its key is not good."

@@ -53,6 +53,8 @@ def _asked(request: Request, action: str, needs: str, ids: dict[str, str]) -> di
             or actor.domain_id != domain_id
         ):
             access.refuse(action)
+        if needs == "manager":
+            access.not_delegated(request, action)
         if needs == "manager" and not access.is_of_managers(role):
             access.refuse(action, f" A manager gives and takes only the roles {', '.join(access.OF_MANAGERS)}.")
     if actor is None:

@@ -33,7 +33,7 @@ def view(request: Request, row: GroupRow) -> dict[str, Any]:
 
 def _changed(request: Request, action: str, group_id: str) -> GroupRow:
     row = access.reached(request, action, GroupRow, group_id, "manager")
-    access.may_take_over(request, action, group_id)
+    access.may_change_actor(request, action, group_id)
     return row
 
 
@@ -63,10 +63,12 @@ def create(request: Request) -> dict[str, Any]:
     wanted = request.body["group"]
     domain_id = wanted.get("domain_id") or access.own_domain(request)
     access.require(request, "create_group", domain_id, "manager")
-    row = request.store.write(
-        lambda: _saved(GroupRow(id=uuid.uuid4().hex, domain_id=domains.get(domain_id).id), wanted, True)
-    )
-    return {"group": view(request, row)}
+
+    def closure() -> GroupRow:
+        access.room_in_domain(request, GroupRow, domains.get(domain_id).id, "groups")
+        return _saved(GroupRow(id=uuid.uuid4().hex, domain_id=domain_id), wanted, True)
+
+    return {"group": view(request, request.store.write(closure))}
 
 
 @route("PATCH", "/groups/<group_id>", needs="manager", body=_UPDATE)

@@ -164,7 +164,7 @@ def create(request: Request) -> dict[str, Any]:
         access.require(request, "create_project", domain_id, "manager")
         if above and (above != domain_id or DomainRow.one("id", above) is None):
             raise errors.BadRequest(f"parent_id {wanted['parent_id']}: there is no such project in that domain.")
-        domains.get(domain_id)
+        access.room_in_domain(request, ProjectRow, domains.get(domain_id).id, "projects")
         if parent and len(assignments.parents(parent)) + 2 > assignments.DEEPEST:
             raise errors.Forbidden(f"parent_id: at most {assignments.DEEPEST} projects lie in one another.")
         if parent and not parent.enabled:
@@ -189,6 +189,8 @@ def update(request: Request, project_id: str) -> dict[str, Any]:
         if isinstance(row, DomainRow):
             return domains.change(row, _of_a_domain(wanted))
         attributes.may_change(row, "project", wanted)
+        if wanted.get("enabled") is False or wanted.get("name", row.name) != row.name:
+            access.may_shut(request, "update_project", row.id)
         if wanted.get("enabled") is False and ProjectRow.where("parent_id = ? AND enabled LIMIT 1", row.id):
             raise errors.Forbidden(f"Cannot disable project {row.id}: disable those in it first.")
         if wanted.get("enabled") and row.parent_id and not get(row.parent_id).enabled:
@@ -222,6 +224,7 @@ def delete(request: Request, project_id: str) -> None:
         elif ProjectRow.where("parent_id = ? LIMIT 1", row.id):
             raise errors.Forbidden(f"Cannot delete the project {row.id}: delete those in it first.")
         else:
+            access.may_shut(request, "delete_project", row.id)
             domains.remove_project(row)
 
     request.store.read(reached)

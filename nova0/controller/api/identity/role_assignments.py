@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from itertools import islice, product
+from itertools import product
 from typing import Any
 
 from nova0.controller import errors, turns
@@ -16,7 +16,7 @@ from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleR
 from nova0.controller.db.sql.pages import all_of
 from nova0.controller.identity import assignments
 
-MOST_LISTED = 50_000  # groups times projects times roles: in effect they may be millions
+MOST_STEPS = 100_000  # groups times projects times roles: in effect they may be millions
 _INHERITED = "OS-INHERIT:inherited_to"
 _FILTERS = ("user.id", "group.id", "role.id", "scope.project.id", "scope.domain.id", "scope.system")
 _WORDS = ("effective", "include_names", "include_subtree", f"scope.{_INHERITED}")
@@ -36,9 +36,7 @@ def index(request: Request) -> dict[str, Any]:
         raise errors.BadRequest("include_subtree needs scope.project.id.")
 
     def closure() -> tuple[list[Found], dict[Named, dict[str, Any]]]:
-        found = list(islice(_found(request, effective), MOST_LISTED + 1))
-        if len(found) > MOST_LISTED:
-            raise errors.BadRequest(f"They are more than {MOST_LISTED}: name a user.id or a scope.project.id.")
+        found = list(_found(request, effective))
         if not flag(request, "include_names"):
             return found, {}
         return found, {
@@ -70,15 +68,18 @@ def _found(request: Request, effective: bool) -> Iterator[Found]:
     query, table, targets = request.query, AssignmentRow, _targets(request)
     user_id, role_id, known = query.get("user.id"), query.get("role.id"), assignments.Roles()
     below = cache(assignments.below)
+    members = cache(lambda id: [user for (user,) in assignments.members(id).tuples()])
     if effective and user_id:
         rows = assignments.of_user(user_id)
     else:
         conditions = [(table.actor_type == kind) & (table.actor_id == id) for kind in ("user", "group")
                       if (id := query.get(f"{kind}.id"))]  # fmt: skip
         if targets is not None and len(targets) == 1:
-            conditions.append(table.target_id.in_(targets) | table.inherited)
+            project = ProjectRow.one("id", min(targets))
+            above = [*assignments.parents(project), project.domain_id] if project else []
+            conditions.append(table.target_id.in_([*targets, *above]))
         rows = list(table.select().where(all_of(conditions)).order_by(table.id))
-    seen = set()
+    seen, steps = set(), 0
     for row in rows:
         if f"scope.{_INHERITED}" in query and not row.inherited:
             continue
@@ -88,10 +89,14 @@ def _found(request: Request, effective: bool) -> Iterator[Found]:
             if row.inherited:
                 places = [("project", id) for id in below(row.target_id)]
             if row.actor_type == "group":
-                members = [user_id] if user_id else [one.user_id for one in assignments.members(row.actor_id)]
-                actors = [("user", id) for id in members]
+                actors = [("user", id) for id in ([user_id] if user_id else members(row.actor_id))]
+        steps += len(actors) + len(places)
         places = [place for place in places if targets is None or place[1] in targets]
-        for one in product(actors, places, [id for id in role_ids if role_id in (None, id)]):
+        role_ids = [id for id in role_ids if role_id in (None, id)]
+        steps += len(actors) * len(places) * len(role_ids)
+        if effective and steps > MOST_STEPS:
+            raise errors.BadRequest("effective: they are too many at once: name a user.id or a scope.project.id.")
+        for one in product(actors, places, role_ids):
             if not effective or one not in seen:
                 seen.add(one)
                 yield row, *one

@@ -88,7 +88,10 @@ def _seen(request: Request, user_id: str) -> UserRow:
 def _changed(request: Request, action: str, user_id: str) -> UserRow:
     """Inside a store closure: one that the caller may change."""
     row = access.reached(request, action, UserRow, user_id, "manager")
-    access.may_take_over(request, action, user_id)
+    sets_password = bool(request.body and request.body["user"].get("password"))
+    access.may_change_actor(request, action, user_id, by_trusts=sets_password)
+    if sets_password and user_id == request.context.user_id and not request.context.is_admin:
+        access.refuse(action, " Your own password is changed with the old one: POST /users/{user_id}/password.")
     return row
 
 
@@ -114,10 +117,10 @@ def create(request: Request) -> dict[str, Any]:
     wanted = request.body["user"]
     domain_id = wanted.get("domain_id") or access.own_domain(request)
     access.require(request, "create_user", domain_id, "manager")
-    hashed = _hashed(wanted)
+    hashed = _hashed(request, wanted)
 
     def closure() -> UserRow:
-        domains.get(domain_id)
+        access.room_in_domain(request, UserRow, domains.get(domain_id).id, "users")
         return _saved(UserRow(id=uuid.uuid4().hex, domain_id=domain_id), wanted, hashed, new=True)
 
     return {"user": view(request, request.store.write(closure))}
@@ -127,7 +130,7 @@ def create(request: Request) -> dict[str, Any]:
 def update(request: Request, user_id: str) -> dict[str, Any]:
     wanted = request.body["user"]
     request.store.read(lambda: _changed(request, "update_user", user_id))
-    hashed = _hashed(wanted)
+    hashed = _hashed(request, wanted)
 
     def closure() -> UserRow:
         row = _changed(request, "update_user", user_id)
@@ -142,7 +145,10 @@ def update(request: Request, user_id: str) -> dict[str, Any]:
     return {"user": view(request, request.store.write(closure))}
 
 
-def _hashed(wanted: dict[str, Any]) -> str | None:
+def _hashed(request: Request, wanted: dict[str, Any]) -> str | None:
+    """The password of a request that is acceptable."""
+    if wanted.get("options") and not request.context.is_admin:
+        raise errors.Forbidden("user.options: they lift the operator's rules, and are an administrator's to set.")
     if "original_password" in wanted:  # what is no field is kept and shown
         raise errors.BadRequest("user.original_password: it goes with POST /users/{user_id}/password alone.")
     return passwords.hash_new(wanted["password"]) if wanted.get("password") else None
@@ -182,6 +188,8 @@ def change_password(request: Request, user_id: str) -> None:
         if user.password_hash != proved.password_hash:
             raise authentication.unauthorized(request.services.public_url)
         passwords.give(user, hashed, by_itself=True)
+        if not login.rules_of(user):  # else who knows the password could guess passcodes for ever
+            user.failed_log_ins = 0
         void_all(user)
         user.save()
 
