@@ -14,7 +14,7 @@ from nova0.controller.db import ageing
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store, Topic
-from nova0.controller.image import catalogue
+from nova0.controller.image import catalogue, imports
 from nova0.controller.notifications import outbox
 from nova0.native import Mailbox
 
@@ -22,6 +22,7 @@ log = logging.getLogger(__name__)
 DAY_S = 86_400.0
 EVERY_S = 3600.0
 FIRST_S = 60.0  # after a start there is other work
+IMPORTS_S = 5.0  # between two looks at imports that a process which is ending may still hold
 PAUSE_S = 0.05  # between two pieces, for others to be served
 
 declare(
@@ -48,7 +49,7 @@ class Upkeep:
     def start(self) -> None:
         self._store.subscribe(Topic.IMAGES, lambda _: self._mailbox.post())
         self._deleted.set()
-        self._greenlets = [gevent.spawn_later(FIRST_S, self._keep), gevent.spawn(self._remove_images)]
+        self._greenlets = [gevent.spawn_later(FIRST_S, self._keep), gevent.spawn(self._tend_images)]
 
     def stop(self) -> None:
         for greenlet in self._greenlets:
@@ -63,6 +64,7 @@ class Upkeep:
             return self._clock.now()
 
         catalogue.sweep(self._store, self._state_dir)
+        imports.sweep(self._store, self._state_dir)
         believed = self._store.write(look)
         while self._store.write(lambda: outbox.expire(believed)):
             gevent.sleep(PAUSE_S)
@@ -74,13 +76,18 @@ class Upkeep:
                 log.info("rows deleted over %s days ago have gone: %s", CONF.deleted_rows_days, counts)
         ageing.give_back(self._store, lambda: gevent.sleep(PAUSE_S))
 
-    def _remove_images(self) -> None:
-        while self._deleted.wait():
+    def _tend_images(self) -> None:
+        """Woken at the start, by a deletion, and by the end of an API worker."""
+        importing = False
+        while True:
+            is_woken = self._deleted.wait(IMPORTS_S if importing else None)
             self._deleted.clear()
             try:
-                catalogue.remove_deleted(self._store, self._state_dir)
+                if is_woken:
+                    catalogue.remove_deleted(self._store, self._state_dir)
+                importing = imports.sweep(self._store, self._state_dir)
             except Exception:
-                log.exception("the bytes of deleted images stay; tried again within an hour")
+                log.exception("the bytes of deleted images and interrupted imports stay; tried again within an hour")
 
     def _is_due(self) -> bool:
         """In a transaction: no controller on this store has begun it within the hour."""

@@ -15,7 +15,7 @@ import pytest
         ("GET /network/v2.0/qos/policies", 404, "quality of service"),
         ("GET /network/v2.0/subnetpools?name=x", 404, "subnet pools"),
         ("GET /image/v2/metadefs/namespaces", 404, "metadata definitions"),
-        ("POST /image/v2/images/x/import", 404, "import of images"),
+        ("GET /image/v2/cache", 404, "control of the image cache"),
         ("GET /v2.1/os-floating-ips", 501, "floating addresses"),
         ("GET /v2.1/os-floating-ips/1", 501, "floating addresses"),
         ("GET /v2.1/os-volumes/detail", 501, "block storage"),

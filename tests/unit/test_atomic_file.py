@@ -36,7 +36,7 @@ ALLOWED = {
     ("nova0/cli/terminal.py", "open_missing"): "/dev/null, in place of an output that is closed",
     ("nova0/mesh/transport/loop_watchdog.py", "LoopWatchdog._look"): "standard error, from a thread without locks",
     ("nova0/controller/db/backends/sqlite.py", "SqliteConnection.__init__"): "an empty file; SQLite writes it",
-    ("nova0/controller/image/storage.py", "receive"): "an upload: streamed by write_all, removed on failure",
+    ("nova0/controller/image/storage.py", "held"): "an upload: streamed by write_all, removed on failure",
     ("nova0/controller/image/storage.py", "_receive"): "an upload's rename after fsync",
     ("nova0/mesh/trust/identity.py", "_finish_switch"): "moves a key that was written whole",
     ("nova0/mesh/cluster/signer_rotation.py", "SignerRotation.order"): "moves a key that was written whole",

@@ -35,16 +35,9 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     },
     "image": {
         "cache": "control of the image cache",
-        "images/*/import": "import of images; upload the bytes (`openstack image create --file`)",
         "images/*/locations": "images kept elsewhere",
-        "images/*/stage": "import of images; upload the bytes (`openstack image create --file`)",
         "metadefs": "metadata definitions",
         "schemas/metadefs": "metadata definitions",
-        "schemas/task": "image tasks",
-        "schemas/tasks": "image tasks",
-        "stores": "choice of image stores",
-        "info/stores": "choice of image stores",
-        "tasks": "image tasks",
     },
     "network": {
         "address-groups": "groups of addresses",

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField
+from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField, TextField
 
-from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
 
 
@@ -48,3 +48,23 @@ class ImageMemberRow(Table):
     class Meta:
         table_name = "image_member"
         indexes = ((("image_id", "member_id"), True),)
+
+
+class ImageTaskRow(Table):
+    """An import; it goes with its image."""
+
+    id = CharField(primary_key=True)
+    image_id = CharField(index=True)
+    type = CharField()
+    status = CharField(default="processing", index=True)
+    owner = CharField(index=True)
+    user_id = CharField()
+    request_id = CharField()
+    input = JsonField(default=dict)
+    message = TextField(default="")
+    created_at = FloatField(default=now)
+    updated_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "image_task"
+        indexes = ((("created_at", "id"), False),)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from nova0.controller.db.base_table import new_id, now
-from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.db.image_tables import ImageMemberRow, ImageRow, ImageTaskRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
 from nova0.controller.image.storage import path
@@ -17,7 +17,8 @@ from nova0.native import offload
 from nova0.objects import fields
 from nova0.objects.image import ImageRef
 
-__all__ = ["activate", "delete", "path", "ref", "register_file", "remove_deleted", "requeue", "sweep", "turn"]
+__all__ = ["activate", "delete", "path", "ref", "register_file", "remove_deleted", "requeue", "stage", "sweep", "turn"]
+_AWAITING = ("queued", "saving")  # an upload may begin before a starting controller requeues
 
 
 def ref(image_id: str) -> ImageRef | None:
@@ -87,6 +88,7 @@ def delete(image_id: str) -> None:
         {"id": image_id, "deleted_at": None}, status="deleted", deleted_at=at, updated_at=at, properties={}, tags=[]
     )
     ImageMemberRow.delete().where(ImageMemberRow.image_id == image_id).execute()
+    ImageTaskRow.delete().where(ImageTaskRow.image_id == image_id).execute()
     notify(Topic.IMAGES)
 
 
@@ -100,7 +102,7 @@ def remove_deleted(store: Store, state_dir: Path) -> None:
 
 def activate(image_id: str, received: storage.Received) -> bool:
     """Inside a store closure: the bytes are there. False when the image was deleted, or got its bytes, meanwhile."""
-    awaits = ImageRow.status.in_(("queued", "saving"))  # an upload may begin before a starting controller requeues
+    awaits = ImageRow.status.in_((*_AWAITING, "importing"))
     return (
         ImageRow.update(
             status="active",
@@ -114,6 +116,12 @@ def activate(image_id: str, received: storage.Received) -> bool:
         .execute()
         == 1
     )
+
+
+def stage(image_id: str, received: storage.Received) -> bool:
+    """As `activate`, for bytes that wait for their import. By its size they count against the quota."""
+    staged = ImageRow.update(status="uploading", size=received.size, updated_at=now())
+    return bool(staged.where(ImageRow.id == image_id, ImageRow.status.in_(_AWAITING)).execute())
 
 
 def register_file(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import glob
 import hashlib
 import logging
 import os
@@ -25,6 +26,7 @@ from nova0.native import offload
 
 LOG = logging.getLogger(__name__)
 
+STORE = "file"  # the one store, as the API names it
 _BLOCK = 1024 * 1024  # bytes handed to a thread at a time, in and out
 _SPARE_BYTES = 64 * 1024 * 1024  # left free for the store, which shares the disk
 
@@ -78,10 +80,20 @@ def path(state_dir: Path, image_id: str) -> Path:
 
 
 def remove(state_dir: Path, image_id: str) -> None:
-    """Remove an image's bytes. Idempotent."""
-    for left in (path(state_dir, image_id), _part(state_dir, image_id)):
+    """Remove all files of an image. Idempotent."""
+    for left in (path(state_dir, image_id), *folder(state_dir).glob(f"{glob.escape(image_id)}.*")):
         left.unlink(missing_ok=True)
-    remove_fetched(state_dir, image_id)
+
+
+def remove_bytes(state_dir: Path, image_id: str) -> None:
+    """Remove what an import has left of an image that stays."""
+    for left in (path(state_dir, image_id), _part(state_dir, image_id), staged(state_dir, image_id)):
+        left.unlink(missing_ok=True)
+
+
+def staged(state_dir: Path, image_id: str) -> Path:
+    """Where bytes wait for their import."""
+    return path(state_dir, f"{image_id}.staged")
 
 
 def fetched(state_dir: Path, image_id: str) -> Path:
@@ -124,9 +136,11 @@ def receive(
     *,
     saving: AbstractContextManager[str],
     done: Callable[[Received], None],
+    to_stage: bool = False,
 ) -> None:
     """Take in an image. `saving` holds, and `done` runs, while the image is locked for this upload alone: `saving`
     gives the disk format the image is said to have and raises where it has bytes already, `done` records them.
+    Bytes for the stage are not looked into: their import does that.
 
     Nothing is left when this raises: UploadBusy, ImageGone, StorageFull, layout.BadFormat, or whatever `pieces` (the
     sender stopped), `saving` or `done` raise.
@@ -134,31 +148,41 @@ def receive(
     make_folder(state_dir)
     check_room(state_dir, length)
     part = _part(state_dir, image_id)
-    descriptor = os.open(part, os.O_CREAT | os.O_RDWR, 0o600)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise UploadBusy(image_id) from None
-        if not _is_still(part, descriptor):  # another upload ended between our open and our lock
-            raise UploadBusy(image_id)
+    final = staged(state_dir, image_id) if to_stage else path(state_dir, image_id)
+    with held(part) as descriptor:
         try:
             with saving as declared:
                 os.ftruncate(descriptor, 0)
-                received = _receive(state_dir, image_id, descriptor, pieces, declared)
+                received = _receive(part, final, descriptor, pieces, None if to_stage else declared)
                 try:
                     done(received)
                 except (CommitUnknown, gevent.GreenletExit):
                     raise  # the image may be active: its bytes stay
                 except BaseException:
-                    path(state_dir, image_id).unlink(missing_ok=True)
+                    final.unlink(missing_ok=True)
                     raise
         except OSError as error:
             if atomic_file.is_full(error):
                 raise _full(state_dir, error) from None
             raise
+
+
+@contextmanager
+def held(file: Path) -> Iterator[int]:
+    """The descriptor of a file that is made and locked for this time, and removed after it. Raises UploadBusy."""
+    descriptor = os.open(file, os.O_CREAT | os.O_RDWR, 0o600)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise UploadBusy(file.name) from None
+        if not _is_still(file, descriptor):  # another holder ended between our open and our lock
+            raise UploadBusy(file.name)
+        try:
+            yield descriptor
         finally:
-            part.unlink(missing_ok=True)  # gone already when it was given its final name
+            if _is_still(file, descriptor):  # not when it was given another name
+                file.unlink(missing_ok=True)
     finally:
         os.close(descriptor)
 
@@ -166,9 +190,9 @@ def receive(
 @contextmanager
 def abandoned(state_dir: Path, image_id: str) -> Iterator[bool]:
     """Whether nobody uploads it; then nobody can while this holds, and what came of it is removed."""
-    with atomic_file.locked(_part(state_dir, image_id)) as held:
-        yield held
-        if held:
+    with atomic_file.locked(_part(state_dir, image_id)) as is_free:
+        yield is_free
+        if is_free:
             _part(state_dir, image_id).unlink(missing_ok=True)
 
 
@@ -179,17 +203,17 @@ def _is_still(part: Path, descriptor: int) -> bool:
         return False
 
 
-def _receive(state_dir: Path, image_id: str, descriptor: int, pieces: Iterable[bytes], declared: str) -> Received:
+def _receive(part: Path, final: Path, descriptor: int, pieces: Iterable[bytes], declared: str | None) -> Received:
     sink = _Sink(descriptor)
     for block in _gathered(pieces):
         offload(sink.take, block)
-    virtual_size = inspection.inspect(descriptor, declared)
+    virtual_size = None if declared is None else inspection.inspect(descriptor, declared)
     offload(os.fsync, descriptor)
     try:
-        os.rename(_part(state_dir, image_id), path(state_dir, image_id))
+        os.rename(part, final)
     except FileNotFoundError:
-        raise ImageGone(image_id) from None
-    offload(atomic_file.sync_folder, folder(state_dir))
+        raise ImageGone(final.name) from None
+    offload(atomic_file.sync_folder, final.parent)
     return Received(sink.size, sink.md5.hexdigest(), sink.sha512.hexdigest(), virtual_size)
 
 

@@ -59,6 +59,11 @@ def used_by(project_id: str) -> dict[str, int]:
     return {COUNT: count, SIZE: -(-size // MIB)}
 
 
+def staged_by(project_id: str) -> int:
+    """MiB of those that wait for their import, or are in it."""
+    return -(-_used(project_id, ImageRow.status.in_(("uploading", "importing")))[1] // MIB)
+
+
 def one_more(project_id: str) -> None:
     """Raises OverLimit."""
     limit = limits_of(project_id)[COUNT]
@@ -140,9 +145,9 @@ class Uploads:
             )
 
 
-def _used(project_id: str) -> tuple[int, int]:
+def _used(project_id: str, *conditions: Any) -> tuple[int, int]:
     query: Any = ImageRow.select(fn.COUNT(ImageRow.id), fn.COALESCE(fn.SUM(ImageRow.size), 0)).where(
-        ImageRow.owner == project_id, ImageRow.deleted_at.is_null()
+        ImageRow.owner == project_id, ImageRow.deleted_at.is_null(), *conditions
     )
     count, size = query.tuples().get()
     return int(count), int(size)

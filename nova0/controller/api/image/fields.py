@@ -50,8 +50,9 @@ def set_field(request: Request, row: ImageRow, name: str, value: Any) -> None:
         raise errors.Forbidden("visibility: only an admin makes an image public; use shared or community.")
     if name == "owner" and not admin and value != request.context.project_id:
         raise errors.Forbidden("owner: only an admin gives an image to another project.")
-    if name in ("disk_format", "container_format") and row.status != "queued" and getattr(row, name) != value:
-        raise errors.Forbidden(f"Attribute {name} can be only replaced for a queued image.")
+    is_fixed = name in ("disk_format", "container_format") and row.status not in ("queued", "uploading")
+    if is_fixed and getattr(row, name) != value:
+        raise errors.Forbidden(f"Attribute {name} can be only replaced for a queued image, or a staged one.")
     if name == "tags":
         value = list(dict.fromkeys(value))
     setattr(row, _COLUMNS.get(name, name), value)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from nova0.controller import errors
 from nova0.controller.api.image import fields, views
 from nova0.controller.api.request import Request
@@ -53,9 +51,3 @@ def deactivate(request: Request, image_id: str) -> None:
 @route("POST", "/images/<image_id>/actions/reactivate", needs="member", success=204, raw=True)
 def reactivate(request: Request, image_id: str) -> None:
     _turn(request, image_id, "deactivated", "active")
-
-
-@route("GET", "/info/import", needs="any")
-def import_methods(request: Request) -> dict[str, Any]:
-    """None: bytes come by PUT file."""
-    return {"import-methods": {"description": "Import methods available.", "type": "array", "value": []}}

@@ -25,6 +25,16 @@ _RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
 @route("PUT", "/images/<image_id>/file", needs="member", success=204, raw=True)
 def upload(request: Request, image_id: str) -> None:
     """The image is saving while bytes come and active when this answers; when it fails it is queued as before."""
+    _take(request, image_id, to_stage=False)
+
+
+@route("PUT", "/images/<image_id>/stage", needs="member", success=204, raw=True)
+def stage(request: Request, image_id: str) -> None:
+    """As an upload, but the image is `uploading` after it, until it is imported."""
+    _take(request, image_id, to_stage=True)
+
+
+def _take(request: Request, image_id: str, *, to_stage: bool) -> None:
     if request.content_type != "application/octet-stream":
         request.environ["nova0.unread"] = True
         raise ApiError(415, "Image bytes are sent with Content-Type application/octet-stream.")
@@ -32,18 +42,19 @@ def upload(request: Request, image_id: str) -> None:
     if length is None and not bodies.is_chunked(request.environ):
         raise ApiError(411, "Image bytes need a Content-Length, or chunked transfer.")
     try:
-        _receive(request, image_id, length)
+        views.check_store(request)
+        _receive(request, image_id, length, to_stage)
     except BaseException:
         request.environ["nova0.unread"] = True  # the rest is not worth reading
         raise
 
 
-def _receive(request: Request, image_id: str, length: int | None) -> None:
+def _receive(request: Request, image_id: str, length: int | None, to_stage: bool) -> None:
     def done(received: storage.Received) -> None:
-        if not request.store.write(lambda: _activate(image_id, received)):
+        if not request.store.write(lambda: _record(image_id, received, to_stage)):
             raise storage.ImageGone
 
-    owner = request.store.read(lambda: _awaiting(request, image_id)).owner or ""
+    owner = request.store.read(lambda: _awaiting(request, image_id, to_stage)).owner or ""
     uploads: images.Uploads = request.services.extras["uploads"]
     try:
         storage.receive(
@@ -51,8 +62,9 @@ def _receive(request: Request, image_id: str, length: int | None) -> None:
             image_id,
             uploads.watched(owner, request.stream(), lambda: request.store.read(lambda: images.room(owner)), length),
             length,
-            saving=_saving(request, image_id),
+            saving=_saving(request, image_id, to_stage),
             done=done,
+            to_stage=to_stage,
         )
     except images.OverLimit as error:
         raise ApiError(413, str(error)) from None
@@ -66,23 +78,23 @@ def _receive(request: Request, image_id: str, length: int | None) -> None:
         raise errors.BadRequest(f"Image {image_id} was refused: {error}.") from None
 
 
-def _awaiting(request: Request, image_id: str) -> ImageRow:
+def _awaiting(request: Request, image_id: str, to_stage: bool) -> ImageRow:
     """Inside a store closure: an image that may be given its bytes. One that is `saving` is held by its upload's lock,
     or by nobody, when that upload's controller died. ApiError 404, 403, 409, 400."""
     row = views.own(request, image_id)
     if row.status not in ("queued", "saving"):
         raise errors.Conflict(f"Image status transition from {row.status} to saving is not allowed")
-    if not row.disk_format or not row.container_format:
+    if not to_stage and not (row.disk_format and row.container_format):
         raise errors.BadRequest("Properties disk_format, container_format must be set prior to saving data.")
     return row
 
 
 @contextmanager
-def _saving(request: Request, image_id: str) -> Iterator[str]:
+def _saving(request: Request, image_id: str, to_stage: bool) -> Iterator[str]:
     """The image says that its bytes come, and its format stays what it is; whatever fails, it is queued again."""
 
     def begin() -> str:
-        row = _awaiting(request, image_id)
+        row = _awaiting(request, image_id, to_stage)
         catalogue.turn(image_id, "queued", "saving")
         return row.disk_format or ""
 
@@ -95,10 +107,10 @@ def _saving(request: Request, image_id: str) -> Iterator[str]:
         raise
 
 
-def _activate(image_id: str, received: storage.Received) -> bool:
+def _record(image_id: str, received: storage.Received, to_stage: bool) -> bool:
     row = ImageRow.one("id", image_id)
     images.bytes_more((row.owner if row else None) or "", received.size)
-    return catalogue.activate(image_id, received)
+    return (catalogue.stage if to_stage else catalogue.activate)(image_id, received)
 
 
 @route("GET", "/images/<image_id>/file", needs="reader")

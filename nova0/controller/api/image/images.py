@@ -6,7 +6,7 @@ import uuid
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api.image import fields, search, views
+from nova0.controller.api.image import fields, image_import, search, views
 from nova0.controller.api.image.limited import limited
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
@@ -45,7 +45,12 @@ def create(request: Request) -> Answer:
         return views.view(row)
 
     made = request.store.write(closure)
-    return Answer(made, headers={"Location": f"{request.prefix}/images/{image_id}"})
+    headers = {
+        "Location": f"{request.prefix}/images/{image_id}",
+        "OpenStack-image-import-methods": ",".join(image_import.methods()),
+        "OpenStack-image-store-ids": storage.STORE,
+    }
+    return Answer(made, headers=headers)
 
 
 def _check_id(image_id: Any) -> None:
@@ -82,10 +87,3 @@ def delete(request: Request, image_id: str) -> None:
 
     request.store.write(closure)
     offload(storage.remove, request.services.state_dir, image_id)
-
-
-@route("GET", "/images/<image_id>/tasks", needs="reader")
-def tasks(request: Request, image_id: str) -> dict[str, Any]:
-    """Only an import would be one. Clients look here after a snapshot."""
-    request.store.read(lambda: views.get(request, image_id))
-    return {"tasks": []}

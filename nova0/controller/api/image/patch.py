@@ -73,7 +73,7 @@ def _name(pointer: Any) -> str:
 def _apply(request: Request, row: ImageRow, operation: str, name: str, value: Any) -> None:
     own = name in row.properties
     if operation == "remove":
-        if name in views.BASE:
+        if name in views.BASE or name.startswith("os_glance"):
             raise errors.Forbidden(f"Attribute '{name}' is reserved: it can't be removed.")
         if not own:
             raise errors.Conflict(f"Property {name} does not exist.")

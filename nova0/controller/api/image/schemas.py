@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api.image import fields, views
+from nova0.controller.api.image import fields, tasks, views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 
 _TEXT = {"type": ["null", "string"]}
+_STATUSES = ["queued", "saving", "uploading", "importing", "active", "deactivated", "deleted"]
 _TYPES: dict[str, dict[str, Any]] = {
     "id": {"type": "string", "pattern": "^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$"},
-    "status": {"type": "string", "enum": ["queued", "saving", "active", "deactivated", "deleted"], "readOnly": True},
+    "status": {"type": "string", "enum": _STATUSES, "readOnly": True},
     "size": {"type": ["null", "integer"], "readOnly": True},
     "virtual_size": {"type": ["null", "integer"], "readOnly": True},
 }
@@ -19,7 +20,7 @@ _TYPES: dict[str, dict[str, Any]] = {
 
 def _image() -> dict[str, Any]:
     properties: dict[str, Any] = {}
-    for name in sorted(views.BASE - {"locations", "direct_url", "stores"}):
+    for name in sorted(views.BASE - {"locations", "direct_url"}):
         shown = fields.CHECKS.get(name) or _TYPES.get(name) or _TEXT
         properties[name] = shown | ({"readOnly": True} if name in views.READ_ONLY and name != "id" else {})
     return {
@@ -45,6 +46,23 @@ _MEMBER = {
         "schema": {"type": "string", "readOnly": True},
     },
 }
+_TASK = {
+    "name": "task",
+    "properties": dict.fromkeys(("id", "type", "owner", "image_id", "user_id", "request_id", "message"), _TEXT)
+    | dict.fromkeys(("created_at", "updated_at", "expires_at", "self", "schema"), _TEXT)
+    | {name: {"type": ["null", "object"]} for name in ("input", "result")}
+    | {"status": tasks.STATUS},
+}
+
+
+def listing(name: str, item: dict[str, Any]) -> dict[str, Any]:
+    """The schema of a list that comes in pages."""
+    texts = {key: {"type": "string"} for key in ("first", "next", "schema")}
+    return {
+        "name": name,
+        "properties": {name: {"type": "array", "items": item}} | texts,
+        "links": [{"rel": "first", "href": "{first}"}, {"rel": "next", "href": "{next}"}],
+    }
 
 
 @route("GET", "/schemas/image", needs="any")
@@ -54,16 +72,17 @@ def image(request: Request) -> dict[str, Any]:
 
 @route("GET", "/schemas/images", needs="any")
 def images(request: Request) -> dict[str, Any]:
-    return {
-        "name": "images",
-        "properties": {
-            "images": {"type": "array", "items": _image()},
-            "first": {"type": "string"},
-            "next": {"type": "string"},
-            "schema": {"type": "string"},
-        },
-        "links": [{"rel": "first", "href": "{first}"}, {"rel": "next", "href": "{next}"}],
-    }
+    return listing("images", _image())
+
+
+@route("GET", "/schemas/task", needs="any")
+def task(request: Request) -> dict[str, Any]:
+    return _TASK
+
+
+@route("GET", "/schemas/tasks", needs="any")
+def task_list(request: Request) -> dict[str, Any]:
+    return listing("tasks", _TASK)
 
 
 @route("GET", "/schemas/member", needs="any")

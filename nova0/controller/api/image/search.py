@@ -7,12 +7,11 @@ import operator
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
-from urllib.parse import urlencode
 
 from nova0.controller import errors, turns
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
-from nova0.controller.api.image.views import length, view
+from nova0.controller.api.image.views import length, page_links, view
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import seconds_of
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
@@ -42,15 +41,8 @@ def page(request: Request) -> dict[str, Any]:
     """The answer to GET /images."""
     limit = paging.limit_of(request.query) if "limit" in request.query else PAGE
     shown, more = rows(request, _visible(request), _conditions(request), _order(request), limit)
-    pairs = [(key, value) for key in request.query if key != "marker" for value in request.query.all(key)]
-    answer: dict[str, Any] = {
-        "images": turns.each(view, shown),
-        "schema": "/v2/schemas/images",
-        "first": "/v2/images" + (f"?{urlencode(pairs)}" if pairs else ""),
-    }
-    if more and shown:
-        answer["next"] = f"/v2/images?{urlencode([('marker', shown[-1].id), *pairs])}"
-    return answer
+    marker = shown[-1].id if more and shown else None
+    return {"images": turns.each(view, shown)} | page_links(request, "images", marker)
 
 
 def rows(

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from typing import Any
+from urllib.parse import quote, urlencode
 
 from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.image.storage import STORE
 
 # What the service itself knows of an image; everything else at its top level is a property of the user's.
 READ_ONLY = frozenset(
@@ -22,6 +24,8 @@ BASE = READ_ONLY | frozenset(
 
 def view(row: ImageRow) -> dict[str, Any]:
     properties = {key: value for key, value in row.properties.items() if key not in BASE}
+    if row.status in ("active", "deactivated"):
+        properties["stores"] = STORE
     return properties | {
         "id": row.id,
         "name": row.name,
@@ -46,6 +50,20 @@ def view(row: ImageRow) -> dict[str, Any]:
         "file": f"/v2/images/{row.id}/file",
         "schema": "/v2/schemas/image",
     }
+
+
+def page_links(request: Request, schema: str, marker: str | None) -> dict[str, Any]:
+    """What stands beside a page of any list of this API. `marker`: of its last item, where more remain."""
+    pairs = [(key, value) for key in request.query if key != "marker" for value in request.query.all(key)]
+    path = f"/v2{quote(request.path)}"
+    links = {"schema": f"/v2/schemas/{schema}", "first": path + (f"?{urlencode(pairs)}" if pairs else "")}
+    return links | ({"next": f"{path}?{urlencode([('marker', marker), *pairs])}"} if marker else {})
+
+
+def check_store(request: Request) -> None:
+    """ApiError 400 where a header asks for a store that is not there."""
+    if request.header("X-Image-Meta-Store") not in (None, "", STORE):
+        raise errors.BadRequest(f"X-Image-Meta-Store: the only store is {STORE}.")
 
 
 def length(row: ImageRow) -> int:

@@ -7,8 +7,8 @@ from typing import Any
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 
-# What is offered: everything of 2.9 but import, stores and locations, which clients ask for by route.
-NAMES = ("v2.9", "v2.7", "v2.6", "v2.5", "v2.4", "v2.3", "v2.2", "v2.1", "v2.0")
+# Not 2.14 and 2.16, which are the cache's.
+NAMES = tuple(f"v2.{minor}" for minor in (15, *range(13, -1, -1)))
 
 
 @route("GET", "/", needs="public", success=300)

@@ -1,0 +1,84 @@
+"""Tasks: how imports go, and how they ended. They hold URLs, so only their own project sees them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller import errors, turns
+from nova0.controller.api import paging
+from nova0.controller.api import validation as v
+from nova0.controller.api.image import views
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.api.times import iso_z
+from nova0.controller.db.image_tables import ImageTaskRow
+from nova0.controller.db.sql.pages import Order
+from nova0.controller.image import imports
+
+PAGE = 100
+STATUS = {"type": "string", "enum": ["pending", "processing", "success", "failure"]}
+_FILTERS = {"type": v.TEXT, "status": STATUS}
+
+
+def _brief(row: ImageTaskRow) -> dict[str, Any]:
+    return {
+        "id": row.id,
+        "type": row.type,
+        "status": row.status,
+        "owner": row.owner,
+        "created_at": iso_z(row.created_at),
+        "updated_at": iso_z(row.updated_at),
+        "self": f"/v2/tasks/{row.id}",
+        "schema": "/v2/schemas/task",
+    }
+
+
+def _full(row: ImageTaskRow) -> dict[str, Any]:
+    return _brief(row) | {
+        "image_id": row.image_id,
+        "user_id": row.user_id,
+        "request_id": row.request_id,
+        "input": row.input,
+        "result": {"image_id": row.image_id} if row.status == "success" else None,
+        "message": row.message,
+        "expires_at": None,  # it goes with its image
+    }
+
+
+@route("GET", "/tasks", needs="reader", query=paging.SORTED_QUERY | _FILTERS)
+def index(request: Request) -> dict[str, Any]:
+    query, table = request.query, ImageTaskRow
+    limit = paging.limit_of(query, PAGE)
+    keys = paging.sort_keys(query, [("created_at", "desc")], ("id", "type", "status", "created_at", "updated_at"))
+    order = Order([(getattr(table, key), way) for key, way in keys], table.id)
+    selected = table.select()
+    if not request.context.is_admin:
+        selected = selected.where(table.owner == request.project_id)
+    for name in _FILTERS:
+        if name in query:
+            selected = selected.where(getattr(table, name) == query.get(name))
+    rows, more = request.store.read(lambda: order.page(selected, query.get("marker"), limit))
+    marker = rows[-1].id if more and rows else None
+    return {"tasks": turns.each(_brief, rows)} | views.page_links(request, "tasks", marker)
+
+
+@route("GET", "/tasks/<task_id>", needs="reader")
+def show(request: Request, task_id: str) -> dict[str, Any]:
+    row = request.store.read(lambda: ImageTaskRow.one("id", task_id))
+    if row is None or not request.context.can_see(row.owner):
+        raise errors.NotFound.of("Task", task_id)
+    return _full(row)
+
+
+@route("POST", "/tasks", needs="member")
+def create(request: Request) -> None:
+    raise errors.BadRequest(
+        "type: nova0 has no tasks that are made here, which OpenStack has deprecated. Create an image and import it "
+        "(`openstack image import --method web-download`)."
+    )
+
+
+@route("GET", "/images/<image_id>/tasks", needs="reader")
+def of_image(request: Request, image_id: str) -> dict[str, Any]:
+    rows = request.store.read(lambda: list(imports.tasks_of(views.get(request, image_id).id)))
+    return {"tasks": [_full(row) for row in rows if request.context.can_see(row.owner)]}

@@ -1,0 +1,210 @@
+"""Fetches a URL that a user names, without becoming that user's way into the controller's own networks.
+
+Every URL, a redirect's too, must be on the allow list. Its name is resolved once, and the address that was checked is
+the one connected to. No proxy is used, for it would resolve the name again.
+"""
+
+from __future__ import annotations
+
+import http.client
+import io
+import ipaddress
+import socket
+import ssl
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from fnmatch import fnmatchcase
+from typing import Any, NamedTuple
+from urllib.parse import urljoin, urlsplit
+
+from oslo_config import cfg, types
+
+from nova0.config import CONF, declare
+from nova0.native import let_others, offload
+
+MOST_REDIRECTS = 5
+MOST_ADDRESSES = 4  # of one name that are tried
+URL_MOST = 4096
+CONNECT_S = 10.0
+SILENT_S = 60
+WATCH_S = 1.0
+_PORTS = {"http": 80, "https": 443}
+_GLOBAL_UNICAST = ipaddress.ip_network("2000::/3")
+
+
+class _Network(types.String):
+    def __call__(self, value: Any) -> str:
+        return str(ipaddress.ip_network(super().__call__(value)))
+
+
+declare(
+    [
+        cfg.ListOpt(
+            "download_hosts",
+            default=[],
+            help="Hosts from which users may have the controller download images: names or addresses, with * for "
+            "any text (cloud.debian.org, *.example.org, or * alone). Default: none, so there is no web-download.",
+        ),
+        cfg.ListOpt("download_ports", item_type=types.Port(), default=[80, 443], help="Their ports."),
+        cfg.ListOpt(
+            "download_networks",
+            item_type=_Network(),
+            default=[],
+            help="Networks (10.1.0.0/24) in which those hosts may be, beside the public Internet. Default: no "
+            "private, loopback or link-local address is connected to.",
+        ),
+        cfg.IntOpt("download_max_mb", default=32_768, min=1, help="The largest download, MiB; quotas hold as well."),
+        cfg.IntOpt("import_timeout_s", default=3600, min=1, help="Seconds after which an import fails."),
+    ],
+    group="image",
+)
+
+
+class DownloadFailed(Exception):
+    """The message is for the user's eyes."""
+
+
+class Target(NamedTuple):
+    tls: bool
+    host: str
+    port: int
+    path: str
+
+
+def is_offered() -> bool:
+    return bool(CONF.image.download_hosts)
+
+
+def target_of(url: str) -> Target:
+    """Raises DownloadFailed where the URL alone shows that it may not be fetched."""
+    if len(url) > URL_MOST or not (url.isascii() and url.isprintable()) or " " in url:
+        raise DownloadFailed(f"a URL has at most {URL_MOST} characters, of ASCII, and no blanks")
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname, parts.port or _PORTS.get(parts.scheme, 0)
+    except ValueError:
+        raise DownloadFailed("the URL's host or port can't be read") from None
+    if parts.scheme not in _PORTS or not host or len(host) > 253 or "@" in parts.netloc or "%" in host:
+        raise DownloadFailed("a URL begins with http:// or https:// and a host, without user or password")
+    if not any(fnmatchcase(host, pattern.lower()) for pattern in CONF.image.download_hosts):
+        raise DownloadFailed(f"{host} is not among the hosts that the operator allows (download_hosts)")
+    if port not in CONF.image.download_ports:
+        raise DownloadFailed(f"{port} is not among the ports that the operator allows (download_ports)")
+    with suppress(ValueError):  # a name is checked when it is resolved
+        if not _may_reach(host):
+            raise _not_public(host)
+    return Target(parts.scheme == "https", host, port, (parts.path or "/") + (f"?{parts.query}" if parts.query else ""))
+
+
+def _may_reach(text: str) -> bool:
+    address = ipaddress.ip_address(text)
+    if any(address in ipaddress.ip_network(network) for network in CONF.image.download_networks):
+        return True
+    if address.version == 6 and (address not in _GLOBAL_UNICAST or address.sixtofour or address.teredo):
+        return False  # among them all forms that stand for an IPv4 address
+    return address.is_global and not address.is_multicast
+
+
+def _not_public(host: str) -> DownloadFailed:
+    return DownloadFailed(f"{host} has no public address, nor one that the operator allows (download_networks)")
+
+
+@contextmanager
+def opened(url: str, watch: Callable[[], None]) -> Iterator[tuple[Iterator[bytes], int | None]]:
+    """The body in pieces, and its length where known. `watch` is called often, and ends it by raising.
+    Raises DownloadFailed, as the pieces do."""
+    target = target_of(url)
+    for _ in range(MOST_REDIRECTS + 1):
+        watch()
+        with closing(_connect(target)) as connected:
+            response = _get(target, _Watched(connected, watch))
+            if response.status == 200:
+                _check_size(response.length or 0)
+                yield _body(target, response), response.length
+                return
+        location = response.getheader("Location")
+        if response.status not in (301, 302, 303, 307, 308) or not location:
+            raise DownloadFailed(f"{target.host} answered with status {response.status}")
+        with _translated(target):
+            url = urljoin(url, location)
+        before, target = target, target_of(url)
+        if before.tls and not target.tls:
+            raise DownloadFailed(f"{before.host} redirects from https to http")
+    raise DownloadFailed(f"more than {MOST_REDIRECTS} redirects")
+
+
+@contextmanager
+def _translated(target: Target) -> Iterator[None]:
+    """Nothing that the other side sent is repeated to the user."""
+    try:
+        yield
+    except OSError as error:
+        raise DownloadFailed(f"{target.host}: {error.strerror or error}") from None
+    except (http.client.HTTPException, ValueError):
+        raise DownloadFailed(f"{target.host} gave no whole answer in HTTP") from None
+
+
+def _connect(target: Target) -> socket.socket:
+    with _translated(target):
+        found = socket.getaddrinfo(target.host, target.port, type=socket.SOCK_STREAM)
+        addresses = [address for *_, (address, *_) in found if _may_reach(str(address))]
+        failure: Exception = _not_public(target.host)
+        for address in addresses[:MOST_ADDRESSES]:
+            try:
+                connected = socket.create_connection((str(address), target.port), CONNECT_S)
+            except OSError as error:
+                failure = error
+                continue
+            if not target.tls:
+                return connected
+            with closing(connected):  # the wrapping socket takes its descriptor
+                return offload(ssl.create_default_context).wrap_socket(connected, server_hostname=target.host)
+        raise failure
+
+
+class _Watched(io.RawIOBase):
+    """A socket as http.client uses one. However fast or slowly the other side sends, headers too, the loop turns and
+    `watch` is called."""
+
+    def __init__(self, connected: socket.socket, watch: Callable[[], None]) -> None:
+        connected.settimeout(WATCH_S)
+        self._socket, self._watch = connected, watch
+        self.sendall = connected.sendall
+
+    def makefile(self, mode: str) -> io.BufferedReader[Any]:
+        return io.BufferedReader(_Watched(self._socket, self._watch))  # closed by itself, as a socket's file is
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        for _ in range(int(SILENT_S / WATCH_S)):
+            let_others()
+            self._watch()
+            with suppress(TimeoutError):
+                return self._socket.recv_into(buffer)
+        raise TimeoutError(f"silent for {SILENT_S} s")
+
+
+def _get(target: Target, watched: Any) -> http.client.HTTPResponse:
+    with _translated(target):
+        connection = http.client.HTTPConnection(target.host, target.port)
+        connection.sock, connection.default_port = watched, _PORTS["https" if target.tls else "http"]
+        connection.request("GET", target.path, headers={"User-Agent": "nova0", "Connection": "close"})
+        return connection.getresponse()
+
+
+def _body(target: Target, response: http.client.HTTPResponse) -> Iterator[bytes]:
+    size = 0
+    with _translated(target):
+        while piece := response.read1(1 << 18):
+            size += len(piece)
+            _check_size(size)
+            yield piece
+    if response.length:
+        raise DownloadFailed(f"{target.host} ended {response.length} bytes before the end")
+
+
+def _check_size(size: int) -> None:
+    if size > CONF.image.download_max_mb << 20:
+        raise DownloadFailed(f"it is larger than {CONF.image.download_max_mb} MiB (download_max_mb)")

@@ -1,0 +1,201 @@
+"""Imports: an image takes its bytes from its stage or from a URL, in the background of the process that was asked.
+
+That process locks a file from before the task is in the store until after it has ended there. So a task that is
+processing and whose file is free has lost its process, and `sweep` fails it.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from pathlib import Path
+from typing import Any
+
+import gevent
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.context import RequestContext
+from nova0.controller.db.base_table import new_id, now
+from nova0.controller.db.image_tables import ImageRow, ImageTaskRow
+from nova0.controller.db.store import CommitUnknown, Store, StoreUnavailable
+from nova0.controller.image import catalogue, download, storage
+from nova0.controller.quota import images as quota
+from nova0.controller.services import Services
+from nova0.disk_image.layout import BadFormat
+from nova0.native import offload
+
+LOG = logging.getLogger(__name__)
+TASKS_KEPT = 10  # of one image
+INTERRUPTED = "The import was interrupted: the controller's process ended, or lost its store. Import the image again."
+
+declare(
+    [cfg.IntOpt("imports_per_project", default=10, min=1, help="Imports that one project may have under way.")],
+    group="image",
+)
+
+
+class ImportFailed(Exception):
+    """The message is for the user's eyes."""
+
+
+def start(
+    services: Services,
+    context: RequestContext,
+    image_id: str,
+    awaiting: Callable[[], ImageRow],
+    *,
+    kind: str,
+    given: dict[str, Any],
+    url: str | None,
+) -> None:
+    """Begin a task of that type and input; no `url`: of the staged bytes. `awaiting` gives the image inside a store
+    closure, or raises where it may not be imported. Raises OverLimit."""
+    task_id = new_id()
+
+    def begin() -> ImageRow:
+        image = awaiting()
+        if under_way(image.owner or "") >= CONF.image.imports_per_project:
+            raise quota.OverLimit(
+                f"Project {image.owner} has {CONF.image.imports_per_project} imports under way "
+                "(imports_per_project): ask again when one has ended."
+            )
+        for old in list(tasks_of(image_id))[: 1 - TASKS_KEPT]:
+            old.delete_instance()
+        ImageTaskRow.create(
+            id=task_id,
+            image_id=image_id,
+            type=kind,
+            input=given,
+            owner=image.owner or "",
+            user_id=context.user_id,
+            request_id=context.request_id,
+        )
+        _mark(image, storage.STORE, "", status="importing")
+        return image
+
+    services.store.read(awaiting)  # no file is made for a stranger
+    storage.make_folder(services.state_dir)
+    with ExitStack() as stack:
+        lock = stack.enter_context(storage.held(_lock_file(services.state_dir, image_id, task_id)))
+        image = services.store.write(begin)
+        gevent.spawn(_Import(services, image, task_id, url, lock).run, stack.pop_all())
+
+
+def tasks_of(image_id: str) -> Any:
+    """A select, the oldest first."""
+    return ImageTaskRow.select().where(ImageTaskRow.image_id == image_id).order_by(ImageTaskRow.created_at)
+
+
+def under_way(project_id: str) -> int:
+    """Inside a store closure."""
+    return int(_processing().where(ImageTaskRow.owner == project_id).count())
+
+
+def sweep(store: Store, state_dir: Path) -> bool:
+    """Fail the imports whose process is gone. Whether others go on."""
+    others = False
+    for task in store.read(lambda: list(_processing())):
+        try:
+            with storage.held(_lock_file(state_dir, task.image_id, task.id)):
+                _fail(store, state_dir, task.image_id, task.id, INTERRUPTED)
+        except storage.UploadBusy:
+            others = True
+    return others
+
+
+class _Import:
+    def __init__(self, services: Services, image: ImageRow, task_id: str, url: str | None, lock: int) -> None:
+        self._store, self._state_dir, self._uploads = services.store, services.state_dir, services.extras["uploads"]
+        self._image, self._task_id, self._url, self._lock = image, task_id, url, lock
+        self._deadline = time.monotonic() + CONF.image.import_timeout_s
+
+    def run(self, holding: ExitStack) -> None:
+        image = self._image
+        with holding, suppress(StoreUnavailable):  # then `sweep` ends it
+            try:
+                with self._downloaded(self._url) if self._url else self._staged() as (pieces, length):
+                    saving = nullcontext(image.disk_format or "")
+                    storage.receive(self._state_dir, image.id, pieces, length, saving=saving, done=self._done)
+                return
+            except (ImportFailed, download.DownloadFailed, BadFormat, quota.OverLimit, storage.StorageFull) as error:
+                message = f"The import failed: {error}"
+            except CommitUnknown:
+                raise  # the image may be active
+            except (storage.ImageGone, storage.UploadBusy, StoreUnavailable):
+                message = INTERRUPTED
+            except Exception:
+                LOG.exception("image %s: import %s failed", image.id, self._task_id)
+                message = "The import failed unexpectedly; the controller's log has it under this task's id."
+            _fail(self._store, self._state_dir, image.id, self._task_id, message)
+
+    @contextmanager
+    def _downloaded(self, url: str) -> Iterator[tuple[Iterator[bytes], int | None]]:
+        owner = self._image.owner or ""
+        with download.opened(url, self._watch) as (pieces, length):
+            counted = self._uploads.watched(owner, pieces, lambda: self._store.read(lambda: quota.room(owner)), length)
+            try:
+                yield counted, length
+            finally:
+                counted.close()
+
+    @contextmanager
+    def _staged(self) -> Iterator[tuple[Iterator[bytes], int | None]]:
+        name = storage.staged(self._state_dir, self._image.id)
+        try:
+            pieces = storage.send(self._state_dir, name.name, 0, self._image.size or 0)
+        except FileNotFoundError:
+            raise ImportFailed("the staged bytes are not on this controller; stage them again") from None
+        name.unlink(missing_ok=True)  # they are open, and go however this ends
+        yield pieces, self._image.size
+
+    def _watch(self) -> None:
+        if not os.fstat(self._lock).st_nlink:  # it went with its image
+            raise storage.ImageGone
+        if time.monotonic() > self._deadline:
+            raise ImportFailed(f"it took more than {CONF.image.import_timeout_s} s (import_timeout_s)")
+
+    def _done(self, received: storage.Received) -> None:
+        def closure() -> None:
+            if not _end(self._task_id, status="success"):
+                raise storage.ImageGone
+            image = ImageRow.known("id", self._image.id)
+            _mark(image, "", "", size=None)  # what was staged does not count twice
+            quota.bytes_more(image.owner or "", received.size)
+            catalogue.activate(image.id, received)
+
+        self._store.write(closure)
+
+
+def _lock_file(state_dir: Path, image_id: str, task_id: str) -> Path:
+    return storage.path(state_dir, f"{image_id}.{task_id}")
+
+
+def _processing() -> Any:
+    return ImageTaskRow.select().where(ImageTaskRow.status == "processing")
+
+
+def _end(task_id: str, **columns: Any) -> bool:
+    return bool(ImageTaskRow.change({"id": task_id, "status": "processing"}, updated_at=now(), **columns))
+
+
+def _mark(image: ImageRow, importing: str, failed: str, **columns: Any) -> None:
+    """The two properties by which clients follow an import, each a list of stores."""
+    marks = {"os_glance_importing_to_stores": importing, "os_glance_failed_import": failed}
+    ImageRow.change({"id": image.id}, properties=image.properties | marks, updated_at=now(), **columns)
+
+
+def _fail(store: Store, state_dir: Path, image_id: str, task_id: str, message: str) -> None:
+    """With the task's lock held: unless it has ended, the image is queued again, and nothing of its bytes stays."""
+
+    def closure() -> None:
+        if _end(task_id, status="failure", message=message):
+            _mark(ImageRow.known("id", image_id), "", storage.STORE, status="queued", size=None)
+
+    if store.read(_processing().where(ImageTaskRow.id == task_id).exists):
+        LOG.warning("image %s: task %s: %s", image_id, task_id, message)
+        offload(storage.remove_bytes, state_dir, image_id)
+        store.write(closure)

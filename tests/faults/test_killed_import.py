@@ -1,0 +1,64 @@
+"""An import whose process is killed is not left `importing`."""
+
+import os
+import signal
+import socket
+
+import pytest
+import requests
+
+from tests.faults.processes import Cloud, until
+from tests.postgresql import children
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("workers", [pytest.param(0, marks=pytest.mark.long), 2])
+def test_the_image_is_queued_again_and_its_task_says_why(tmp_path, workers):
+    cloud = Cloud(tmp_path, hosts=0)
+
+    def call(method, path, **more):
+        url = f"{cloud.url}/image/v2{path}"
+        return requests.request(method, url, headers=cloud.session.headers, timeout=30, **more)
+
+    def interrupted(kill):
+        made = call("POST", "/images", json={"disk_format": "raw", "container_format": "bare"})
+        image = f"/images/{made.json()['id']}"
+        method = {"name": "web-download", "uri": f"http://127.0.0.1:{port}/"}
+        assert call("POST", f"{image}/import", json={"method": method}).status_code == 202
+        with web.accept()[0] as sending:
+            sending.sendall(b"HTTP/1.1 200 OK\r\n\r\nabc")
+            until(lambda: list(files.glob("*.part")), 10, "bytes come")
+            kill()
+        until(lambda: call("GET", image).json()["status"] == "queued", 20, "it is queued")
+        [task] = call("GET", f"{image}/tasks").json()["tasks"]
+        assert (task["status"], "interrupted" in task["message"]) == ("failure", True)
+        until(lambda: not list(files.glob("*.*")), 5, "nothing is left of it")
+
+    def kill_workers():
+        [fork_server] = children(cloud.controller.child.pid)
+        killed = children(fork_server)
+        for pid in killed:
+            os.kill(pid, signal.SIGKILL)
+        until(lambda: not set(killed) & set(children(fork_server)), 5, "they are dead")
+
+    def kill_controller():
+        cloud.controller.kill()
+        cloud.controller.start()
+
+    with socket.create_server(("127.0.0.1", 0)) as web:
+        port, files = web.getsockname()[1], cloud.controller.state / "images"
+        cloud.controller.options |= {
+            "NOVA0_API__API_WORKERS": str(workers),
+            "NOVA0_IMAGE__DOWNLOAD_HOSTS": "127.0.0.1",
+            "NOVA0_IMAGE__DOWNLOAD_PORTS": str(port),
+            "NOVA0_IMAGE__DOWNLOAD_NETWORKS": "127.0.0.0/8",
+        }
+        try:
+            cloud.controller.start()
+            cloud.log_in()
+            if workers:
+                interrupted(kill_workers)
+            interrupted(kill_controller)
+        finally:
+            cloud.stop()
