@@ -31,6 +31,7 @@ def target(cloud, compute):
     server = compute.boot("target", http=cloud.admin)
     made = make_network(cloud.admin)["id"]
     cloud.admin.post("/v2.1/os-aggregates", {"aggregate": {"name": "target"}})
+    cloud.admin.post("/image/v2/metadefs/namespaces", {"namespace": "name"})  # what stands for any other id
     ids = {
         "server_id": server, "image_id": compute.image_id, "network_id": made, "id": made, "kind": "networks",
         "flavor_id": compute.flavor_id, "aggregate_id": "1", "project_id": victim.project_id,

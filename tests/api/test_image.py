@@ -175,7 +175,7 @@ def test_errors_have_the_shape_that_the_image_client_reads(cloud):
         cloud.demo.delete(f"{V2}/images/{image['id']}"),
         cloud.demo.post(V2 + "/images", {"disk_format": "x"}),
         cloud.demo.get(V2 + "/nowhere"),
-        cloud.demo.get(V2 + "/metadefs/namespaces"),
+        cloud.demo.get(V2 + "/cache"),
         cloud.demo.get(V2 + "/images?limit=x"),
         cloud.nobody.get(V2 + "/images"),
     ):

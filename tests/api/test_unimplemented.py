@@ -14,7 +14,6 @@ import pytest
         ("PUT /network/v2.0/routers/x/add_router_interface", 404, "routers"),
         ("GET /network/v2.0/qos/policies", 404, "quality of service"),
         ("GET /network/v2.0/subnetpools?name=x", 404, "subnet pools"),
-        ("GET /image/v2/metadefs/namespaces", 404, "metadata definitions"),
         ("GET /image/v2/cache", 404, "control of the image cache"),
         ("GET /v2.1/os-floating-ips", 501, "floating addresses"),
         ("GET /v2.1/os-floating-ips/1", 501, "floating addresses"),

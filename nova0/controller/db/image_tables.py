@@ -68,3 +68,23 @@ class ImageTaskRow(Table):
     class Meta:
         table_name = "image_task"
         indexes = ((("created_at", "id"), False),)
+
+
+class NamespaceRow(Table):
+    """Metadata definitions. Each of the four kinds of parts is a mapping of name to definition."""
+
+    namespace = CharField(unique=True)
+    display_name = CharField(null=True)
+    description = TextField(null=True)
+    visibility = CharField()
+    protected = BooleanField()
+    owner = CharField()
+    properties = JsonField(default=dict)
+    objects = JsonField(default=dict)
+    tags = JsonField(default=dict)
+    resource_type_associations = JsonField(default=dict)
+    created_at = FloatField(default=now)
+    updated_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "metadef_namespace"

@@ -1,0 +1,129 @@
+"""What a namespace of metadata definitions holds: properties, objects, tags, and associations with resource types."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from nova0.controller.api import paging
+from nova0.controller.api import validation as v
+from nova0.controller.api.image import metadef_schemas as schemas
+from nova0.controller.api.image import metadef_views as views
+from nova0.controller.api.image.metadef_namespaces import ONE
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.db.image_tables import NamespaceRow
+from nova0.controller.image import metadefs
+
+
+def _kind(request: Request) -> str:
+    kind = request.path.split("/")[4]
+    return views.ASSOCIATIONS if kind == "resource_types" else kind
+
+
+def _read(request: Request, namespace: str) -> NamespaceRow:
+    return request.store.read(lambda: metadefs.get(request.context, namespace))
+
+
+def _changed(
+    request: Request, namespace: str, change: Callable[[NamespaceRow], object], *, deleting: bool = False
+) -> NamespaceRow:
+    def closure() -> NamespaceRow:
+        row = metadefs.to_change(request.context, namespace, deleting=deleting)
+        change(row)
+        metadefs.save(row)
+        return row
+
+    return request.store.write(closure)
+
+
+def _take_out(row: NamespaceRow, kind: str, name: str) -> dict[str, Any]:
+    found = metadefs.part(row, kind, name)
+    del getattr(row, kind)[name]
+    return found
+
+
+def _add(request: Request, namespace: str, sent: dict[str, Any]) -> dict[str, Any]:
+    kind = _kind(request)
+    return views.part(_changed(request, namespace, lambda row: views.add(row, kind, [sent])), kind, sent["name"])
+
+
+@route("GET", f"{ONE}/properties")
+def properties(request: Request, namespace: str) -> dict[str, Any]:
+    shown = views.parts(_read(request, namespace), "properties")
+    return {"properties": {one["name"]: one for one in shown}, "schema": "/v2/schemas/metadefs/properties"}
+
+
+@route("GET", f"{ONE}/objects", query=paging.SORTED_QUERY)
+@route("GET", f"{ONE}/tags", query=paging.SORTED_QUERY)
+def index(request: Request, namespace: str) -> dict[str, Any]:
+    kind = _kind(request)
+    return views.page(request, kind, "name", views.parts(_read(request, namespace), kind))
+
+
+@route("GET", f"{ONE}/resource_types")
+def associations(request: Request, namespace: str) -> dict[str, Any]:
+    return {views.ASSOCIATIONS: views.parts(_read(request, namespace), views.ASSOCIATIONS)}
+
+
+@route("GET", f"{ONE}/properties/<name>", query={"resource_type": v.TEXT})
+@route("GET", f"{ONE}/objects/<name>")
+@route("GET", f"{ONE}/tags/<name>")
+def show(request: Request, namespace: str, name: str) -> dict[str, Any]:
+    """With a resource type, a property is asked for by the name that it has there."""
+    row = _read(request, namespace)
+    return views.part(row, _kind(request), name.removeprefix(views.prefix_of(request, row)))
+
+
+@route("POST", f"{ONE}/properties", needs="admin", success=201, body=schemas.PROPERTY)
+@route("POST", f"{ONE}/objects", needs="admin", success=201, body=schemas.OBJECT)
+@route("POST", f"{ONE}/resource_types", needs="admin", success=201, body=schemas.ASSOCIATION)
+def create(request: Request, namespace: str) -> dict[str, Any]:
+    return _add(request, namespace, request.body)
+
+
+@route("POST", f"{ONE}/tags/<name>", needs="admin", success=201)
+def create_tag(request: Request, namespace: str, name: str) -> dict[str, Any]:
+    v.check(schemas.TAG, {"name": name})
+    return _add(request, namespace, {"name": name})
+
+
+@route("POST", f"{ONE}/tags", needs="admin", success=201, body=schemas.TAGS)
+def create_tags(request: Request, namespace: str) -> dict[str, Any]:
+    """In place of those that are there, unless a header asks to append."""
+    sent = request.body["tags"]
+
+    def change(row: NamespaceRow) -> None:
+        if not v.truth(request.header("X-Openstack-Append")):
+            row.tags = {}
+        views.add(row, "tags", sent)
+
+    row = _changed(request, namespace, change)
+    return {"tags": [views.part(row, "tags", one["name"]) for one in sent]}
+
+
+@route("PUT", f"{ONE}/properties/<name>", needs="admin", body=schemas.PROPERTY)
+@route("PUT", f"{ONE}/objects/<name>", needs="admin", body=schemas.OBJECT)
+@route("PUT", f"{ONE}/tags/<name>", needs="admin", body=schemas.TAG)
+def update(request: Request, namespace: str, name: str) -> dict[str, Any]:
+    kind = _kind(request)
+
+    def change(row: NamespaceRow) -> None:
+        views.add(row, kind, [request.body], _take_out(row, kind, name).get("created_at"))
+
+    return views.part(_changed(request, namespace, change), kind, request.body["name"])
+
+
+@route("DELETE", f"{ONE}/properties/<name>", needs="admin", success=204)
+@route("DELETE", f"{ONE}/objects/<name>", needs="admin", success=204)
+@route("DELETE", f"{ONE}/tags/<name>", needs="admin", success=204)
+@route("DELETE", f"{ONE}/resource_types/<name>", needs="admin", success=204)
+def delete(request: Request, namespace: str, name: str) -> None:
+    _changed(request, namespace, lambda row: _take_out(row, _kind(request), name), deleting=True)
+
+
+@route("DELETE", f"{ONE}/properties", needs="admin", success=204)
+@route("DELETE", f"{ONE}/objects", needs="admin", success=204)
+@route("DELETE", f"{ONE}/tags", needs="admin", success=204)
+def delete_all(request: Request, namespace: str) -> None:
+    _changed(request, namespace, lambda row: setattr(row, _kind(request), {}), deleting=True)

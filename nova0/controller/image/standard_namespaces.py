@@ -1,0 +1,89 @@
+"""The image properties and extra specs that nova0 reads, as metadata definitions. Who makes it read another adds it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+IMAGE, FLAVOR = "OS::Glance::Image", "OS::Nova::Flavor"
+RESOURCE_TYPES = (IMAGE, FLAVOR, "OS::Nova::Aggregate", "OS::Nova::Server")
+
+
+def _text(title: str, description: str, *choices: str) -> dict[str, Any]:
+    return {"type": "string", "title": title, "description": description} | ({"enum": list(choices)} if choices else {})
+
+
+def _flag(title: str, description: str) -> dict[str, Any]:
+    return {"type": "boolean", "title": title, "description": description}
+
+
+def _count(title: str, description: str, least: int = 0) -> dict[str, Any]:
+    return {"type": "integer", "title": title, "description": description, "minimum": least}
+
+
+# name: (title, resource type -> what stands before a property's name there, properties)
+NAMESPACES: dict[str, tuple[str, dict[str, str], dict[str, Any]]] = {
+    "OS::Nova0::OperatingSystem": (
+        "Operating system",
+        {IMAGE: ""},
+        {
+            "os_distro": _text("Distribution", "Its short name, such as debian."),
+            "os_type": _text("Kind", "Decides whose password is set where no user is named.", "linux", "windows"),
+            "os_admin_user": _text("User", "Who logs in by key, and whose password is set."),
+            "os_require_quiesce": _flag("Quiet snapshots only", "No snapshot unless file systems can be frozen."),
+            "auto_disk_config": _text("Disk config", "Whether servers show AUTO.", "true", "false", "disabled"),
+        },
+    ),
+    "OS::Nova0::DirectBoot": (
+        "Direct kernel boot",
+        {IMAGE: ""},
+        {
+            "kernel_id": _text("Kernel", "The id of an image that holds the kernel."),
+            "ramdisk_id": _text("Ramdisk", "The id of an image that holds its initial ramdisk."),
+            "os_command_line": _text("Command line", "What that kernel is started with."),
+        },
+    ),
+    "OS::Nova0::Devices": (
+        "Virtual hardware",
+        {IMAGE: ""},
+        {
+            "hw_machine_type": _text("Machine type", "QEMU's name of the board, such as pc or q35."),
+            "hw_vif_model": _text("Network card", "QEMU's name of the model; virtio where none is given."),
+            "hw_cdrom_bus": _text("Bus of the config drive", "Such as ide or sata; else by the machine type."),
+            "hw_qemu_guest_agent": _flag("Guest agent", "It runs QEMU's agent, which sets passwords and freezes."),
+            "hw_rescue_device": _text("Rescue device", "What it appears as when it rescues a server.", "disk", "cdrom"),
+            "hw_rescue_bus": _text("Rescue bus", "Where that is attached.", "virtio", "scsi", "sata", "ide", "usb"),
+        },
+    ),
+    "OS::Nova0::Hypervisor": (
+        "Hosts that can run an image",
+        {IMAGE: ""},
+        {
+            "hw_architecture": _text("Architecture", "Only hosts that run this one, such as x86_64 or aarch64."),
+            "hw_vm_mode": _text("Mode", "Only hosts that offer this kind of guest, such as hvm."),
+            "img_hv_type": _text("Hypervisor", "Only hosts with this one, such as qemu or kvm."),
+            "img_hv_requested_version": _text("Its version", "Only hosts whose version fits, such as >=7.2."),
+        },
+    ),
+    "OS::Nova0::Processors": (
+        "Processors and NUMA",
+        {FLAVOR: "hw:", IMAGE: "hw_"},
+        {
+            "cpu_policy": _text("CPU policy", "Dedicated: each vCPU has a processor alone.", "shared", "dedicated"),
+            "numa_nodes": _count("NUMA nodes", "Processors and memory are divided evenly among so many.", 1),
+        },
+    ),
+    "OS::Nova0::Memory": (
+        "Huge pages",
+        {FLAVOR: "hw:"},
+        {"mem_page_size": _text("Page size", "small, large, or a size such as 2MB or 1GB.")},
+    ),
+    "OS::Nova0::Resources": (
+        "What a server takes of its host",
+        {FLAVOR: "resources:"},
+        {
+            "VCPU": _count("vCPUs", "Counted in place of the flavor's."),
+            "MEMORY_MB": _count("Memory", "MiB counted in place of the flavor's."),
+            "DISK_GB": _count("Disk", "GiB counted in place of the flavor's."),
+        },
+    ),
+}
