@@ -276,6 +276,28 @@ def test_an_import_under_way_counts_and_ends_with_its_image(cloud, project, web,
     until(lambda: not left_on_disk(cloud, image), 5, "nothing is left of it")
 
 
+def test_a_location_is_copied_and_must_have_the_hash_that_is_given(cloud, web):
+    demo, image, sha256 = cloud.demo, make(cloud.demo), hashlib.sha256(DATA).hexdigest()
+    path = f"{V2}/images/{image['id']}/locations"
+
+    def add(url=None, **validation):
+        return demo.post(path, {"url": url or web.url(), "validation_data": validation}).status_code
+
+    assert add("file:///etc/passwd") == add("http://169.254.169.254/") == 400
+    assert add(os_hash_value=sha256) == add(os_hash_algo="sha512", os_hash_value=sha256) == 400
+    assert add(os_hash_algo="sha256", os_hash_value="0" * 64) == 202
+    assert "os_hash_value" in ended(demo, image)["message"]
+    assert (show(demo, image)["status"], cloud.admin.get(path).json()) == ("queued", [])
+    assert add(os_hash_algo="sha256", os_hash_value=sha256.upper()) == 202
+    assert ended(demo, image)["status"] == "success"
+    [shown] = demo.get(f"{V2}/images?os_hash_algo=sha256&os_hash_value={sha256}").json()["images"]
+    assert (shown["id"], shown["os_hash_algo"], shown["os_hash_value"]) == (image["id"], "sha256", sha256)
+    assert demo.get(f"{V2}/images/{image['id']}/file").content == DATA
+    assert (add(), demo.get(path).status_code) == (409, 403)
+    assert [one["metadata"] for one in cloud.admin.get(path).json()] == [{"store": "file"}]
+    assert change(demo, image, {"op": "add", "path": "/locations/-", "value": {}}).status_code == 403
+
+
 @pytest.mark.once
 def test_openstack_client_imports(cloud, clients, tmp_path):
     (tmp_path / "disk").write_bytes(DATA)

@@ -35,7 +35,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     },
     "image": {
         "cache": "control of the image cache",
-        "images/*/locations": "images kept elsewhere",
     },
     "network": {
         "address-groups": "groups of addresses",

@@ -21,7 +21,7 @@ class ImageRow(Table):
     size = BigIntegerField(null=True)
     virtual_size = BigIntegerField(null=True)
     checksum = CharField(null=True)  # md5, Glance's `checksum`
-    sha512 = CharField(null=True)  # os_hash_value
+    sha512 = CharField(null=True)  # what hosts check; os_hash_value where none was given
     min_disk = IntegerField(default=0)
     min_ram = IntegerField(default=0)
     tags = JoinedField(default=list)
@@ -29,6 +29,8 @@ class ImageRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
     deleted_at = FloatField(null=True)
+    hash_algo = CharField(null=True)  # given with a location, and found true
+    hash_value = CharField(null=True)
 
     class Meta:
         table_name = "image"

@@ -6,13 +6,14 @@ processing and whose file is free has lost its process, and `sweep` fails it.
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import gevent
 from oslo_config import cfg
@@ -42,6 +43,13 @@ class ImportFailed(Exception):
     """The message is for the user's eyes."""
 
 
+class Digest(NamedTuple):
+    """What a download must hash to: hashlib's name, and lower-case hex."""
+
+    algorithm: str
+    value: str
+
+
 def start(
     services: Services,
     context: RequestContext,
@@ -51,6 +59,7 @@ def start(
     kind: str,
     given: dict[str, Any],
     url: str | None,
+    digest: Digest | None = None,
 ) -> None:
     """Begin a task of that type and input; no `url`: of the staged bytes. `awaiting` gives the image inside a store
     closure, or raises where it may not be imported. Raises OverLimit."""
@@ -82,7 +91,7 @@ def start(
     with ExitStack() as stack:
         lock = stack.enter_context(storage.held(_lock_file(services.state_dir, image_id, task_id)))
         image = services.store.write(begin)
-        gevent.spawn(_Import(services, image, task_id, url, lock).run, stack.pop_all())
+        gevent.spawn(_Import(services, image, task_id, url, digest, lock).run, stack.pop_all())
 
 
 def tasks_of(image_id: str) -> Any:
@@ -108,9 +117,12 @@ def sweep(store: Store, state_dir: Path) -> bool:
 
 
 class _Import:
-    def __init__(self, services: Services, image: ImageRow, task_id: str, url: str | None, lock: int) -> None:
+    def __init__(
+        self, services: Services, image: ImageRow, task_id: str, url: str | None, digest: Digest | None, lock: int
+    ) -> None:
         self._store, self._state_dir, self._uploads = services.store, services.state_dir, services.extras["uploads"]
         self._image, self._task_id, self._url, self._lock = image, task_id, url, lock
+        self._digest = digest
         self._deadline = time.monotonic() + CONF.image.import_timeout_s
 
     def run(self, holding: ExitStack) -> None:
@@ -138,7 +150,7 @@ class _Import:
         with download.opened(url, self._watch) as (pieces, length):
             counted = self._uploads.watched(owner, pieces, lambda: self._store.read(lambda: quota.room(owner)), length)
             try:
-                yield counted, length
+                yield _verified(counted, self._digest) if self._digest else counted, length
             finally:
                 counted.close()
 
@@ -166,8 +178,19 @@ class _Import:
             _mark(image, "", "", size=None)  # what was staged does not count twice
             quota.bytes_more(image.owner or "", received.size)
             catalogue.activate(image.id, received)
+            if self._digest:
+                ImageRow.change({"id": image.id}, hash_algo=self._digest.algorithm, hash_value=self._digest.value)
 
         self._store.write(closure)
+
+
+def _verified(pieces: Iterator[bytes], digest: Digest) -> Iterator[bytes]:
+    hashed = hashlib.new(digest.algorithm)
+    for piece in pieces:
+        hashed.update(piece)
+        yield piece
+    if hashed.hexdigest() != digest.value:
+        raise ImportFailed(f"the {digest.algorithm} of its bytes is {hashed.hexdigest()}, not the os_hash_value given")
 
 
 def _lock_file(state_dir: Path, image_id: str, task_id: str) -> Path:

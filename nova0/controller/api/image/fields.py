@@ -38,7 +38,7 @@ def set_field(request: Request, row: ImageRow, name: str, value: Any) -> None:
     if name.startswith("os_glance") or name in ("deleted", "deleted_at"):
         raise errors.Forbidden(f"Attribute '{name}' is reserved.")
     if name == "locations":
-        raise errors.Forbidden("locations: images are kept by this service; upload the bytes instead.")
+        raise errors.Forbidden("locations: they are not changed here; POST /v2/images/ID/locations adds one.")
     if name not in CHECKS:
         v.check(_PROPERTY, {name: value})
         row.properties[name] = value

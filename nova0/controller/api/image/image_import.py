@@ -39,14 +39,14 @@ def start(request: Request, image_id: str) -> Answer:
         remedy = " Its operator names hosts for it in download_hosts." if name == "web-download" else ""
         raise errors.BadRequest(f"method.name: this cloud has no {name}, only {' and '.join(methods())}.{remedy}")
     views.check_store(request)
-    url = _checked("method.uri", request.body["method"].get("uri") or "") if name == "web-download" else None
+    url = checked("method.uri", request.body["method"].get("uri") or "") if name == "web-download" else None
     given = {"image_id": image_id, "import_req": request.body, "backend": [storage.STORE]}
     with limited():
         imports.start(
             request.services,
             request.context,
             image_id,
-            lambda: _awaiting(request, image_id, "queued" if url else "uploading"),
+            lambda: awaiting(request, image_id, "queued" if url else "uploading"),
             kind="api_image_import",
             given=given,
             url=url,
@@ -54,15 +54,17 @@ def start(request: Request, image_id: str) -> Answer:
     return Answer(headers={"Content-Type": "text/plain"})  # glanceclient would decode the empty body as JSON
 
 
-def _checked(field: str, url: str) -> str:
+def checked(field: str, url: str) -> str:
+    """ApiError 400 naming the field."""
     try:
         download.target_of(url)
     except download.DownloadFailed as error:
-        raise errors.BadRequest(f"{field}: {error}.") from None
+        raise errors.BadRequest(f"{field} does not pass filtering: {error}.") from None
     return url
 
 
-def _awaiting(request: Request, image_id: str, status: str) -> ImageRow:
+def awaiting(request: Request, image_id: str, status: str) -> ImageRow:
+    """Inside a store closure: an image of that status that may be imported. ApiError 404, 403, 409."""
     row = views.own(request, image_id)
     if row.status != status:
         needed = "queued" if status == "queued" else "staged (uploading)"

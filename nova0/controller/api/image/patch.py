@@ -65,6 +65,8 @@ def _changes(body: Any, *, old: bool) -> list[tuple[str, str, Any]]:
 def _name(pointer: Any) -> str:
     if not isinstance(pointer, str) or not pointer.startswith("/") or pointer.endswith("/") or pointer == "/":
         raise errors.BadRequest(f"Invalid JSON pointer for this resource: {shown(pointer)}: it must be /attribute.")
+    if pointer.startswith("/locations/"):
+        return "locations"  # refused by its name
     if "/" in pointer[1:]:
         raise errors.BadRequest(f"JSON pointer {shown(pointer)}: only whole attributes can be changed.")
     return pointer[1:].replace("~1", "/").replace("~0", "~")

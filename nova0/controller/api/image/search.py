@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from peewee import fn
+
 from nova0.controller import errors, turns
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
@@ -15,7 +17,7 @@ from nova0.controller.api.image.views import length, page_links, view
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import seconds_of
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.db.sql.pages import FALSE, TRUE, Order, Position, all_of
+from nova0.controller.db.sql.pages import FALSE, Order, Position, all_of
 from nova0.controller.numbers import whole
 
 _FILTERS_MOST = 32
@@ -128,13 +130,14 @@ def _one(name: str, wanted: str) -> Any:
     if name in ("min_disk", "min_ram", "size"):
         return FALSE if whole(wanted) is None else getattr(ImageRow, name) == whole(wanted)
     if name == "os_hash_algo":
-        return TRUE if wanted == "sha512" else FALSE
+        return ImageRow.sha512.is_null(False) & (fn.COALESCE(ImageRow.hash_algo, "sha512") == wanted)
+    if name == "os_hash_value":
+        return (ImageRow.sha512 == wanted) | (ImageRow.hash_value == wanted)
     if name in _LISTED and wanted.startswith("in:"):
         several = _listed(name, wanted[3:])
         return getattr(ImageRow, name).in_(several)
-    if name in ("owner", "checksum", "os_hash_value", *_LISTED):
-        column = {"os_hash_value": "sha512"}.get(name, name)
-        return getattr(ImageRow, column) == wanted
+    if name in ("owner", "checksum", *_LISTED):
+        return getattr(ImageRow, name) == wanted
     return None  # a property
 
 

@@ -8,7 +8,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 
 # Not 2.14 and 2.16, which are the cache's.
-NAMES = tuple(f"v2.{minor}" for minor in (15, *range(13, -1, -1)))
+NAMES = tuple(f"v2.{minor}" for minor in (17, 15, *range(13, -1, -1)))
 
 
 @route("GET", "/", needs="public", success=300)
