@@ -9,6 +9,7 @@ import threading
 
 import pytest
 
+from nova0.config import CONF
 from nova0.controller.image import catalogue, storage
 from tests.disk_images import qcow2
 
@@ -187,6 +188,23 @@ def test_reserved_properties_are_refused(cloud):
     for name in ("os_glance_importing_to_stores", "os_glance_x", "deleted", "deleted_at"):
         answer = cloud.demo.post(V2 + "/images", {name: "x"})
         assert (answer.status_code, name in answer.text) == (403, True)
+
+
+def test_protected_properties_are_the_admins_by_every_way(cloud, compute, request):
+    CONF.set_override("protected_properties", ["billing_*"], "image")
+    request.addfinalizer(lambda: CONF.clear_override("protected_properties", "image"))
+    demo, image = cloud.demo, make(cloud.demo, "billed")
+    assert change(cloud.admin, image, {"op": "add", "path": "/billing_code", "value": "7"}).ok
+    assert change(demo, image, {"op": "add", "path": "/colour", "value": "red"}).json()["billing_code"] == "7"
+    snapshot = {"createImage": {"name": "s", "metadata": {"billing_code": "0"}}}
+    for answer in (
+        demo.post(V2 + "/images", {"billing_code": "0"}),
+        change(demo, image, {"op": "replace", "path": "/billing_code", "value": "0"}),
+        change(demo, image, {"op": "remove", "path": "/billing_code"}),
+        demo.put(f"/v2.1/images/{image['id']}/metadata", {"metadata": {}}),
+        demo.post(f"/v2.1/servers/{compute.boot('billed')}/action", snapshot),
+    ):
+        assert (answer.status_code, "billing_code" in answer.text) == (403, True), answer.text
 
 
 def test_a_full_disk_is_told_and_the_image_stays_queued(cloud, monkeypatch):

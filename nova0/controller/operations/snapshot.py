@@ -70,6 +70,7 @@ class Snapshot(StagedOperation):
             if name in fields.READ_ONLY or name in fields.CHECKS or name.startswith(("os_glance", "locations")):
                 raise BadRequest(f"metadata: {name} is an attribute of every image, and can't be a property.")
         properties = {name: text for name, text in spec.image_properties.items() if not name.startswith(_NOT_INHERITED)}
+        fields.check_protected(context, properties, properties | given)
         properties |= {"image_type": "snapshot"} | given
         properties |= {"instance_uuid": row.uuid, "user_id": row.user_id, "base_image_ref": row.image_id or ""}
         try:

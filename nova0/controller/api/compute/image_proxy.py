@@ -108,6 +108,7 @@ def _write(
             if name in fields.CHECKS:
                 raise BadRequest(f"metadata: {name} is an attribute of an image: the image service changes it.")
             fields.set_field(request, row, name, value)
+        fields.check_protected(request.context, before, row.properties)
         if len(row.properties) > len(before):
             check.metadata_items(request.project_id, len(row.properties))
         with limited():

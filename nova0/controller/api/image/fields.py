@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from fnmatch import fnmatchcase
 from typing import Any
 
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.image.views import READ_ONLY
 from nova0.controller.api.request import Request
+from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image.formats import CONTAINER_FORMATS, DISK_FORMATS
 
@@ -29,6 +34,26 @@ CHECKS: dict[str, dict[str, Any]] = {
 _SCHEMAS = {name: v.obj({name: check}) for name, check in CHECKS.items()}  # kept: validators are compiled once
 _PROPERTY = v.mapping({"type": ["string", "null"], "maxLength": 65535}, {**v.KEY, "pattern": v.PRINTABLE}, most=1)
 _COLUMNS = {"os_hidden": "hidden"}
+
+declare(
+    [
+        cfg.ListOpt(
+            "protected_properties",
+            default=[],
+            help="Properties of images that only admins set, change or remove: names, with * for any text "
+            "(billing_*, trait:*). Everybody who sees the image reads them.",
+        )
+    ],
+    group="image",
+)
+
+
+def check_protected(context: RequestContext, before: dict[str, Any], after: dict[str, Any]) -> None:
+    """ApiError 403 where properties differ in one that is the admins'."""
+    for pattern in () if context.is_admin else CONF.image.protected_properties:
+        for name, _ in before.items() ^ after.items():
+            if fnmatchcase(name, pattern):
+                raise errors.Forbidden(f"Property '{name}' is protected: only an admin changes it.")
 
 
 def set_field(request: Request, row: ImageRow, name: str, value: Any) -> None:

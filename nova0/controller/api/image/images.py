@@ -38,6 +38,7 @@ def create(request: Request) -> Answer:
             images.properties(owner or "", {}, given)
         for name, value in wanted.items():
             fields.set_field(request, row, name, value)
+        fields.check_protected(request.context, {}, row.properties)
         with limited():
             images.one_more(row.owner or "")
             images.properties(row.owner or "", {}, row.properties)

@@ -31,6 +31,7 @@ def update(request: Request, image_id: str) -> dict[str, Any]:
         before = dict(row.properties)
         for operation, name, value in changes:
             _apply(request, row, operation, name, value)
+        fields.check_protected(request.context, before, row.properties)
         with limited():
             images.properties(row.owner or "", before, row.properties)
         row.updated_at = now()
