@@ -418,6 +418,20 @@ def test_lists_are_filtered_sorted_and_paged(cloud):
         assert demo.get(f"{V2}/images?{bad}").status_code == 400, bad
 
 
+def test_one_direction_holds_for_all_sort_keys_and_every_filter_is_read(cloud):
+    for size in (1, 2):
+        assert upload(cloud.demo, make(cloud.demo, "twin"), bytes(size)).ok
+    path = V2 + "/images?name=twin&"
+
+    def sizes(query):
+        return [image["size"] for image in cloud.demo.get(path + query).json()["images"]]
+
+    assert sizes("sort_key=name&sort_key=size&sort_dir=desc") == [2, 1]
+    assert sizes("virtual_size=2") == [2]
+    for query in ("os_hidden=perhaps", "sort_key=name&sort_key=size&sort_key=id&sort_dir=asc&sort_dir=asc"):
+        assert cloud.demo.get(path + query).status_code == 400
+
+
 def test_an_empty_id_is_no_image(cloud):
     assert cloud.demo.get(V2 + "/images/").status_code == 404
     assert cloud.demo.delete(V2 + "/images/").status_code == 404

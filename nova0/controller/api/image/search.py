@@ -77,7 +77,7 @@ def _visible(request: Request) -> Any:
     if status not in ("accepted", "pending", "rejected", "all"):
         raise errors.BadRequest(f"member_status: {status} is none of accepted, pending, rejected, all.")
     table = ImageRow
-    hidden = v.truth(query.get("os_hidden") or "false")
+    hidden = _truth("os_hidden", query.get("os_hidden") or "false")
     selected = table.select().where(table.deleted_at.is_null(), table.hidden == hidden)
     if asked not in (None, "all"):
         selected = selected.where(table.visibility == asked)
@@ -124,10 +124,8 @@ def _one(name: str, wanted: str) -> Any:
     if name in ("created_at", "updated_at"):
         return _time(name, wanted)
     if name == "protected":
-        if wanted.lower() not in ("true", "false"):
-            raise errors.BadRequest(f"protected: {wanted} is neither true nor false.")
-        return ImageRow.protected == v.truth(wanted)
-    if name in ("min_disk", "min_ram", "size"):
+        return ImageRow.protected == _truth(name, wanted)
+    if name in ("min_disk", "min_ram", "size", "virtual_size"):
         return FALSE if whole(wanted) is None else getattr(ImageRow, name) == whole(wanted)
     if name == "os_hash_algo":
         return ImageRow.sha512.is_null(False) & (fn.COALESCE(ImageRow.hash_algo, "sha512") == wanted)
@@ -139,6 +137,12 @@ def _one(name: str, wanted: str) -> Any:
     if name in ("owner", "checksum", *_LISTED):
         return getattr(ImageRow, name) == wanted
     return None  # a property
+
+
+def _truth(name: str, text: str) -> bool:
+    if text.lower() not in ("true", "false"):
+        raise errors.BadRequest(f"{name}: {text} is neither true nor false.")
+    return v.truth(text)
 
 
 def _listed(name: str, text: str) -> set[str]:
@@ -164,8 +168,11 @@ def _order(request: Request) -> list[tuple[str, str]]:
     text = request.query.get("sort")
     if text is None:
         found = paging.sort_keys(request.query, [("created_at", "desc")], _SORTED)
-        if "sort_key" in request.query and "sort_dir" not in request.query:
-            found = [(key, "desc") for key, _ in found]
+        ways = request.query.all("sort_dir") or ["desc"]
+        if len(ways) == 1:  # it holds for every key
+            found = [(key, ways[0]) for key, _ in found]
+        elif len(ways) != len(found):
+            raise errors.BadRequest("sort_dir: give one for all keys, or one for each sort_key.")
     else:
         if "sort_key" in request.query or "sort_dir" in request.query:
             raise errors.BadRequest("Old and new sorting syntax cannot be combined")
