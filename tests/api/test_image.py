@@ -435,6 +435,7 @@ def test_one_direction_holds_for_all_sort_keys_and_every_filter_is_read(cloud):
 def test_an_empty_id_is_no_image(cloud):
     assert cloud.demo.get(V2 + "/images/").status_code == 404
     assert cloud.demo.delete(V2 + "/images/").status_code == 404
+    assert cloud.demo.delete("/v2.1/images/").status_code == 404
 
 
 def test_tags_one_by_one(cloud):
