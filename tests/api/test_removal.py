@@ -15,7 +15,9 @@ def test_a_project_with_servers_images_or_networks_is_not_deleted_and_says_what_
     member = cloud.new_user("keeper", "kept", "member")
     project = f"{V3}/projects/{member.project_id}"
     server = compute.boot("left", http=member)
-    image = member.post("/image/v2/images", {"name": "left"}).json()["id"]
+    image = member.post("/image/v2/images", {"disk_format": "raw", "container_format": "bare"}).json()["id"]
+    member("PUT", f"/image/v2/images/{image}/file", data=b"x", headers={"Content-Type": "application/octet-stream"})
+    empty = "/image/v2/images/" + member.post("/image/v2/images", {"name": "goes along"}).json()["id"]
     network = member.post("/network/v2.0/networks", {"network": {"name": "left"}}).json()["network"]["id"]
     group = member.post("/network/v2.0/security-groups", {"security_group": {"name": "left"}}).json()
     refused = cloud.admin.delete(project)
@@ -24,6 +26,7 @@ def test_a_project_with_servers_images_or_networks_is_not_deleted_and_says_what_
     for what in ("1 servers", "1 images", "1 networks", "1 security groups"):
         assert what in told
     assert member.get(f"/v2.1/servers/{server}").json()["server"]["status"] == "ACTIVE", "nothing was done"
+    assert member.get(empty).ok
     for path in (
         f"/v2.1/servers/{server}",
         f"/image/v2/images/{image}",
@@ -40,7 +43,7 @@ def test_a_project_with_servers_images_or_networks_is_not_deleted_and_says_what_
             for table in (SecurityGroupRow, SecurityGroupRuleRow, ServerGroupRow, QuotaRow)
         ]
     )
-    assert left == [0, 0, 0, 0]
+    assert left == [0, 0, 0, 0] and cloud.admin.get(empty).status_code == 404
     assert member.get("/v2.1/servers").status_code == 401
 
 
@@ -49,7 +52,7 @@ def test_a_domain_is_not_deleted_over_a_project_that_is_not(cloud, compute):
     domain = admin.post(f"{V3}/domains", {"domain": {"name": "d"}}).json()["domain"]["id"]
     admin.post(f"{V3}/users", {"user": {"name": "inside", "domain_id": domain}})
     project = admin.post(f"{V3}/projects", {"project": {"name": "inside", "domain_id": domain}}).json()["project"]["id"]
-    admin.post("/image/v2/images", {"name": "left", "owner": project})
+    admin.post("/image/v2/images", {"name": "left", "owner": project, "protected": True})
     admin.patch(f"{V3}/domains/{domain}", {"domain": {"enabled": False}})
     refused = admin.delete(f"{V3}/domains/{domain}")
     assert refused.status_code == 409 and "1 images" in refused.text

@@ -33,6 +33,7 @@ from nova0.controller.db.identity_tables import (
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.db.sql.pages import TRUE
+from nova0.controller.image import catalogue
 
 _GO_ALONG = {  # rows of a project that nobody has to delete first
     PortRow: PortRow.made_by_us,  # with their server
@@ -68,6 +69,7 @@ def _delete(id: str, *columns: Any) -> None:
 
 def project(project_id: str, tables: dict[str, Any]) -> None:
     """`tables`: what else a project may own, by its name in the plural. Raises StillUsed."""
+    catalogue.delete_empty(project_id)  # undone with the transaction, where the project stays
     left = ", ".join(f"{number} {what}" for what, number in holds(project_id, tables).items() if number)
     if left:
         raise StillUsed(f"Project {project_id} still has {left}: delete them first (`openstack project cleanup`).")

@@ -92,6 +92,12 @@ def delete(image_id: str) -> None:
     notify(Topic.IMAGES)
 
 
+def delete_empty(project_id: str) -> None:
+    """Inside a store closure: a project's images that have no bytes and are not protected."""
+    for row in ImageRow.select(ImageRow.id).filter(owner=project_id, status="queued", protected=False)[:]:
+        delete(row.id)
+
+
 def remove_deleted(store: Store, state_dir: Path) -> None:
     """The bytes of deleted images go."""
     there = offload(lambda: {file.name.partition(".")[0] for file in storage.folder(state_dir).glob("*")})
