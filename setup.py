@@ -40,6 +40,8 @@ setup(
         "prometheus_client>=0.20",
         "PyYAML>=6",
         "ruamel.yaml>=0.18",
+        "os-traits>=3",
+        "os-resource-classes>=1.1",
     ],
     extras_require={
         "large": ["numpy>=1.26"],

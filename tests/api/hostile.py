@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import quote, quote_from_bytes
 
 from nova0.controller import api
-from nova0.controller.api import compute, identity, image, mesh, network
+from nova0.controller.api import compute, identity, image, mesh, network, placement
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.microversion import MAXIMUM, MINIMUM
 from nova0.controller.api.network import quotas, resources
@@ -31,6 +31,7 @@ MOUNTS = {
     "/network/v2.0": network,
     "/mesh/v1": mesh,
     "/nova0/v1": own,
+    "/placement": placement,
 }
 
 
@@ -230,6 +231,9 @@ HEADERS = {
         "compute 2.1," * 500,
         "compute 99999999999999999999.1",
         "compute 2.1\n",
+        "placement",
+        "placement 1." + "9" * 5000,
+        "placement 0." + "9" * 5000,
     ],
     "HTTP_X_OPENSTACK_NOVA_API_VERSION": ["2." + "9" * 5000, "2.\xb2"],
     "HTTP_X_AUTH_TOKEN": ["a" * 8000, "\xff" * 100, "", "gAAAAA" + "A" * 2000],
@@ -342,14 +346,15 @@ def body_schema(mount: str, route: Route) -> dict[str, Any] | None:
 
 def version_of(route: Route) -> str:
     """The latest version the route is offered at."""
-    return str(max(MINIMUM, min(route.until, MAXIMUM)))
+    return str(route.until if route.until < MINIMUM else min(route.until, MAXIMUM))
 
 
 def of_route(mount: str, route: Route, ids: dict[str, str]) -> Iterator[Asked]:
     """All hostile requests of one route; `ids`: what stands for `<name>` in paths."""
     parts = [ids.get(part.strip("<>"), "name") if part.startswith("<") else part for part in route.path.split("/")]
     path = mount + "/".join(parts)
-    headers = {"HTTP_OPENSTACK_API_VERSION": f"compute {version_of(route)}"}
+    service, first = ("placement", route.since) if mount == "/placement" else ("compute", MINIMUM)
+    headers = {"HTTP_OPENSTACK_API_VERSION": f"{service} {version_of(route)}"}
     kind = route.content_types[0]
 
     def made(shown: str, **more: Any) -> Asked:
@@ -371,7 +376,7 @@ def of_route(mount: str, route: Route, ids: dict[str, str]) -> Iterator[Asked]:
         yield made("as meant")
         with_body = None
     for version, query in route.query.items():
-        told = headers | {"HTTP_OPENSTACK_API_VERSION": f"compute {max(MINIMUM, version)}"}
+        told = headers | {"HTTP_OPENSTACK_API_VERSION": f"{service} {max(first, version)}"}
         for name in query["properties"] or ("x",) * route.query_open:
             for text in QUERY_TEXTS:
                 pair = f"{name}={quote(text)}"

@@ -32,10 +32,12 @@ def target(cloud, compute):
     made = make_network(cloud.admin)["id"]
     cloud.admin.post("/v2.1/os-aggregates", {"aggregate": {"name": "target"}})
     cloud.admin.post("/image/v2/metadefs/namespaces", {"namespace": "name"})  # what stands for any other id
+    host = cloud.admin.get("/placement/resource_providers").json()["resource_providers"][0]["uuid"]
     ids = {
         "server_id": server, "image_id": compute.image_id, "network_id": made, "id": made, "kind": "networks",
         "flavor_id": compute.flavor_id, "aggregate_id": "1", "project_id": victim.project_id,
-        "user_id": victim.user_id, "target_id": victim.project_id, "port": "22",
+        "user_id": victim.user_id, "target_id": victim.project_id, "port": "22", "provider_id": host,
+        "consumer_id": host,
     }  # fmt: skip
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(engine, "AT_ONCE", 0)  # what they begin is not done: its time is not theirs
@@ -74,4 +76,4 @@ def test_no_hostile_request_of_any_route_is_a_fault_or_slow(target):
 def test_many_hostile_requests_of_every_route(target, mount):
     for where, route in ROUTES:
         if where == mount:
-            _try(target, mount, route, WHOLE)
+            _try(target, mount, route, WHOLE // 4 if mount == "/placement" else WHOLE)  # its routes are much alike

@@ -31,6 +31,7 @@ def test_a_password_gives_a_scoped_token_with_roles_and_catalog(cloud):
     urls = {service["type"]: service["endpoints"][0]["url"] for service in token["catalog"]}
     assert urls["compute"] == cloud.url + "/v2.1"
     assert urls["identity"] == cloud.url + "/identity"
+    assert urls["placement"] == cloud.url + "/placement"
     assert token["expires_at"].endswith("Z")
     again = cloud.nobody.post(V3 + "/auth/tokens?nocatalog", login("demo", "demo"))
     assert "catalog" not in again.json()["token"]

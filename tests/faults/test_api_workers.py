@@ -123,6 +123,57 @@ def test_a_zone_made_at_one_counts_for_the_next_boot_at_the_other(cloud, both):
     assert cloud.rested(other.post("/v2.1/servers", json=body).json()["server"]["id"])["OS-EXT-SRV-ATTR:host"] == "lab2"
 
 
+def test_what_is_written_to_placement_at_one_counts_at_the_other_and_after_a_restart(tmp_path):
+    """With a move's claim, which is its migration's."""
+    cloud = Cloud(tmp_path, hosts=2)
+    cloud.controller.options["NOVA0_API__API_WORKERS"] = "2"
+
+    def placement(at, method, path, body=None):
+        answer = at.request(method, f"/placement{path}", json=body, headers={"OpenStack-API-Version": "placement 1.38"})
+        assert answer.ok, answer.text
+        return answer.json() if answer.content else None
+
+    def lands(at):
+        server = at.post("/v2.1/servers", json=cloud.boot_body("s")).json()["server"]["id"]
+        return cloud.rested(server)["OS-EXT-SRV-ATTR:host"]
+
+    try:
+        cloud.start()
+        one, other = (At(cloud, pid) for pid in workers(cloud))
+        server = cloud.rested(cloud.boot())["id"]  # the scheduler has read its hosts
+        [source] = placement(one, "GET", f"/allocations/{server}")["allocations"]
+        assert one.post(f"/v2.1/servers/{server}/action", json={"migrate": None}).ok
+        until(lambda: cloud.server(server)["status"] == "VERIFY_RESIZE", 40, "it has moved")
+        [migration] = one.get("/v2.1/os-migrations", headers={"OpenStack-API-Version": "compute 2.59"}).json()[
+            "migrations"
+        ]
+        held = placement(other, "GET", f"/allocations/{migration['uuid']}")
+        assert (list(held["allocations"]), held["consumer_type"]) == ([source], "MIGRATION")
+        assert source not in placement(other, "GET", f"/allocations/{server}")["allocations"]
+
+        lab1, lab2 = sorted(placement(one, "GET", "/resource_providers")["resource_providers"], key=lambda p: p["name"])
+        path = f"/resource_providers/{lab1['uuid']}/inventories/VCPU"
+        now = placement(one, "GET", path)
+        placement(one, "PUT", path, now | {"reserved": now["total"]})
+        assert [lands(other), lands(other)] == ["lab2", "lab2"]
+        room = placement(one, "GET", "/allocation_candidates?resources=VCPU:1")["provider_summaries"][lab2["uuid"]]
+        rest = {"VCPU": room["resources"]["VCPU"]["capacity"] - room["resources"]["VCPU"]["used"]}
+        job = {"project_id": "p", "user_id": "u", "consumer_type": "JOB", "consumer_generation": None}
+        placement(
+            one, "PUT", f"/allocations/{lab2['uuid']}", job | {"allocations": {lab2["uuid"]: {"resources": rest}}}
+        )
+        assert lands(other) is None
+        cloud.controller.kill()
+        cloud.controller.start()
+        until(lambda: len(cloud.up()) == 2, 30, "the hosts are back")
+        one, other = (At(cloud, pid) for pid in workers(cloud))
+        assert lands(other) is None
+        placement(one, "DELETE", f"/allocations/{lab2['uuid']}")
+        assert [lands(other), lands(other)] == ["lab2", "lab2"]
+    finally:
+        cloud.stop()
+
+
 def waited_for_a_core(pids):
     """Seconds that the threads of these processes were ready to run and had no processor, from their start."""
     files = [file for pid in pids for file in Path(f"/proc/{pid}/task").glob("*/schedstat")]

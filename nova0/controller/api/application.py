@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from nova0.config import CONF
-from nova0.controller.api import compute, identity, image, mesh, network
+from nova0.controller.api import compute, identity, image, mesh, network, placement
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.compute.long_poll import LongPoll
+from nova0.controller.api.placement.service import PlacementService
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
 from nova0.controller.api.service import Service
 from nova0.controller.api.versions import compute as compute_versions
@@ -30,7 +31,7 @@ WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 def load() -> None:
     """Import every resource's file now, so that `make_app` is quick."""
-    for package in (compute, identity, image, own, mesh, network):
+    for package in (compute, identity, image, own, mesh, network, placement):
         list(routes_of(package))
 
 
@@ -48,7 +49,9 @@ def add_shared(services: Services) -> None:
 def _calls() -> dict[str, str]:
     """By name, each with the role that it needs; where microversions differ in that, the higher one."""
     packages = (("compute", compute), ("compute", own), ("identity", identity), ("image", image), ("network", network))
-    routes = sorted(((name, one) for name, files in packages for one in routes_of(files)), key=_rank)
+    routes = sorted(
+        ((name, one) for name, files in (*packages, ("placement", placement)) for one in routes_of(files)), key=_rank
+    )
     return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes}
 
 
@@ -81,6 +84,7 @@ def make_app(services: Services) -> WsgiApp:
         service("mesh", "/mesh/v1", routes_of(mesh)),
         service("network", "/network/v2.0", routes_of(network)),
         service("network", "/network", routes_in(network_versions)),
+        ("/placement", PlacementService("/placement", routes_of(placement), services, tokens)),
         service("compute", "", routes_in(compute_versions)),
     ]  # fmt: skip
 

@@ -55,10 +55,18 @@ def mesh_shape(error: ApiError) -> dict[str, Any]:
     return body
 
 
+def placement_shape(error: ApiError) -> dict[str, Any]:
+    """`data`: the request's id, and what its microversion adds."""
+    if error.code == 401:
+        return identity_shape(error)
+    return {"errors": [{"status": error.code, "title": error.title, "detail": error.message} | error.data]}
+
+
 SHAPES: dict[str, Shape] = {
     "compute": compute_shape,
     "identity": identity_shape,
     "network": network_shape,
     "image": identity_shape,  # nested: the image client looks for `message` one level down
     "mesh": mesh_shape,
+    "placement": placement_shape,
 }

@@ -82,14 +82,19 @@ class Service:
             error = ApiError(414, f"The path and the query may have {TARGET_MOST_BYTES} bytes together.")
             environ["nova0.unread"] = True
             return _plain(self._error(error), environ, start)
+        try:
+            self._negotiate(environ, own_headers)
+        except ApiError as error:
+            return _plain(self._error(error), environ, start)
+        return self.bottle(environ, start)
+
+    def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:
+        """Note the microversion that is asked for, and add the headers that tell of it. Raises ApiError."""
         if self.versioned:
             try:
                 environ["nova0.version"] = microversion.asked(environ)
-            except ApiError as error:
-                own_headers += microversion.headers(None)
-                return _plain(self._error(error), environ, start)
-            own_headers += microversion.headers(environ["nova0.version"])
-        return self.bottle(environ, start)
+            finally:
+                headers += microversion.headers(environ.get("nova0.version"))
 
     def _read_path(self, environ: dict[str, Any]) -> None:
         """No slash at the end; a project id before the collection is taken out and kept."""

@@ -23,6 +23,7 @@ from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationR
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
+from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
 from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
@@ -142,6 +143,7 @@ def _forget(host: str) -> None:
     for claim in list(ClaimRow.select().where(ClaimRow.host == host, ClaimRow.purpose == claims.MOVE)):
         claims.free(claim.instance_uuid, host)
         networks.drop_binding(claim.instance_uuid, host)
+    allocations.forget_host(host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
     notify(Topic.HOSTS)

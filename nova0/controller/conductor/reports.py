@@ -18,7 +18,7 @@ from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Topic, after_commit, notify
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
-from nova0.controller.scheduler.hosts import claims
+from nova0.controller.scheduler.hosts import capacity, claims
 from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.instance import disk_on
@@ -45,7 +45,7 @@ def host_reported(state: HostState) -> Reported:
     same = known is not None and known.state == msgspec.json.decode(text)
     if known is not None and same and 0 <= now() - known.updated_at < KEPT_S:
         return Reported.SAME
-    columns = {
+    columns: dict[str, Any] = {
         "state": msgspec.to_builtins(state),
         "vcpus": state.vcpus,
         "memory_mb": state.memory_mb,
@@ -55,6 +55,8 @@ def host_reported(state: HostState) -> Reported:
     if known is None:
         HostRow.create(host=state.host, **columns)
         return Reported.NEW
+    if any(known.state.get(name) != columns["state"][name] for name in capacity.FIELDS):
+        columns["generation"] = known.generation + 1
     HostRow.change({"host": state.host}, **columns)
     return Reported.SAME if same else Reported.CHANGED
 

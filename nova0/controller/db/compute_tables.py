@@ -290,7 +290,7 @@ class ActionEventRow(Table):
 
 
 class HostRow(Table):
-    """A compute host and its service. Totals as last reported; used = sum of its claims."""
+    """A compute host and its service. Totals as last reported; used = sum of its claims and allocations."""
 
     id = AutoField()
     uuid = CharField(unique=True, default=new_id)  # hypervisor id from 2.53
@@ -311,6 +311,8 @@ class HostRow(Table):
     fenced = BooleanField(default=False)
     self_fence = JsonField(null=True)  # its promise: objects.SelfFence as a mapping
     lease_renewed_at = FloatField(null=True)  # by the steady clock
+    generation = IntegerField(default=0)  # as a resource provider
+    written = JsonField(null=True, of=dict)  # by an admin, over what it reports: see `placement/inventory.py`
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 

@@ -57,6 +57,7 @@ def add_host(row: AggregateRow, host: str) -> None:
         raise Conflict(f"Cannot add host {host} in aggregate {row.id}: already there")
     _refuse_second_zone(row, [host], row.metadata.get(zones.KEY))
     row.hosts = [*row.hosts, host]
+    _next_generation([host])
     _save(row)
 
 
@@ -65,6 +66,7 @@ def remove_host(row: AggregateRow, host: str) -> None:
     if host not in row.hosts:
         raise NotFound(f"Cannot remove host {host} from aggregate {row.id}: it is not in it")
     row.hosts = [known for known in row.hosts if known != host]
+    _next_generation([host])
     _save(row)
 
 
@@ -73,9 +75,16 @@ def set_metadata(row: AggregateRow, metadata: dict[str, Any]) -> None:
     if zones.KEY in metadata and metadata[zones.KEY] != row.metadata.get(zones.KEY):
         _check_zone_name(metadata[zones.KEY])
         _refuse_second_zone(row, row.hosts, metadata[zones.KEY])
+    if any(key.endswith("_allocation_ratio") for key in metadata):
+        _next_generation(row.hosts)
     merged = {**row.metadata, **metadata}
     row.metadata = {key: value for key, value in merged.items() if value is not None}
     _save(row)
+
+
+def _next_generation(hosts: list[str]) -> None:
+    """What Placement shows of them changes."""
+    HostRow.update(generation=HostRow.generation + 1).where(HostRow.host.in_(hosts)).execute()
 
 
 def _host(host: str) -> None:

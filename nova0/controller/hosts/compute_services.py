@@ -17,6 +17,7 @@ from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.numbers import whole
+from nova0.controller.placement import allocations
 from nova0.controller.services import Hosts
 
 COMPUTE = "nova-compute"
@@ -111,6 +112,7 @@ def set_status(row: HostRow, *, disabled: bool | None, reason: str | None, force
         row.disabled, row.disabled_reason = disabled, reason if disabled else None
     if forced_down is not None:
         row.forced_down = forced_down
+    row.generation += 1
     row.save()
     notify(Topic.HOSTS, row.host)
 
@@ -133,6 +135,7 @@ def remove(row: HostRow, hosts: Hosts) -> None:
         if row.host in aggregate.hosts:
             aggregate.hosts = [host for host in aggregate.hosts if host != row.host]
             aggregate.save()
+    allocations.forget_host(row.host)
     row.delete_instance()
     DebtRow.delete().where(DebtRow.host == row.host).execute()
     notify(Topic.HOSTS)

@@ -16,6 +16,7 @@ SERVICES = (
     ("compute", "nova", "/v2.1"),
     ("image", "glance", "/image"),
     ("network", "neutron", "/network"),
+    ("placement", "placement", "/placement"),
 )
 INTERFACES = ("public", "internal", "admin")
 _SPACE = uuid.UUID("6ff6ac4c-9b7a-4d77-9d2c-6f6a6e6f7661")

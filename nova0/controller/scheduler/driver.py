@@ -96,6 +96,9 @@ def forced(request: Request, hosts: list[HostView]) -> list[str] | None:
             f"No valid host was found. {host.host} was forced and has no room: {host.free_vcpus:g} vCPUs, "
             f"{host.free_memory_mb:g} MiB and {host.free_disk_gb:g} GiB are free"
         )
+    for name, number in takes.amounts.items():
+        if why := host.misfit(name, number):
+            raise NoValidHost(f"No valid host was found. {host.host} was forced: {why}")
     if not host.enabled:
         raise NoValidHost(f"No valid host was found. {host.host} was forced and is disabled")
     return [host.host]

@@ -9,14 +9,13 @@ import msgspec
 
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, ServerGroupRow
 from nova0.controller.numbers import whole
-from nova0.controller.scheduler.hosts.host_view import PCI, Taken
+from nova0.controller.scheduler.hosts.host_view import PCI, STANDARD, Taken
 from nova0.controller.scheduler.values.hints import as_list
 from nova0.objects import numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.server_spec import ServerSpec
 
 _MOST = 2**31 - 1  # of anything a flavor asks for
-_STANDARD = {"VCPU": "vcpus", "MEMORY_MB": "memory_mb", "DISK_GB": "disk_gb"}
 
 
 class Group(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,8 +75,8 @@ def taken_by(flavor: Flavor, image_properties: dict[str, str] | None = None) -> 
         number = whole(value.strip(), most=_MOST) if name.startswith("resources:") else None
         if number is not None:
             resource = name.removeprefix("resources:")
-            if resource in _STANDARD:
-                numbers[_STANDARD[resource]] = number
+            if resource in STANDARD:
+                numbers[STANDARD[resource]] = number
             elif number:
                 custom[resource] = number
     for alias, count in pci_devices(flavor).items():

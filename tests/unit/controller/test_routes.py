@@ -11,7 +11,7 @@ from wsgiref.util import setup_testing_defaults
 
 import pytest
 
-from nova0.controller.api import compute, identity, image, mesh, network, nova0
+from nova0.controller.api import compute, identity, image, mesh, network, nova0, placement
 from nova0.controller.api.resource import routes_of
 from nova0.controller.api.service import Service
 
@@ -54,7 +54,9 @@ def test_the_first_part_that_differs_decides_and_a_literal_wins(tmp_path, monkey
     assert {path: answers(path) for path in asked} == asked
 
 
-@pytest.mark.parametrize("api", [compute, identity, image, mesh, network, nova0], ids=lambda api: api.__name__)
+@pytest.mark.parametrize(
+    "api", [compute, identity, image, mesh, network, nova0, placement], ids=lambda api: api.__name__
+)
 def test_no_two_routes_answer_the_same_request(api):
     """Neither could win: which one does would be chance."""
     groups = {}

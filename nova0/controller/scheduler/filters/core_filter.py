@@ -15,11 +15,12 @@ if TYPE_CHECKING:
 
 class CoreFilter(Filter):
     def host_passes(self, host: HostView, request: Request) -> bool:
-        return host.free_vcpus >= request.takes.vcpus
+        wanted = request.takes.vcpus
+        return host.free_vcpus >= wanted and not (host.units and host.misfit("VCPU", wanted))
 
     def lack(self, host: HostView, request: Request) -> tuple[float, str]:
-        free = host.free_vcpus
-        return free, f"wanted {request.takes.vcpus} vCPUs, {host.host} has {floor(free)}"
+        free, wanted = host.free_vcpus, request.takes.vcpus
+        return free, host.misfit("VCPU", wanted) or f"wanted {wanted} vCPUs, {host.host} has {floor(free)}"
 
     def mask(self, hosts: HostColumns, request: Request) -> Any:
-        return hosts.free_vcpus >= request.takes.vcpus
+        return hosts.fitting(hosts.free_vcpus >= request.takes.vcpus, "VCPU", request.takes.vcpus)

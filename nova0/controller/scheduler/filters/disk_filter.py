@@ -15,11 +15,12 @@ if TYPE_CHECKING:
 
 class DiskFilter(Filter):
     def host_passes(self, host: HostView, request: Request) -> bool:
-        return host.free_disk_gb >= request.takes.disk_gb
+        wanted = request.takes.disk_gb
+        return host.free_disk_gb >= wanted and not (host.units and host.misfit("DISK_GB", wanted))
 
     def lack(self, host: HostView, request: Request) -> tuple[float, str]:
-        free = host.free_disk_gb
-        return free, f"wanted {request.takes.disk_gb} GB of disk, {host.host} has {floor(free)}"
+        free, wanted = host.free_disk_gb, request.takes.disk_gb
+        return free, host.misfit("DISK_GB", wanted) or f"wanted {wanted} GB of disk, {host.host} has {floor(free)}"
 
     def mask(self, hosts: HostColumns, request: Request) -> Any:
-        return hosts.free_disk_gb >= request.takes.disk_gb
+        return hosts.fitting(hosts.free_disk_gb >= request.takes.disk_gb, "DISK_GB", request.takes.disk_gb)

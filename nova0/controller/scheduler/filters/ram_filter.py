@@ -15,11 +15,12 @@ if TYPE_CHECKING:
 
 class RamFilter(Filter):
     def host_passes(self, host: HostView, request: Request) -> bool:
-        return host.free_memory_mb >= request.takes.memory_mb
+        wanted = request.takes.memory_mb
+        return host.free_memory_mb >= wanted and not (host.units and host.misfit("MEMORY_MB", wanted))
 
     def lack(self, host: HostView, request: Request) -> tuple[float, str]:
-        free = host.free_memory_mb
-        return free, f"wanted {request.takes.memory_mb} MB of memory, {host.host} has {floor(free)}"
+        free, wanted = host.free_memory_mb, request.takes.memory_mb
+        return free, host.misfit("MEMORY_MB", wanted) or f"wanted {wanted} MB of memory, {host.host} has {floor(free)}"
 
     def mask(self, hosts: HostColumns, request: Request) -> Any:
-        return hosts.free_memory_mb >= request.takes.memory_mb
+        return hosts.fitting(hosts.free_memory_mb >= request.takes.memory_mb, "MEMORY_MB", request.takes.memory_mb)

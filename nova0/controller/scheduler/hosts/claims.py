@@ -11,14 +11,16 @@ from peewee import JOIN, fn
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
-from nova0.controller.scheduler.hosts.host_view import MOVE, Taken
+from nova0.controller.placement.tables import AllocationRow
+from nova0.controller.scheduler.hosts import capacity
+from nova0.controller.scheduler.hosts.host_view import MOVE, STANDARD, Taken
 from nova0.controller.scheduler.request import Request
 from nova0.objects.errors import NoValidHost
 
 _TAKE = """
     UPDATE host
     SET vcpus_used = vcpus_used + ?, memory_mb_used = memory_mb_used + ?, disk_gb_used = disk_gb_used + ?,
-        servers = servers + 1, resources_used = coalesce(?, resources_used)
+        servers = servers + 1, resources_used = coalesce(?, resources_used), generation = generation + 1
     WHERE host = ? AND NOT disabled
         AND vcpus_used + ? <= ? AND memory_mb_used + ? <= ? AND disk_gb_used + ? <= ?
 """
@@ -62,7 +64,7 @@ def _with_resources(host: str, wanted: dict[str, int]) -> dict[str, int]:
     state = host_records.state_of(row)
     if state is None:
         raise ClaimLost(host)
-    there = state.resources
+    there = capacity.custom(state, row.written)
     used = Counter(row.resources_used)
     used.update(wanted)
     if any(used[name] > there.get(name, 0) for name in wanted):
@@ -121,7 +123,7 @@ def _free(held: ClaimRow) -> None:
 
 
 def audit() -> list[str]:
-    """Make every host's sums equal to its claims, and drop claims of servers that are gone.
+    """Make every host's sums equal to its claims and allocations, and drop claims of servers that are gone.
     Returns a line for each correction; none is expected. The store does the adding up: there may be ten thousand
     hosts, and nobody else is served meanwhile."""
     corrected = []
@@ -139,6 +141,13 @@ def audit() -> list[str]:
     some: Any = ClaimRow.select(ClaimRow.host, ClaimRow.resources).where(ClaimRow.resources != {})
     for host, held in some.tuples():
         resources.setdefault(host, Counter()).update(held or {})
+    others: Any = AllocationRow.select(HostRow.host, AllocationRow.resource_class, fn.SUM(AllocationRow.used))
+    others = others.join(HostRow, on=HostRow.uuid == AllocationRow.provider)
+    for host, name, number in others.group_by(HostRow.host, AllocationRow.resource_class).tuples():
+        if name in STANDARD:
+            sums.setdefault(host, [0, 0, 0, 0])[list(STANDARD).index(name)] += int(number)
+        else:
+            resources.setdefault(host, Counter())[name] += int(number)
     names = ("vcpus_used", "memory_mb_used", "disk_gb_used", "servers", "resources_used")
     rows: Any = HostRow.select(HostRow.id, HostRow.host, *(getattr(HostRow, name) for name in names))
     for id, host, *used in list(rows.tuples()):

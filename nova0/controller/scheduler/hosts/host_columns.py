@@ -47,6 +47,7 @@ class HostColumns:
             setattr(self, column, np.zeros(len(views)))
         self._kept: OrderedDict[Hashable, tuple[Any, set[int]]] = OrderedDict()
         self._factors: dict[str, Any] = {}
+        self._with_units = {at for at, view in enumerate(views) if view.units}
         for view in views:
             self.update(view)
 
@@ -72,6 +73,8 @@ class HostColumns:
         if view.metadata != self.views[at].metadata:
             self._factors.clear()
         self.views[at] = view
+        if view.units:
+            self._with_units.add(at)
         self.update(view)
         for _, stale in self._kept.values():
             stale.add(at)
@@ -79,6 +82,13 @@ class HostColumns:
     def all(self) -> Any:
         """A mask of every host."""
         return np.ones(len(self.names), dtype=bool)
+
+    def fitting(self, mask: Any, resource_class: str, amount: int) -> Any:
+        """That mask, changed: without the hosts that don't give this amount to one server."""
+        for at in self._with_units:
+            if self.views[at].misfit(resource_class, amount):
+                mask[at] = False
+        return mask
 
     def named(self, hosts: Iterable[str]) -> Any:
         """A mask of these hosts."""

@@ -13,11 +13,14 @@ from typing import TYPE_CHECKING, Protocol
 from gevent.lock import RLock
 from oslo_config import cfg
 
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.store import Store
 from nova0.controller.hosts import host_records
-from nova0.controller.scheduler.hosts.aggregate_values import smallest
-from nova0.controller.scheduler.hosts.host_view import HostView, Taken
+from nova0.controller.placement.inventory import amended
+from nova0.controller.scheduler.hosts import capacity
+from nova0.controller.scheduler.hosts.aggregate_values import metadata_of
+from nova0.controller.scheduler.hosts.host_view import STANDARD, HostView, Taken
 from nova0.objects.host import HostState
 
 if TYPE_CHECKING:
@@ -267,7 +270,7 @@ class HostStateCache:
         detailed = self._detailed or any("image_props_weight_multiplier" in one.metadata for one in aggregates)
         views = []
         for some in chosen:
-            rows = HostRow.select() if some is None else HostRow.select().where(HostRow.host.in_(some))
+            rows = HostRow.where("TRUE" if some is None else f"host IN {placeholders(len(some))}", *some or ())
             taken, heavy = self._servers(some, detailed)
             for row in rows:
                 state = host_records.state_of(row)
@@ -318,39 +321,25 @@ class HostStateCache:
         servers: dict[str, Taken],
         heavy: set[str],
     ) -> HostView:
-        options = self._options
-        metadata: dict[str, set[str]] = {}
-        for aggregate in aggregates:
-            if row.host in aggregate.hosts:
-                for key, value in aggregate.metadata.items():
-                    metadata.setdefault(key, set()).add(value)
+        metadata = metadata_of(one for one in aggregates if row.host in one.hosts)
         zones = metadata.get("availability_zone")
-        used: Counter[str] = Counter()
-        for taken in servers.values():
-            used.update(taken.resources)
+        inventories = capacity.reported(row, state, metadata, self._options)
         view = HostView(
             host=row.host,
             state=state,
             limits={},
             enabled=not (row.disabled or row.forced_down),
-            zone=min(zones) if zones else options.default_availability_zone,
+            zone=min(zones) if zones else self._options.default_availability_zone,
             metadata=metadata,
             vcpus_used=row.vcpus_used,
             memory_mb_used=row.memory_mb_used,
             disk_gb_used=row.disk_gb_used,
             servers=servers,
             heavy=heavy & servers.keys(),
-            resources_used=used,
+            resources_used=Counter(row.resources_used),
         )
-        view.limits = {
-            "vcpus": (row.vcpus - state.reserved_vcpus) * self._ratio(view, "cpu"),
-            "memory_mb": (row.memory_mb - state.reserved_memory_mb) * self._ratio(view, "ram"),
-            "disk_gb": (row.disk_gb - state.reserved_disk_gb) * self._ratio(view, "disk"),
-        }
+        if row.written:
+            inventories = amended(inventories, row.written)
+            capacity.amend(view, inventories, row.written)
+        view.limits = {column: inventories[name].capacity for name, column in STANDARD.items()}
         return view
-
-    def _ratio(self, view: HostView, kind: str) -> float:
-        """By an aggregate, else by the host's own configuration, else by ours."""
-        option = f"{kind}_allocation_ratio"
-        own = getattr(view.state, option)
-        return smallest(view, option, own if own is not None else getattr(self._options, option))

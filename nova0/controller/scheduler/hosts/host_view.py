@@ -7,8 +7,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from nova0.controller.placement.inventory import Inventory
 from nova0.objects.host import HostState
 
+STANDARD = {"VCPU": "vcpus", "MEMORY_MB": "memory_mb", "DISK_GB": "disk_gb"}  # resource classes that have columns
 PCI = "CUSTOM_PCI_"  # hosts count devices as a custom resource class, one for each alias
 
 MOVE = "move"  # the purpose of a claim on the host that a server is about to be on, or may go back to
@@ -30,13 +32,19 @@ class Taken:
     flavor_id: str = ""
     image: dict[str, str] = field(default_factory=dict)
 
+    @property
+    def amounts(self) -> dict[str, int]:
+        """By resource class, without those of which it takes nothing."""
+        return {name: number for name, column in STANDARD.items() if (number := getattr(self, column))} | self.resources
+
 
 @dataclass(kw_only=True)
 class HostView:
     """Free values have ratios and reservations applied; they may be negative on an overfull host.
 
     `metadata` maps each key of the host's aggregates to the values they give it. `heavy` are servers being
-    built or moved here, `servers` all that hold a claim."""
+    built or moved here, `servers` all that hold a claim. `units`: the inventories that an admin has given a smallest
+    or largest amount, or a step."""
 
     host: str
     state: HostState
@@ -53,6 +61,7 @@ class HostView:
     heavy: set[str] = field(default_factory=set)
     failed_builds: int = 0
     resources_used: Counter[str] = field(default_factory=Counter)
+    units: dict[str, Inventory] = field(default_factory=dict)
 
     @property
     def free_vcpus(self) -> float:
@@ -75,6 +84,13 @@ class HostView:
     def free(self, resource_class: str) -> int:
         """What is left of a custom resource class; 0 of one this host does not have."""
         return self.state.resources.get(resource_class, 0) - self.resources_used[resource_class]
+
+    def misfit(self, resource_class: str, amount: int) -> str:
+        """Why one server can't have that amount here, however much is free; "" where it can."""
+        inventory = self.units.get(resource_class)
+        if inventory is None or not amount or inventory.allows(amount):
+            return ""
+        return f"wanted {amount} {resource_class}, {self.host} gives {inventory.units}"
 
     def consume(self, uuid: str, taken: Taken) -> None:
         """Deduct a server that was just placed here, so that the next pick sees it; it is under construction."""

@@ -1,0 +1,1 @@
+"""The Placement API: a file for each resource."""

@@ -1,0 +1,154 @@
+"""Allocations: of a consumer, of several, of a provider; and the reshaper, which moves inventories with them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.placement import inventories
+from nova0.controller.api.placement.providers import ONE
+from nova0.controller.api.placement.service import route
+from nova0.controller.api.placement.values import (
+    AMOUNT,
+    GENERATION,
+    REPORTED_NAME,
+    SEEN,
+    UPPER_NAME,
+    closed,
+    plain,
+    with_generation,
+)
+from nova0.controller.api.request import Request
+from nova0.controller.errors import BadRequest
+from nova0.controller.placement import allocations, providers
+from nova0.controller.placement.allocations import MOST_PROVIDERS, Consumer
+from nova0.controller.placement.names import CLASSES
+
+MOST_CONSUMERS = 32  # in one request
+MOST_RESHAPED = 8  # providers in one request
+
+_SOME = {"minProperties": 1}
+_RESOURCES = v.mapping(AMOUNT, REPORTED_NAME) | _SOME
+_ITEM = closed({"resource_provider": closed({"uuid": v.UUID}), "resources": _RESOURCES})
+_LISTED = {"allocations": {"type": "array", "minItems": 1, "maxItems": MOST_PROVIDERS, "items": _ITEM}}
+_HELD = v.mapping(closed({"resources": _RESOURCES, "generation": GENERATION}, "generation"), v.UUID, MOST_PROVIDERS)
+_OWNER = {"project_id": v.NAME, "user_id": v.NAME}
+_MAPPINGS = v.mapping(
+    {"type": "array", "minItems": 1, "maxItems": MOST_PROVIDERS, "items": v.UUID},
+    {"type": "string", "maxLength": 64, "pattern": "[a-zA-Z0-9_-]*"},
+)
+_1_13 = {"allocations": _HELD} | _OWNER
+_1_28 = _1_13 | {"consumer_generation": v.or_null(GENERATION)}
+_1_34 = _1_28 | {"mappings": _MAPPINGS | _SOME}
+_LATER = {
+    "1.28": closed(_1_28),
+    "1.34": closed(_1_34, "mappings"),
+    "1.38": closed(_1_34 | {"consumer_type": UPPER_NAME}, "mappings"),
+}
+_PUT = {
+    "1.0": closed(_LISTED),
+    "1.8": closed(_LISTED | _OWNER),
+    "1.12": closed(_1_13 | {"allocations": _HELD | _SOME}),
+} | _LATER
+_MANY = {since: v.mapping(one, v.UUID, MOST_CONSUMERS) for since, one in ({"1.13": closed(_1_13)} | _LATER).items()}
+_POST = {since: many | _SOME for since, many in _MANY.items()}
+_RESHAPE = {
+    since: closed({"inventories": v.mapping(inventories.ALL, v.UUID, MOST_RESHAPED) | _SOME, "allocations": many})
+    for since, many in _MANY.items()
+}
+_CONSUMER = closed({"consumer_uuid": v.UUID})
+
+
+@route("GET", "/allocations/<consumer_id>")
+def show(request: Request, consumer_id: str) -> dict[str, Any]:
+    def look() -> dict[str, Any]:
+        consumer = allocations.of_consumer(consumer_id.lower())
+        if consumer is None:
+            return {"allocations": {}}
+        held = {
+            uuid: {"generation": provider.generation, "resources": consumer.holds[uuid]}
+            for uuid, provider in providers.found(consumer.holds).items()
+        }
+        view: dict[str, Any] = {"allocations": held}
+        if request.at_least("1.12"):
+            view |= {"project_id": consumer.project_id, "user_id": consumer.user_id}
+        return (
+            view
+            | _generation(request, consumer)
+            | ({"consumer_type": consumer.type} if request.at_least("1.38") else {})
+        )
+
+    return request.store.read(look)
+
+
+@route("PUT", "/allocations/<consumer_id>", body=_PUT, success=204)
+def replace(request: Request, consumer_id: str) -> None:
+    v.check(_CONSUMER, {"consumer_uuid": consumer_id})
+    given = request.body
+    if not request.at_least("1.12"):
+        given = given | {"allocations": {one["resource_provider"]["uuid"]: one for one in given["allocations"]}}
+    _replace(request, {consumer_id: given})
+
+
+@route("POST", "/allocations", since="1.13", body=_POST, success=204)
+def replace_many(request: Request) -> None:
+    _replace(request, request.body)
+
+
+@route("DELETE", "/allocations/<consumer_id>", success=204)
+def delete(request: Request, consumer_id: str) -> None:
+    request.store.write(lambda: allocations.delete(consumer_id.lower()))
+
+
+@route("GET", f"{ONE}/allocations")
+def of_provider(request: Request, provider_id: str) -> dict[str, Any]:
+    def look() -> dict[str, Any]:
+        provider = providers.get(provider_id)
+        held = {
+            one.uuid: {"resources": one.holds[provider.uuid]} | _generation(request, one)
+            for one in allocations.of_provider(provider)
+        }
+        return with_generation(provider, allocations=held)
+
+    return request.store.read(look)
+
+
+@route("POST", "/reshaper", since="1.30", body=_RESHAPE, success=204)
+def reshape(request: Request) -> None:
+    shapes = {
+        plain(uuid): (given[SEEN], inventories.checked(request, given["inventories"]))
+        for uuid, given in request.body["inventories"].items()
+    }
+    CLASSES.check(request.store, {name for _, wanted in shapes.values() for name in wanted}, "inventories")
+    consumers = _consumers(request, request.body["allocations"])
+    request.store.write(lambda: allocations.reshape(shapes, consumers))
+
+
+def _replace(request: Request, given: dict[str, Any]) -> None:
+    consumers = _consumers(request, given)
+    request.store.write(lambda: allocations.replace(consumers, generations=request.at_least("1.28")))
+
+
+def _consumers(request: Request, given: dict[str, Any]) -> list[Consumer]:
+    found = [
+        Consumer(
+            uuid=plain(uuid),
+            project_id=one.get("project_id"),
+            user_id=one.get("user_id"),
+            type=one.get("consumer_type"),
+            generation=one.get("consumer_generation"),
+            holds={
+                plain(provider): {name: int(amount) for name, amount in held["resources"].items()}
+                for provider, held in one["allocations"].items()
+            },
+        )
+        for uuid, one in given.items()
+    ]
+    if len({one.uuid for one in found}) < len(found):
+        raise BadRequest("allocations: a consumer is named twice, in two spellings of its uuid.")
+    CLASSES.check(request.store, {name for one in found for held in one.holds.values() for name in held}, "resources")
+    return found
+
+
+def _generation(request: Request, consumer: Consumer) -> dict[str, Any]:
+    return {"consumer_generation": consumer.generation} if request.at_least("1.28") else {}

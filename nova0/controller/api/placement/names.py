@@ -1,0 +1,92 @@
+"""Traits and resource classes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller import turns
+from nova0.controller.api import validation as v
+from nova0.controller.api.placement import queries
+from nova0.controller.api.placement.service import route
+from nova0.controller.api.placement.values import UPPER_NAME, closed, link
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.errors import Conflict
+from nova0.controller.placement.names import CLASSES, TRAITS, Names
+
+_NAMED = closed({"name": UPPER_NAME | {"pattern": "CUSTOM_[A-Z0-9_]+"}})
+_QUERY = {"name": queries.VALUE, "associated": v.TEXT | {"pattern": "(?i)true|false"}}
+
+
+@route("GET", "/traits", since="1.6", query=_QUERY, query_strict="1.0")
+def traits(request: Request) -> dict[str, Any]:
+    found, associated = TRAITS.all(request.store), request.query.get("associated")
+    if (name := request.query.get("name")) is not None:
+        how, colon, text = name.partition(":")
+        if not colon or how not in ("in", "startswith"):
+            raise queries.invalid("name", f"it takes in:NAME,NAME or startswith:PREFIX, not {name!r}")
+        listed = set(text.split(","))
+        found = [one for one in found if (one in listed if how == "in" else one.startswith(text))]
+    if associated:
+        in_use, wanted = TRAITS.in_use(request.store), v.truth(associated)
+        found = [one for one in found if (one in in_use) == wanted]
+    return {"traits": found}
+
+
+@route("GET", "/traits/<name>", since="1.6", success=204)
+def show_trait(request: Request, name: str) -> None:
+    TRAITS.find(request.store, name)
+
+
+@route("PUT", "/traits/<name>", since="1.6", raw=True)
+def put_trait(request: Request, name: str) -> Answer:
+    return _put(request, TRAITS, name)
+
+
+@route("DELETE", "/traits/<name>", since="1.6", success=204)
+def delete_trait(request: Request, name: str) -> None:
+    TRAITS.delete(request.store, name)
+
+
+@route("GET", "/resource_classes", since="1.2")
+def classes(request: Request) -> dict[str, Any]:
+    return {"resource_classes": turns.each(lambda name: _class(request, name), CLASSES.all(request.store))}
+
+
+@route("POST", "/resource_classes", since="1.2", body=_NAMED, success=201)
+def create_class(request: Request) -> Answer:
+    name = request.body["name"]
+    if not CLASSES.add(request.store, name):
+        raise Conflict(f"The resource class {name} exists already.")
+    return Answer(headers={"Location": f"{request.prefix}/resource_classes/{name}"})
+
+
+@route("GET", "/resource_classes/<name>", since="1.2")
+def show_class(request: Request, name: str) -> dict[str, Any]:
+    CLASSES.find(request.store, name)
+    return _class(request, name)
+
+
+@route("PUT", "/resource_classes/<name>", since="1.2", until="1.6", body=_NAMED)
+def rename_class(request: Request, name: str) -> dict[str, Any]:
+    CLASSES.delete(request.store, name, successor=request.body["name"])
+    return _class(request, request.body["name"])
+
+
+@route("PUT", "/resource_classes/<name>", since="1.7", raw=True)
+def put_class(request: Request, name: str) -> Answer:
+    return _put(request, CLASSES, name)
+
+
+@route("DELETE", "/resource_classes/<name>", since="1.2", success=204)
+def delete_class(request: Request, name: str) -> None:
+    CLASSES.delete(request.store, name)
+
+
+def _put(request: Request, names: Names, name: str) -> Answer:
+    v.check(_NAMED, {"name": name})
+    is_new = names.add(request.store, name)
+    return Answer(status=201 if is_new else 204, headers={"Location": request.prefix + request.path})
+
+
+def _class(request: Request, name: str) -> dict[str, Any]:
+    return {"name": name, "links": [link(request, "self", f"/resource_classes/{name}")]}

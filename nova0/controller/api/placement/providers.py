@@ -1,0 +1,124 @@
+"""Resource providers, and the aggregates and traits of each. Providers are flat."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller import turns
+from nova0.controller.api import validation as v
+from nova0.controller.api.placement import queries
+from nova0.controller.api.placement.service import route
+from nova0.controller.api.placement.values import GENERATION, SEEN, closed, encoded, link, plain, with_generation
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.db.base_table import new_id
+from nova0.controller.placement import providers
+from nova0.controller.placement.names import TRAITS
+from nova0.controller.placement.providers import Provider
+from nova0.objects.host import MOST
+
+ONE = "/resource_providers/<provider_id>"
+_NAME = {"name": v.NAME | {"maxLength": 200}}
+_PARENT = {"parent_provider_uuid": v.missing("nested resource providers")}
+_CREATE = {
+    "1.0": v.obj(_NAME | {"uuid": v.UUID}, ["name"]),
+    "1.14": v.obj(_NAME | {"uuid": v.UUID} | _PARENT, ["name"]),
+}
+_UPDATE = {"1.0": v.obj(_NAME, ["name"]), "1.14": v.obj(_NAME | _PARENT, ["name"])}
+_KEYS = {"1.0": "name", "1.3": "member_of", "1.4": "resources", "1.14": "in_tree", "1.18": "required"}
+_QUERY = {
+    version: {"uuid": v.UUID} | dict.fromkeys(list(_KEYS.values())[: at + 1], queries.VALUE)
+    for at, version in enumerate(_KEYS)
+}
+_UUIDS = {"type": "array", "maxItems": 256, "items": v.UUID, "uniqueItems": True}
+_AGGREGATES = {"1.1": _UUIDS, "1.19": closed({"aggregates": _UUIDS, SEEN: GENERATION})}
+_TRAITS = closed({"traits": {"type": "array", "maxItems": MOST, "items": v.KEY}, SEEN: GENERATION})
+_LINKS = {"inventories": "1.0", "usages": "1.0", "aggregates": "1.1", "traits": "1.6", "allocations": "1.11"}
+
+
+@route("GET", "/resource_providers", query=_QUERY, query_strict="1.0")
+def index(request: Request) -> dict[str, Any]:
+    group, uuid = queries.group(request), request.query.get("uuid")
+    queries.check_names(request, [group])
+    found = providers.every(request.store, uuid=plain(uuid) if uuid else group.in_tree, name=request.query.get("name"))
+    views = turns.each(lambda one: encoded(_view(request, one)) if group.met_by(one) else None, found)
+    return {"resource_providers": [view for view in views if view is not None]}
+
+
+@route("POST", "/resource_providers", body=_CREATE, success={"1.0": 201, "1.20": 200})
+def create(request: Request) -> Answer:
+    uuid = plain(request.body.get("uuid") or new_id())
+    made = request.store.write(lambda: providers.create(uuid, request.body["name"]))
+    location = f"{request.prefix}/resource_providers/{uuid}"
+    return Answer(_view(request, made) if request.at_least("1.20") else None, headers={"Location": location})
+
+
+@route("GET", ONE)
+def show(request: Request, provider_id: str) -> dict[str, Any]:
+    return _view(request, read(request, provider_id))
+
+
+@route("PUT", ONE, body=_UPDATE)
+def update(request: Request, provider_id: str) -> dict[str, Any]:
+    name = request.body["name"]
+    return _view(request, request.store.write(lambda: providers.rename(providers.get(provider_id), name)))
+
+
+@route("DELETE", ONE, success=204)
+def delete(request: Request, provider_id: str) -> None:
+    request.store.write(lambda: providers.delete(providers.get(provider_id)))
+
+
+@route("GET", f"{ONE}/aggregates", since="1.1")
+def aggregates(request: Request, provider_id: str) -> dict[str, Any]:
+    return _aggregates(request, read(request, provider_id))
+
+
+@route("PUT", f"{ONE}/aggregates", since="1.1", body=_AGGREGATES)
+def set_aggregates(request: Request, provider_id: str) -> dict[str, Any]:
+    counts = request.at_least("1.19")
+    given, seen = (request.body["aggregates"], request.body[SEEN]) if counts else (request.body, None)
+    wanted = list(dict.fromkeys(map(plain, given)))
+    after = request.store.write(
+        lambda: providers.set_aggregates(providers.get(provider_id, seen), wanted, counts=counts)
+    )
+    return _aggregates(request, after)
+
+
+@route("GET", f"{ONE}/traits", since="1.6")
+def traits(request: Request, provider_id: str) -> dict[str, Any]:
+    provider = read(request, provider_id)
+    return with_generation(provider, traits=sorted(provider.traits))
+
+
+@route("PUT", f"{ONE}/traits", since="1.6", body=_TRAITS)
+def set_traits(request: Request, provider_id: str) -> dict[str, Any]:
+    wanted, seen = request.body["traits"], request.body[SEEN]
+    TRAITS.check(request.store, set(wanted) - read(request, provider_id, seen).traits, "traits")
+    after = request.store.write(lambda: providers.set_traits(providers.get(provider_id, seen), wanted))
+    return with_generation(after, traits=sorted(after.traits))
+
+
+@route("DELETE", f"{ONE}/traits", since="1.6", success=204)
+def delete_traits(request: Request, provider_id: str) -> None:
+    request.store.write(lambda: providers.set_traits(providers.get(provider_id), ()))
+
+
+def read(request: Request, provider_id: str, generation: int | None = None) -> Provider:
+    return request.store.read(lambda: providers.get(provider_id, generation))
+
+
+def flat(provider: Provider) -> dict[str, Any]:
+    return {"parent_provider_uuid": None, "root_provider_uuid": provider.uuid}
+
+
+def _view(request: Request, provider: Provider) -> dict[str, Any]:
+    path = f"/resource_providers/{provider.uuid}"
+    links = [link(request, "self", path)]
+    links += [link(request, rel, f"{path}/{rel}") for rel, since in _LINKS.items() if request.at_least(since)]
+    view = {"uuid": provider.uuid, "name": provider.name, "generation": provider.generation, "links": links}
+    return view | (flat(provider) if request.at_least("1.14") else {})
+
+
+def _aggregates(request: Request, provider: Provider) -> dict[str, Any]:
+    shown = {"aggregates": [*sorted(provider.own_aggregates), *provider.written.get("aggregates", ())]}
+    return with_generation(provider, **shown) if request.at_least("1.19") else shown

@@ -1,0 +1,97 @@
+"""Request groups in a query: `resources`, `required`, `member_of` and `in_tree`, as each microversion has them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.placement.values import plain
+from nova0.controller.api.request import Request
+from nova0.controller.errors import BadRequest
+from nova0.controller.numbers import whole
+from nova0.controller.placement.candidates import Condition, Group
+from nova0.controller.placement.inventory import MOST
+from nova0.controller.placement.names import CLASSES, TRAITS
+
+_UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
+VALUE = v.LONG_TEXT
+
+
+def invalid(key: str, why: str, code: str = "") -> BadRequest:
+    return BadRequest(f"Invalid query string parameters: {key[:100]}: {why[:400]}.", code and f"placement.query.{code}")
+
+
+def group(request: Request, suffix: str = "") -> Group:
+    """Whether its names exist is for `check_names`."""
+    query = request.query
+    resources, in_tree = query.get(f"resources{suffix}"), query.get(f"in_tree{suffix}")
+    required = query.all(f"required{suffix}")
+    return Group(
+        resources={} if resources is None else _resources(f"resources{suffix}", resources),
+        traits=traits(request, f"required{suffix}", required if request.at_least("1.39") else required[-1:]),
+        aggregates=_aggregates(request, f"member_of{suffix}"),
+        in_tree=None if in_tree is None else uuid_of(f"in_tree{suffix}", in_tree),
+    )
+
+
+def check_names(request: Request, groups: Iterable[Group]) -> None:
+    classes: set[str] = set()
+    named: set[str] = set()
+    for one in groups:
+        classes.update(one.resources)
+        named.update(one.traits.names)
+    CLASSES.check(request.store, classes, "resources")
+    TRAITS.check(request.store, named, "required")
+
+
+def traits(request: Request, key: str, values: list[str]) -> Condition:
+    found = Condition()
+    for value in values:
+        names = [name.strip() for name in value.removeprefix("in:").split(",")]
+        forbidden = {name[1:] for name in names if name.startswith("!")}
+        if "" in names or "" in forbidden:
+            raise invalid(key, f"it takes traits between commas, not {value!r}")
+        if forbidden and not request.at_least("1.22"):
+            raise invalid(key, "a trait can be forbidden from microversion 1.22 on")
+        if not value.startswith("in:"):
+            found.required += [{name} for name in names if not name.startswith("!")]
+            found.forbidden |= forbidden
+        elif forbidden or key == "root_required" or not request.at_least("1.39"):
+            raise invalid(key, "'in:' is for `required`, from microversion 1.39 on, and takes no forbidden traits")
+        else:
+            found.required.append(set(names))
+    return found
+
+
+def uuid_of(key: str, text: str) -> str:
+    if not _UUID.fullmatch(text.strip()):
+        raise invalid(key, f"{text!r} is no uuid")
+    return plain(text.strip())
+
+
+def _resources(key: str, value: str) -> dict[str, int]:
+    found = {}
+    for part in value.split(","):
+        name, _, number = part.partition(":")
+        amount = whole(number.strip(), most=MOST)
+        if not amount:
+            raise invalid(key, f"it takes CLASS:AMOUNT between commas, each amount from 1 to {MOST}, not {part!r}")
+        found[name.strip()] = amount
+    return found
+
+
+def _aggregates(request: Request, key: str) -> Condition:
+    found, values = Condition(), request.query.all(key)
+    if len(values) > 1 and not request.at_least("1.24"):
+        raise invalid(key, "it may be repeated from microversion 1.24 on")
+    for value in values:
+        listed = value.removeprefix("!")
+        uuids = {uuid_of(key, one) for one in (listed[3:].split(",") if listed.startswith("in:") else [listed])}
+        if listed == value:
+            found.required.append(uuids)
+        elif request.at_least("1.32"):
+            found.forbidden |= uuids
+        else:
+            raise invalid(key, "an aggregate can be forbidden from microversion 1.32 on")
+    return found

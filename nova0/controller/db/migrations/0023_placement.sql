@@ -1,0 +1,10 @@
+ALTER TABLE "host" ADD COLUMN "generation" INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE "host" ADD COLUMN "written" TEXT;
+CREATE TABLE "resource_provider" ("id" INTEGER NOT NULL PRIMARY KEY, "uuid" VARCHAR(255) NOT NULL, "name" VARCHAR(255) NOT NULL, "generation" INTEGER NOT NULL, "written" TEXT);
+CREATE UNIQUE INDEX "resource_provider_uuid" ON "resource_provider" ("uuid");
+CREATE UNIQUE INDEX "resource_provider_name" ON "resource_provider" ("name");
+CREATE TABLE "consumer" ("uuid" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "type" VARCHAR(255) NOT NULL, "generation" INTEGER NOT NULL);
+CREATE INDEX "consumer_project_id" ON "consumer" ("project_id");
+CREATE TABLE "allocation" ("consumer" VARCHAR(255) NOT NULL, "provider" VARCHAR(255) NOT NULL, "resource_class" VARCHAR(255) NOT NULL, "used" INTEGER NOT NULL, PRIMARY KEY ("consumer", "provider", "resource_class"));
+CREATE INDEX "allocation_provider" ON "allocation" ("provider");
+CREATE TABLE "custom_name" ("kind" VARCHAR(255) NOT NULL, "name" VARCHAR(255) NOT NULL, PRIMARY KEY ("kind", "name"));
