@@ -32,14 +32,14 @@ def server(project="p", **more):
 
 def fitting(store, project="p"):
     """How many more servers it may have."""
-    return store.read(lambda: check.servers_allowed(project, at_least=0, at_most=100, vcpus=2, memory_mb=1024))
+    return store.read(lambda: check.servers_allowed(project, "u", at_least=0, at_most=100, vcpus=2, memory_mb=1024))
 
 
 def test_a_deleted_server_frees_its_share(store):
     store.write(lambda: (server(), server()))
     assert fitting(store) == 0
     with pytest.raises(Forbidden, match="Quota exceeded for cores: Requested 2, but already used 4 of 4 cores"):
-        store.read(lambda: check.servers_allowed("p", at_least=1, at_most=1, vcpus=2, memory_mb=1))
+        store.read(lambda: check.servers_allowed("p", "u", at_least=1, at_most=1, vcpus=2, memory_mb=1))
     store.write(lambda: InstanceRow.update(deleted_at=1.0).execute())
     assert fitting(store) == 2
 
