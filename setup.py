@@ -56,6 +56,7 @@ setup(
             "hypothesis>=6",
             "atheris>=3; sys_platform == 'linux'",
             "tempest==47.0.0",
+            "gunicorn>=23",
             "numpy>=1.26",
         ],
         "lint": ["ruff>=0.6", "mypy>=1.11", "import-linter>=2.1", "types-requests", "types-PyYAML"],

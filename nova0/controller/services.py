@@ -95,7 +95,14 @@ class Services:
     guests: Guests
     state_dir: Path
     public_url: str  # http://127.0.0.1:8774, as clients reach the API
+    own_urls: dict[str, str] = field(default_factory=dict)  # of the APIs that have a port of their own, too
     region: str = "nova0"
     mesh: Mesh | None = None  # None: no node in this process
     placement: Placement | None = None
     extras: dict[str, Any] = field(default_factory=dict)
+
+    def url(self, path: str) -> str:
+        """As clients reach what lies at that path of the common port: /image/v2 may be https://host:9292/v2."""
+        api = path[1:].partition("/")[0]
+        own = self.own_urls.get(api)
+        return own + path[1 + len(api) :] if own else self.public_url.rstrip("/") + path

@@ -20,7 +20,7 @@ from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
 from nova0.mesh.node import Node
-from nova0.processes import node_options
+from nova0.processes import api_ports, node_options
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
 
@@ -63,29 +63,29 @@ class ControllerProcess:
         self.controller.services.mesh = MeshProxy(self.node)
         self.node.serve(ConductorAgent(self.controller))
         self.node.serve(ImagesAgent(self.controller))
-        self.server: Any = None
+        self.server: server.Handle | None = None
+        self.pool: Pool | None = None
 
     def start(self) -> None:
         """The API first (a port in use is reported at once), then the mesh, then the work left undone."""
-        options, services = CONF.api, self.controller.services
-        files = (options.tls_cert_file, options.tls_key_file) if options.tls_cert_file else None
-        tls = server.tls_context(*files) if files else None
-        listener = server.listen(options.osapi_listen, options.osapi_listen_port)
-        if options.api_workers:
+        options, services, places = CONF.api, self.controller.services, api_ports.configured()
+        listeners = api_ports.listen(places)
+        services.own_urls = api_ports.own_urls(places, services.public_url)
+        if options.api_workers or options.external_workers:
             settings = Settings(
                 count=options.api_workers,
                 store=self.location,
                 state_dir=services.state_dir,
                 public_url=services.public_url,
-                tls=files,
+                places=places,
             )
-            self.server = Pool(services, listener, settings)
-        else:
-            self.server = server.serve_at(make_app(services), listener, tls, options.connections_per_address)
+            self.pool = Pool(services, listeners, settings)
+        if not options.api_workers:
+            self.server = api_ports.serve(make_app(services), places, listeners)
         self.node.start()
         self.controller.start()
-        if options.api_workers:
-            self.server.start()
+        if self.pool:
+            self.pool.start()
         log.info("API at %s", public_url())
 
     def see_store(self) -> None:
@@ -105,7 +105,10 @@ class ControllerProcess:
         }
 
     def stop(self) -> None:
-        assembly.quietly("API", self.server.stop)
+        if self.server:
+            assembly.quietly("API", self.server.stop)
+        if self.pool:
+            assembly.quietly("API workers", self.pool.stop)
         assembly.quietly("conductor", self.controller.stop)
         assembly.quietly("mesh", self.node.stop)
         assembly.quietly("witness", self.see_store)

@@ -23,7 +23,7 @@ from gevent.event import Event
 from nova0 import atomic_file, log
 from nova0.config import CONF
 from nova0.mesh.errors import MeshError
-from nova0.processes import watchdog
+from nova0.processes import report, watchdog
 from nova0.processes.node_options import state_dir
 
 logger = logging.getLogger(__name__)
@@ -39,6 +39,7 @@ def run(name: str) -> int:
         CONF.log_level, CONF.log_file, most_bytes=CONF.max_logfile_size_mb * 1024 * 1024, kept=CONF.max_logfile_count
     )
     watchdog.begin()
+    report.on_signal(name)
     end = Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, end.set)

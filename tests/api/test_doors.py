@@ -35,7 +35,7 @@ class Door:
 
     @property
     def table(self):
-        server: WSGIServer = self.handle._server
+        server: WSGIServer = self.handle._servers[0]
         return server.connections
 
     def open(self, sent=b"", address="127.0.0.1"):

@@ -21,6 +21,7 @@ from nova0.controller import tls
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import listen, serve
 from nova0.host.network import tunnels
+from nova0.processes.api_ports import Place
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
 from tests import stores
@@ -152,8 +153,14 @@ def test_so_they_do_through_an_api_worker(cloud, guest, tunnel, stack, tmp_path)
     url, store = f"https://127.0.0.1:{listener.getsockname()[1]}", stores.location(folder / "store.sqlite")
     pool = Pool(
         cloud.services,
-        listener,
-        Settings(count=1, store=store, state_dir=folder, public_url=url, tls=(files.certificate, files.key)),
+        [listener],
+        Settings(
+            count=1,
+            store=store,
+            state_dir=folder,
+            public_url=url,
+            places=[Place("", 0, (files.certificate, files.key))],
+        ),
     )
     stack.callback(pool.stop)
     pool.start()

@@ -46,7 +46,6 @@ ALLOWED = {
     ("nova0/cli/commands/backup.py", "run"): "a folder for scratch",
     ("nova0/controller/db/transfer/archive.py", "write"): "a tar into what atomic_file.writing opened",
     ("nova0/controller/db/transfer/archive.py", "unpack"): "into what atomic_file.writing opened",
-    ("nova0/processes/api_workers/pool.py", "Pool._live"): "no file: shared memory",
     ("nova0/cli/store/restoring.py", "_put_store"): "moves a store that was written whole",
     ("nova0/cli/store/restoring.py", "_put_files"): "moves files that were written whole",
     ("nova0/processes/api_workers/worker.py", "Worker.start"): "no file: the name of the process",

@@ -5,11 +5,16 @@
 
 from __future__ import annotations
 
+import logging
+import pkgutil
 from collections.abc import Callable, Iterable
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from nova0.config import CONF
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
 from nova0.controller.api import compute, identity, image, mesh, network, placement
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.compute.long_poll import LongPoll
@@ -27,11 +32,37 @@ from nova0.controller.quota.images import Uploads
 from nova0.controller.services import Services
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
+LOG = logging.getLogger(__name__)
+APIS = {  # the packages of their resources
+    "compute": (compute, own),
+    "identity": (identity,),
+    "image": (image,),
+    "network": (network,),
+    "placement": (placement,),
+    "mesh": (mesh,),
+}
+
+declare(
+    [
+        cfg.ListOpt(
+            "enabled_apis",
+            default=list(APIS),
+            help="Those that this process answers; the catalog names all. nova0's own commands need all. docs/api.md.",
+        ),
+        cfg.ListOpt(
+            "wsgi_filters",
+            default=[],
+            help="package.module:name of callables that take a WSGI application and return one; the first sees a "
+            "request first. They see tokens and passwords.",
+        ),
+    ],
+    group="api",
+)
 
 
 def load() -> None:
     """Import every resource's file now, so that `make_app` is quick."""
-    for package in (compute, identity, image, own, mesh, network, placement):
+    for package in chain(*APIS.values()):
         list(routes_of(package))
 
 
@@ -48,10 +79,8 @@ def add_shared(services: Services) -> None:
 
 def _calls() -> dict[str, str]:
     """By name, each with the role that it needs; where microversions differ in that, the higher one."""
-    packages = (("compute", compute), ("compute", own), ("identity", identity), ("image", image), ("network", network))
-    routes = sorted(
-        ((name, one) for name, files in (*packages, ("placement", placement)) for one in routes_of(files)), key=_rank
-    )
+    named = ((name, files) for name, packages in APIS.items() for files in packages if name != "mesh")
+    routes = sorted(((name, one) for name, files in named for one in routes_of(files)), key=_rank)
     return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes}
 
 
@@ -62,7 +91,7 @@ def _rank(named: tuple[str, Route]) -> int:
 def make_app(services: Services) -> WsgiApp:
     """The APIs over `services`. Any number of processes may each serve one: no state is held here.
 
-    Makes the token key file in services.state_dir if absent.
+    Makes the token key file in services.state_dir if absent. Raises ValueError for options that can't be used.
     """
     add_shared(services)
     tokens = services.extras.setdefault("tokens", Tokens(services.store, services.state_dir))
@@ -87,6 +116,9 @@ def make_app(services: Services) -> WsgiApp:
         ("/placement", PlacementService("/placement", routes_of(placement), services, tokens)),
         service("compute", "", routes_in(compute_versions)),
     ]  # fmt: skip
+    enabled = known_apis("enabled_apis", CONF.api.enabled_apis, APIS)
+    for _, one in mounted:
+        one.is_enabled = one.name in enabled
 
     def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path: str = environ["PATH_INFO"]
@@ -96,4 +128,23 @@ def make_app(services: Services) -> WsgiApp:
                 return app(environ, start_response)
         return mounted[-1][1](environ, start_response)
 
+    return _filtered(application)
+
+
+def known_apis(option: str, names: Iterable[str], known: Iterable[str]) -> list[str]:
+    """Of the names in an option. Others are logged and left out; Nova's `osapi_compute` is `compute`."""
+    names = [name.removeprefix("osapi_") for name in names]
+    for name in sorted(set(names) - set(known)):
+        LOG.warning("%s: there is no API %r here, only %s; it is left out", option, name, ", ".join(known))
+    return [name for name in names if name in known]
+
+
+def _filtered(application: WsgiApp) -> WsgiApp:
+    for name in reversed(CONF.api.wsgi_filters):
+        try:
+            application = pkgutil.resolve_name(name)(application)
+        except Exception as error:
+            raise ValueError(f"wsgi_filters: {name}: {error!r}: see docs/api.md") from error
+        if not callable(application):
+            raise ValueError(f"wsgi_filters: {name} returns no WSGI application: see docs/api.md")
     return application

@@ -58,7 +58,7 @@ class Service:
     ) -> None:
         self.name, self.mount, self.services, self.tokens = name, mount, services, tokens
         self.versioned, self.legacy, self.project_in_path = versioned, legacy, project_in_path
-        self.shape = SHAPES[name]
+        self.shape, self.is_enabled = SHAPES[name], True
         self.bottle = _Bottle(self._routing_error)
         variants: dict[tuple[str, str], list[Route]] = {}
         for one in routes:
@@ -83,6 +83,8 @@ class Service:
             environ["nova0.unread"] = True
             return _plain(self._error(error), environ, start)
         try:
+            if not self.is_enabled:
+                raise ApiError(404, f"The {self.name} API is not answered here: it is not among enabled_apis.")
             self._negotiate(environ, own_headers)
         except ApiError as error:
             return _plain(self._error(error), environ, start)
@@ -174,7 +176,7 @@ class Service:
             context=context,
             services=self.services,
             query=self._checked_query(chosen, version, environ.get("QUERY_STRING", "")),
-            prefix=self.services.public_url.rstrip("/") + self.mount,
+            prefix=self.services.url(self.mount),
             path=environ["PATH_INFO"],
             environ=environ,
             version=version,

@@ -9,6 +9,7 @@ from functools import cache
 from typing import Any
 
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
+from nova0.controller.services import Services
 
 # (type, name, path under the public address)
 SERVICES = (
@@ -42,14 +43,14 @@ def services() -> list[dict[str, Any]]:
     return own + [_shown(row) for row in CatalogServiceRow.where("TRUE ORDER BY type, id")]
 
 
-def endpoints(public_url: str, region: str) -> list[dict[str, Any]]:
+def endpoints(ours: Services) -> list[dict[str, Any]]:
     own = [
         {
             "id": id_of(kind, interface),
             "service_id": id_of(kind),
             "interface": interface,
-            "region_id": region,
-            "url": public_url.rstrip("/") + path,
+            "region_id": ours.region,
+            "url": ours.url(path),
             "enabled": True,
         }
         for kind, _, path in SERVICES
@@ -59,11 +60,11 @@ def endpoints(public_url: str, region: str) -> list[dict[str, Any]]:
     return [one | {"region": one["region_id"]} for one in own + added]
 
 
-def catalog(public_url: str, region: str, user_id: str, project_id: str | None) -> list[dict[str, Any]]:
+def catalog(ours: Services, user_id: str, project_id: str | None) -> list[dict[str, Any]]:
     """The `catalog` of a token. One without a project is told no URL that would name it."""
     values = {"user_id": user_id, "project_id": project_id or "", "tenant_id": project_id or ""}
     of_service: dict[str, list[dict[str, Any]]] = {}
-    for one in endpoints(public_url, region):
+    for one in endpoints(ours):
         if one["enabled"] and all(values[name] for name in PLACEHOLDER.findall(one["url"])):
             shown = {key: one[key] for key in ("id", "interface", "region", "region_id")}
             url = PLACEHOLDER.sub(lambda found: values[found[1]], one["url"])

@@ -38,7 +38,7 @@ def image_answer(request: Request, operation: OperationRow) -> Answer:
     image_id = operation.data["image_id"]
     if request.at_least("2.45"):
         return Answer({"image_id": image_id})
-    return Answer(headers={"Location": f"{request.services.public_url}/image/v2/images/{image_id}"})
+    return Answer(headers={"Location": request.services.url(f"/image/v2/images/{image_id}")})
 
 
 class Snapshot(StagedOperation):

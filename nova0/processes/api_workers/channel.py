@@ -1,7 +1,7 @@
 """Calls both ways between the controller and one of its API workers.
 
-Values travel pickled. Both ends are one program of one user, and a socket pair has no name by which anybody else could
-reach it.
+Values travel pickled. Both ends are one program of one user: a socket pair has no name by which anybody else could
+reach it, and at a socket that has one both ask `is_own_user` first.
 """
 
 from __future__ import annotations
@@ -9,8 +9,10 @@ from __future__ import annotations
 import contextlib
 import itertools
 import logging
+import os
 import pickle
 import socket
+import struct
 from typing import Any
 
 from gevent.event import AsyncResult
@@ -20,6 +22,12 @@ from gevent.queue import Queue
 from nova0 import log
 
 LOG = logging.getLogger(__name__)
+
+
+def is_own_user(transport: socket.socket) -> bool:
+    """Whether the process at the other end runs as this one does."""
+    _, uid, _ = struct.unpack("3i", transport.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+    return bool(uid == os.geteuid())
 
 
 class Channel:

@@ -1,7 +1,8 @@
 """The controller's side: it holds the API's port, and keeps so many workers at it.
 
 Connections that no worker has taken wait in the port's queue, so one that dies takes only its own with it. Its
-successor is forked from a process that has all code loaded (`worker.main`).
+successor is forked from a process that has all code loaded (`worker.main`). External workers are another web
+server's processes (`nova0.processes.wsgi`), which come by themselves.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import logging
+import mmap
 import os
 import signal
 import socket
@@ -16,16 +18,19 @@ import subprocess
 import sys
 
 import gevent
+import gevent.pool
 from gevent.event import AsyncResult
 from gevent.lock import RLock
+from gevent.server import StreamServer
+from oslo_config import cfg
 
-from nova0.config import CONF
+from nova0.config import CONF, declare
 from nova0.controller.api.application import add_shared
-from nova0.controller.identity.tokens import GENERATION_BYTES
+from nova0.controller.identity.tokens import GENERATION_BYTES, Tokens
 from nova0.controller.services import Services
 from nova0.processes import watchdog  # noqa: F401  (declares what is read here)
-from nova0.processes.api_workers.channel import Channel
-from nova0.processes.api_workers.shared import ForWorker, Settings
+from nova0.processes.api_workers.channel import Channel, is_own_user
+from nova0.processes.api_workers.shared import SOCKET, ForWorker, Settings
 
 log = logging.getLogger(__name__)
 
@@ -33,17 +38,32 @@ AGAIN_S = 0.5  # after one that could not start
 STOP_S = 5.0
 PINGS = 6  # within watchdog_s
 
+declare(
+    [
+        cfg.BoolOpt(
+            "external_workers",
+            default=False,
+            help="Let the processes of another web server on this machine answer the API, too (gunicorn; docs/api.md).",
+        )
+    ],
+    group="api",
+)
+
 
 class Pool:
-    """`listener` is the pool's from here on."""
+    """`listeners` are the pool's from here on, if it has workers of its own."""
 
-    def __init__(self, services: Services, listener: socket.socket, settings: Settings) -> None:
+    def __init__(self, services: Services, listeners: list[socket.socket], settings: Settings) -> None:
         add_shared(services)
-        self._services, self._listener, self._settings = services, listener, settings
+        self._services, self._listeners, self._settings = services, listeners if settings.count else [], settings
         self._generation = os.memfd_create("nova0-identity")
         os.ftruncate(self._generation, GENERATION_BYTES)
+        generation = mmap.mmap(self._generation, GENERATION_BYTES)
+        services.extras["tokens"] = self._tokens = Tokens(services.store, services.state_dir, generation)
         self._forking = RLock()
-        self._fork_server, self._orders = _fork_server()
+        if settings.count:
+            self._fork_server, self._orders = _fork_server()
+        self._external: StreamServer | None = None
         self._channels: set[Channel] = set()
         self._keepers: list[gevent.Greenlet] = []
         self._stopping = False
@@ -54,17 +74,44 @@ class Pool:
         self._keepers = [gevent.spawn(self._keep, number, one) for number, one in enumerate(ready, 1)]
         for one in ready:
             one.get()
+        if CONF.api.external_workers:
+            path = self._settings.state_dir / SOCKET
+            path.unlink(missing_ok=True)
+            listener = socket.socket(socket.AF_UNIX)
+            listener.bind(str(path))
+            path.chmod(0o600)
+            listener.listen()
+            self._external = StreamServer(listener, self._serve_external, spawn=gevent.pool.Pool())
+            self._external.start()
 
     def stop(self) -> None:
         """Requests under way get a moment to end."""
         self._stopping = True
-        self._listener.close()
+        for listener in self._listeners:
+            listener.close()
+        if self._external:
+            self._external.stop(timeout=0)
+            (self._settings.state_dir / SOCKET).unlink(missing_ok=True)
         for channel in self._channels:
             channel.cast("stop")
         gevent.joinall(self._keepers, timeout=STOP_S)
         gevent.killall(self._keepers)
-        self._end_fork_server()
+        if self._settings.count:
+            self._end_fork_server()
         os.close(self._generation)
+
+    def _serve_external(self, connection: socket.socket, _: object) -> None:
+        """Only processes of our own user: what they send is unpickled."""
+        if not is_own_user(connection):
+            return
+        held, channel = ForWorker(self._services), Channel(connection)
+        try:
+            socket.send_fds(connection, [b"+"], [self._generation])
+            channel.cast("start", self._settings)
+            channel.serve(held)
+        finally:
+            self._tokens.forget()  # which it may have owed
+            held.release()
 
     def _keep(self, number: int, ready: AsyncResult) -> None:
         while not self._stopping:
@@ -96,7 +143,7 @@ class Pool:
                     os.kill(pid, signal.SIGKILL)
             serving.kill()
             self._channels.discard(channel)
-            os.pwrite(self._generation, os.urandom(GENERATION_BYTES), 0)  # as Tokens.forget, which it may have owed
+            self._tokens.forget()  # which it may have owed
             held.release()
 
     def _fork(self) -> socket.socket:
@@ -106,7 +153,11 @@ class Pool:
                 self._fork_server, self._orders = _fork_server()
             ours, theirs = socket.socketpair()
             with theirs:
-                socket.send_fds(self._orders, [b"+"], [theirs.fileno(), self._listener.fileno(), self._generation])
+                socket.send_fds(
+                    self._orders,
+                    [b"+"],
+                    [theirs.fileno(), self._generation, *(one.fileno() for one in self._listeners)],
+                )
             return ours
 
     def _end_fork_server(self) -> None:

@@ -25,9 +25,11 @@ from nova0.controller.quota.images import Uploads
 from nova0.controller.services import HostStatus, Services
 from nova0.mesh.errors import MeshError
 from nova0.native import Mailbox, OnLoop
+from nova0.processes import api_ports
 from nova0.processes.api_workers.channel import Channel
 from nova0.relay import End
 
+SOCKET = "run/api-workers.sock"  # below state_path: where external workers call
 HOSTS_S = 0.1  # so long a worker believes what it knows of hosts' liveness
 _handles = itertools.count()
 
@@ -41,7 +43,7 @@ class Settings:
     store: Location
     state_dir: Path
     public_url: str
-    tls: tuple[str, str] | None  # certificate chain and key
+    places: list[api_ports.Place]
 
 
 class ForWorker:
@@ -126,6 +128,7 @@ def services_of_worker(channel: Channel, store: Store, settings: Settings) -> Se
         hosts=_Hosts(partial(on_loop, channel.call, "service", "hosts")),
         state_dir=settings.state_dir,
         public_url=settings.public_url,
+        own_urls=api_ports.own_urls(settings.places, settings.public_url),
         extras={
             "attempts": _Attempts(channel, "attempts"),
             "long_poll": _LongPoll(channel, "long_poll"),

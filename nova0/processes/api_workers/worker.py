@@ -19,10 +19,10 @@ from gevent.os import fork_gevent
 from nova0 import config, log
 from nova0.config import CONF
 from nova0.controller.api import application
-from nova0.controller.api.http import server
 from nova0.controller.db.backends import open_store
+from nova0.controller.db.store import Store
 from nova0.controller.identity.tokens import GENERATION_BYTES, Tokens
-from nova0.processes import node_options  # noqa: F401  (declares what is read here)
+from nova0.processes import api_ports, report
 from nova0.processes.api_workers.channel import Channel
 from nova0.processes.api_workers.shared import Settings, services_of_worker
 
@@ -30,8 +30,8 @@ _signal = monkey.get_original("signal", "signal")
 
 
 def main(files: list[str]) -> None:
-    """Fork a worker for each order on standard input: the descriptors of its channel, the port, and the generation of
-    tokens. No thread runs here, and no loop."""
+    """Fork a worker for each order on standard input: the descriptors of its channel, the generation of tokens, and the
+    ports. No thread runs here, and no loop."""
     application.load()
     config.load(files)
     faulthandler.enable()
@@ -41,7 +41,7 @@ def main(files: list[str]) -> None:
     _signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps them
     orders = monkey.get_original("socket", "socket")(fileno=0)
     orders.setblocking(True)
-    while descriptors := socket.recv_fds(orders, 1, 3)[1]:
+    while descriptors := socket.recv_fds(orders, 1, 3 + len(api_ports.CUSTOMARY))[1]:
         if not fork_gevent():
             try:
                 _signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -58,9 +58,9 @@ def main(files: list[str]) -> None:
 class Worker:
     """`pid`, `start` and `stop` are called by the controller."""
 
-    def __init__(self, channel: int, listener: int, generation: int) -> None:
+    def __init__(self, channel: int, generation: int, *listeners: int) -> None:
         self._channel = Channel(socket.socket(fileno=channel))
-        self._listener = socket.socket(fileno=listener)
+        self._listeners = [socket.socket(fileno=listener) for listener in listeners]
         self._generation = mmap.mmap(generation, GENERATION_BYTES)
         self._stopping = Event()
 
@@ -78,20 +78,26 @@ class Worker:
         Path("/proc/self/comm").write_text(f"nova0-api-{settings.number}")
         file = CONF.log_file and str(Path(CONF.log_file).with_name(f"api-{settings.number}.log"))
         log.setup(CONF.log_level, file, most_bytes=CONF.max_logfile_size_mb << 20, kept=CONF.max_logfile_count)
-        if isinstance(settings.store, Path) and not settings.store.stat().st_size:  # a worker makes no store
-            raise RuntimeError(f"{settings.store} is empty")
-        self._store = open_store(settings.store)
-        services = services_of_worker(self._channel, self._store, settings)
-        services.extras["tokens"] = Tokens(self._store, settings.state_dir, self._generation)
-        self._listener.setblocking(False)
-        self._server = server.serve_at(
-            application.make_app(services),
-            self._listener,
-            server.tls_context(*settings.tls) if settings.tls else None,
-            CONF.api.connections_per_address,
-            processes=settings.count,
-        )
+        report.on_signal(f"api-{settings.number}")
+        self._store, app = opened(self._channel, self._generation, settings)
+        for listener in self._listeners:
+            listener.setblocking(False)
+        self._server = api_ports.serve(app, settings.places, self._listeners, settings.count)
         gc.freeze()
 
     def stop(self) -> None:
         self._stopping.set()
+
+
+def opened(channel: Channel, generation: mmap.mmap, settings: Settings) -> tuple[Store, application.WsgiApp]:
+    """A worker's store, for it to close, and its APIs."""
+    if isinstance(settings.store, Path) and not settings.store.stat().st_size:  # a worker makes no store
+        raise RuntimeError(f"{settings.store} is empty")
+    store = open_store(settings.store)
+    try:
+        services = services_of_worker(channel, store, settings)
+        services.extras["tokens"] = Tokens(store, settings.state_dir, generation)
+        return store, application.make_app(services)
+    except BaseException:
+        store.close()
+        raise

@@ -177,11 +177,10 @@ def _texts(row: ImageRow) -> dict[str, str]:
 
 
 def _brief(request: Request, row: ImageRow) -> dict[str, Any]:
-    root = request.services.public_url.rstrip("/")
     alternate = {
         "rel": "alternate",
         "type": "application/vnd.openstack.image",
-        "href": f"{root}/image/v2/images/{row.id}",
+        "href": request.services.url(f"/image/v2/images/{row.id}"),
     }
     return {"id": row.id, "name": row.name, "links": [*pair(request, "images", row.id), alternate]}
 

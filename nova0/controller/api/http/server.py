@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import unquote_to_bytes
 
 import gevent
@@ -301,17 +301,25 @@ def _unquoted(path: str) -> str:
     return unquote_to_bytes(path.encode("latin-1")).decode("latin-1")
 
 
-class Handle:
-    """A server that runs: `.host`, `.port`, `.stop()`."""
+class Port(NamedTuple):
+    """A port that listens, what answers there, and its TLS."""
 
-    def __init__(self, server: WSGIServer) -> None:
-        self._server = server
-        self.host: str = server.server_host
-        self.port: int = server.server_port
+    listener: socket.socket
+    app: Callable[..., Any]
+    tls: ssl.SSLContext | None
+
+
+class Handle:
+    """Servers that run: `.stop()`; `.host` and `.port` of the first."""
+
+    def __init__(self, servers: list[WSGIServer]) -> None:
+        self._servers = servers
+        self.host: str = servers[0].server_host
+        self.port: int = servers[0].server_port
 
     def stop(self, within_s: float = 2.0) -> None:
         """Stop listening, give running requests `within_s`, then end them."""
-        self._server.stop(timeout=within_s)
+        gevent.joinall([gevent.spawn(server.stop, timeout=within_s) for server in self._servers], raise_error=True)
 
 
 def serve(
@@ -323,23 +331,24 @@ def serve(
 ) -> Handle:
     """Listen on host:port (0: any free one) and serve `app` in the background; `per_address` connections from one
     address at most. PortTaken when that can't be."""
-    return serve_at(app, listen(host, port), tls, per_address)
+    return serve_at([Port(listen(host, port), app, tls)], per_address)
 
 
-def serve_at(
-    app: Callable[..., Any], listener: socket.socket, tls: ssl.SSLContext | None, per_address: int, processes: int = 1
-) -> Handle:
-    """As `serve`, at a port that so many processes serve: each takes its share of one address's connections."""
+def serve_at(ports: list[Port], per_address: int, processes: int = 1) -> Handle:
+    """As `serve`, at ports whose connections count together. So many processes serve them: each takes its share of one
+    address's connections."""
     if not is_patched():
         raise RuntimeError("the API server needs gevent's patches: run monkey.patch_all() at the process's entry")
-    more: dict[str, Any] = {"ssl_context": tls} if tls else {}
-    server = _Server(listener, app, spawn=Pool(), log=None, error_log=None, **more)
-    server.connections = Connections(_most(), max(1, per_address // processes))
-    if processes > 1:
-        server.max_accept = 1  # the next is for whoever has time
-    server.access_log = AccessLog()
-    server.start()
-    return Handle(server)
+    connections, access_log, servers = Connections(_most(), max(1, per_address // processes)), AccessLog(), []
+    for listener, app, tls in ports:
+        more: dict[str, Any] = {"ssl_context": tls} if tls else {}
+        server = _Server(listener, app, spawn=Pool(), log=None, error_log=None, **more)
+        server.connections, server.access_log = connections, access_log
+        if processes > 1:
+            server.max_accept = 1  # the next is for whoever has time
+        server.start()
+        servers.append(server)
+    return Handle(servers)
 
 
 def _most() -> int:
@@ -358,8 +367,8 @@ def tls_context(certificate_file: str, key_file: str) -> ssl.SSLContext:
     return context
 
 
-def listen(host: str, port: int) -> socket.socket:
-    """Raises PortTaken."""
+def listen(host: str, port: int, option: str = "osapi_listen_port") -> socket.socket:
+    """Raises PortTaken, naming the option."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -372,10 +381,10 @@ def listen(host: str, port: int) -> socket.socket:
         listener.close()
         if error.errno == errno.EADDRINUSE:
             raise PortTaken(
-                f"port {port} on {host} is taken{_holder(port)}: stop that, or choose another: [api] osapi_listen_port"
+                f"port {port} on {host} is taken{_holder(port)}: stop that, or choose another: [api] {option}"
             ) from None
         raise PortTaken(
-            f"can't listen on {host} port {port}: {error.strerror}: choose another: [api] osapi_listen_port"
+            f"can't listen on {host} port {port}: {error.strerror}: choose another: [api] {option}"
         ) from None
     listener.setblocking(False)
     return listener

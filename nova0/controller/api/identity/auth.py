@@ -122,8 +122,7 @@ def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> 
 
 
 def _catalog(request: Request, identity: Identity) -> list[dict[str, Any]]:
-    url, region = request.services.public_url, request.services.region
-    return request.store.read(lambda: service_catalog.catalog(url, region, identity.user_id, identity.project_id))
+    return request.store.read(lambda: service_catalog.catalog(request.services, identity.user_id, identity.project_id))
 
 
 _NAMED: dict[str, Any] = {"id": None, "name": None}

@@ -49,11 +49,10 @@ def version(request: Request) -> dict[str, Any]:
 
 def every(request: Request, kind: str) -> dict[str, dict[str, Any]]:
     """Inside a store closure: all of a kind as they are shown, by id."""
-    url, region = request.services.public_url, request.services.region
     if kind == "endpoint":
-        found = service_catalog.endpoints(url, region)
+        found = service_catalog.endpoints(request.services)
     else:
-        found = service_catalog.services() if kind == "service" else service_catalog.regions(region)
+        found = service_catalog.services() if kind == "service" else service_catalog.regions(request.services.region)
     return {one["id"]: one | {"links": {"self": f"{request.prefix}/{kind}s/{quote(one['id'])}"}} for one in found}
 
 
@@ -76,7 +75,7 @@ def _added(request: Request, kind: str, id: str) -> Any:
     """Inside a store closure: its row. ApiError 403, 404."""
     row = _TABLES[kind].one("id", id)
     if row is None and id in every(request, kind):
-        raise errors.Forbidden(f"The {kind} {id} is nova0's own: it follows from the options public_url and region.")
+        raise errors.Forbidden(f"The {kind} {id} is nova0's own: it follows from where the API listens.")
     return row or missing(kind, id)
 
 

@@ -36,6 +36,9 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
             why = f"This way ended with nova0's earlier versions: upgrade nova0 where you are. {why}"
         raise ApiError(426, f"{why}, as `nova0 ssh` does.", headers={"Upgrade": "websocket"})
 
+    if request.environ.get("nova0.foreign_server"):
+        raise errors.Unimplemented("This web server carries no connection into a guest: use the controller's own port.")
+
     def closure() -> tuple[str, str, str]:
         row = InstanceRow.get_or_none(InstanceRow.uuid == server_id, InstanceRow.deleted_at.is_null())
         if row is None or not request.context.can_see(row.project_id):

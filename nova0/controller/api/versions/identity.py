@@ -13,7 +13,7 @@ def document(request: Request) -> dict[str, Any]:
         "id": "v3.14",
         "status": "stable",
         "updated": "2020-04-07T00:00:00Z",
-        "links": [{"rel": "self", "href": f"{request.services.public_url.rstrip('/')}/identity/v3/"}],
+        "links": [{"rel": "self", "href": request.services.url("/identity/v3/")}],
         "media-types": [{"base": "application/json", "type": "application/vnd.openstack.identity-v3+json"}],
     }
 
@@ -22,5 +22,5 @@ def document(request: Request) -> dict[str, Any]:
 def choices(request: Request) -> Answer:
     return Answer(
         {"versions": {"values": [document(request)]}},
-        headers={"Location": f"{request.services.public_url.rstrip('/')}/identity/v3/"},
+        headers={"Location": request.services.url("/identity/v3/")},
     )

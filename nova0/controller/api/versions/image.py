@@ -14,7 +14,7 @@ NAMES = tuple(f"v2.{minor}" for minor in (17, 15, *range(13, -1, -1)))
 @route("GET", "/", needs="public", success=300)
 @route("GET", "/versions", needs="public", success=200)
 def every_version(request: Request) -> dict[str, Any]:
-    link = f"{request.services.public_url.rstrip('/')}/image/v2/"
+    link = request.services.url("/image/v2/")
     return {
         "versions": [
             {

@@ -10,5 +10,5 @@ from nova0.controller.api.resource import route
 
 @route("GET", "/", needs="public")
 def every_version(request: Request) -> dict[str, Any]:
-    href = f"{request.services.public_url.rstrip('/')}/network/v2.0/"
+    href = request.services.url("/network/v2.0/")
     return {"versions": [{"id": "v2.0", "status": "CURRENT", "links": [{"rel": "self", "href": href}]}]}

@@ -1,0 +1,98 @@
+"""Where the APIs listen: all on one port, and each that is named on one of its own, too."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from functools import partial
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.api.application import WsgiApp, known_apis
+from nova0.controller.api.http import server
+from nova0.controller.numbers import whole
+from nova0.processes import node_options  # noqa: F401  (declares what is read here)
+
+CUSTOMARY = {"identity": 5000, "image": 9292, "network": 9696, "placement": 8778}
+
+declare(
+    [
+        cfg.ListOpt(
+            "own_ports",
+            default=[],
+            help="APIs that also get a port of their own, which the catalog names then: identity (5000), image (9292), "
+            "network (9696), placement (8778), or NAME:PORT.",
+        ),
+        cfg.ListOpt(
+            "enabled_ssl_apis",
+            help="Those of own_ports that speak HTTPS there; the others HTTP. Default: all, where there is a "
+            "tls_cert_file. The common port always does then.",
+        ),
+    ],
+    group="api",
+)
+
+
+class Place(NamedTuple):
+    """`api`: "" for all. `tls`: certificate chain and key."""
+
+    api: str
+    port: int
+    tls: tuple[str, str] | None
+
+
+def configured() -> list[Place]:
+    """The common one first. Raises ValueError."""
+    options = CONF.api
+    tls = (options.tls_cert_file, options.tls_key_file) if options.tls_cert_file else None
+    if options.enabled_ssl_apis and not tls:
+        raise ValueError("enabled_ssl_apis needs tls_cert_file and tls_key_file")
+    named = CUSTOMARY if options.enabled_ssl_apis is None else options.enabled_ssl_apis
+    with_tls = known_apis("enabled_ssl_apis", named, ["compute", *CUSTOMARY])
+    numbers = {name: number for name, _, number in (one.partition(":") for one in options.own_ports)}
+    places = [Place("", options.osapi_listen_port, tls)]
+    for name in known_apis("own_ports", numbers, CUSTOMARY):
+        port = whole(numbers[name], most=65535) if numbers.get(name) else CUSTOMARY[name]
+        if not port:
+            raise ValueError(f"own_ports: {name}:{numbers[name]} names no port")
+        places.append(Place(name, port, tls if name in with_tls else None))
+    return places
+
+
+def own_urls(places: list[Place], public_url: str) -> dict[str, str]:
+    """By API, at the host that `public_url` names."""
+    host = urlsplit(public_url).hostname or ""
+    host = f"[{host}]" if ":" in host else host
+    return {one.api: f"{'https' if one.tls else 'http'}://{host}:{one.port}" for one in places if one.api}
+
+
+def listen(places: list[Place]) -> list[socket.socket]:
+    """At all, or at none. Raises server.PortTaken, and OSError for a certificate that can't be used."""
+    with ExitStack() as opened:
+        listeners = []
+        for one in places:
+            if one.tls:
+                server.tls_context(*one.tls)
+            option = "own_ports" if one.api else "osapi_listen_port"
+            listeners.append(opened.enter_context(server.listen(CONF.api.osapi_listen, one.port, option)))
+        opened.pop_all()
+    return listeners
+
+
+def serve(app: WsgiApp, places: list[Place], listeners: list[socket.socket], processes: int = 1) -> server.Handle:
+    ports = [
+        server.Port(
+            listener, partial(_below, app, f"/{one.api}") if one.api else app, one.tls and server.tls_context(*one.tls)
+        )
+        for one, listener in zip(places, listeners, strict=True)
+    ]
+    return server.serve_at(ports, CONF.api.connections_per_address, processes)
+
+
+def _below(app: WsgiApp, prefix: str, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+    environ["PATH_INFO"] = f"{prefix}/{environ['PATH_INFO'].removeprefix('/')}"
+    return app(environ, start_response)
