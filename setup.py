@@ -48,6 +48,7 @@ setup(
         "plot": ["matplotlib>=3.7"],
         "libvirt": ["libvirt-python>=9"],
         "postgresql": ["psycopg[binary]>=3.2,<4"],
+        "fixture": ["pytest>=8", "openstacksdk>=4"],
         "test": [
             "psycopg[binary]>=3.2,<4",
             "pytest>=8",
@@ -63,6 +64,7 @@ setup(
     },
     entry_points={
         "console_scripts": ["nova0=nova0.cli.main:main"],
+        "pytest11": ["nova0=nova0.testing.pytest_plugin"],
         "nova0.agents": [
             "conductor=nova0.agents.conductor:ConductorAgent",
             "images=nova0.agents.images:ImagesAgent",

@@ -102,11 +102,14 @@ def _refuse_renamed(files: list[str]) -> None:
         raise cfg.ConfigFileValueError("; ".join(renamed))
 
 
-def load(files: list[str] | None = None, overrides: dict[str, Any] | None = None) -> cfg.ConfigOpts:
+def load(
+    files: list[str] | None = None, overrides: dict[str, Any] | None = None, folders: list[str] | None = None
+) -> cfg.ConfigOpts:
     """Read files (default: `config_files`) and environment. `overrides` are what the command line gave,
-    keyed "option" or "group.option". Raises oslo_config.cfg.Error subclasses naming file and option."""
+    keyed "option" or "group.option". `folders`: of more files (default: oslo.config's nova0.conf.d).
+    Raises oslo_config.cfg.Error subclasses naming file and option."""
     files = config_files() if files is None else files
-    CONF(args=[], project="nova0", default_config_files=files)
+    CONF(args=[], project="nova0", default_config_files=files, default_config_dirs=folders)
     CONF._env_driver = _Environment()
     _refuse_renamed(files)
     for name, value in (overrides or {}).items():

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import gevent
@@ -96,6 +97,14 @@ class Controller:
         self.engine.stop(timeout_s)
         self.publisher.stop()
         self.networks.stop()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """For who puts other contents into the store: work under way is dropped, and hosts are read again after it."""
+        with self.engine.paused(), self.upkeep.removing:
+            self.removals.stop()
+            yield
+            self.scheduler.host_states.start_over()
 
     def _member_changed(self, member: Member, before: Status) -> None:
         if ComputeAPI.topic in member.topics:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import gevent
 from gevent.event import Event
+from gevent.lock import RLock
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -44,6 +45,7 @@ class Upkeep:
         self._clock = SlowClock()
         self._greenlets: list[gevent.Greenlet] = []
         self._deleted = Event()
+        self.removing = RLock()  # held while the bytes of deleted images go
         self._mailbox = Mailbox(self._deleted.set)
 
     def start(self) -> None:
@@ -83,9 +85,10 @@ class Upkeep:
             is_woken = self._deleted.wait(IMPORTS_S if importing else None)
             self._deleted.clear()
             try:
-                if is_woken:
-                    catalogue.remove_deleted(self._store, self._state_dir)
-                importing = imports.sweep(self._store, self._state_dir)
+                with self.removing:
+                    if is_woken:
+                        catalogue.remove_deleted(self._store, self._state_dir)
+                    importing = imports.sweep(self._store, self._state_dir)
             except Exception:
                 log.exception("the bytes of deleted images and interrupted imports stay; tried again within an hour")
 

@@ -68,7 +68,7 @@ class Service:
             self.bottle.route(path, method, self._answering(several))
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-        request_id = request_ids.new()
+        request_id = environ.get("nova0.request_id") or request_ids.new()  # a filter in front may have made it
         log.request.set({"request_id": request_id})
         own_headers = request_ids.headers(self.name, request_id)
         environ["nova0.request_id"] = request_id

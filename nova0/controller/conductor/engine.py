@@ -10,6 +10,8 @@ from __future__ import annotations
 import logging
 import time
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import cast
 
 import gevent
@@ -73,6 +75,19 @@ class Engine:
         self._pool.join(timeout=timeout_s)
         self._pool.kill()
         self._mailbox.close()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Steps under way end where they are, as in a crash, and nothing is taken up until the block ends."""
+        assert self._looking is not None
+        self._looking.kill()
+        self._pool.kill()
+        self._under_way.clear()
+        try:
+            yield
+        finally:
+            self._wakeup.set()
+            self._looking = gevent.spawn(self._look)
 
     def cancel(self, uuid: str, reason: str) -> None:
         """Have an operation turn back: the step under way is ended if it can be, and what was done is undone. Returns

@@ -97,7 +97,7 @@ class Execution:
         name = f"{row.kind}.{operation.step}"
         crash_point(f"{name}.begun")
         try:
-            outcome = operation.run_step()
+            outcome = operation.context.instead_of_step(operation) or operation.run_step()
         except HostHasEnough:
             pause = random.uniform(ENOUGH_S / 2, ENOUGH_S)  # noqa: S311  (spread, not secrecy)
             outcome = RetryAfter(seconds=pause, at_work=True)

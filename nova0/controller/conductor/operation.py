@@ -56,6 +56,7 @@ class OperationContext:
     state_dir: Path
     networks_changed: Callable[[list[str]], None]
     asked: Counter[str] = field(default_factory=Counter)  # host -> operations that wait for its answer
+    instead_of_step: Callable[[Operation], RetryAfter | None] = lambda operation: None  # faults on demand
 
 
 @dataclass(kw_only=True)

@@ -285,6 +285,11 @@ class FakeDriver(Driver):
         """What a test does to a guest: its disk finds no space, or fails."""
         self._become(uuid, PowerState.PAUSED, "paused", why)
 
+    def stop_failing(self, uuid: str) -> None:
+        """What a reset does to a guest, if it is there: its property makes nothing fail any more."""
+        if uuid in self._all:
+            self._all[uuid].fail = ""
+
     def _guest(self, uuid: str) -> FakeGuest:
         guest = self._all.get(uuid)
         if guest is None:

@@ -109,7 +109,7 @@ def test_the_bash_completion_works_in_bash(tmp_path):
         (["schedule", "explian"], "did you mean `nova0 schedule explain`?"),
         (["launch", "--flavour", "x"], "did you mean --flavor?"),
         (["top", "--sort", "nodes"], "did you mean node?"),
-        (["up", "--port", "70000"], "--port 70000: it takes 1 to 65535"),
+        (["up", "--port", "70000"], "--port 70000: it takes 0 to 65535"),
         (["log", "x", "--lines", "many"], "--lines 'many' is no whole number"),
         (["launch", "--timeout", "nan"], "--timeout nan: it takes 0 to "),
         (["ssh"], "are required: SERVER"),

@@ -1,0 +1,66 @@
+"""Reset and faults on demand, which only an ephemeral cloud has: see docs/testing.md."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any, Protocol
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.errors import Forbidden
+from nova0.controller.testing.faults import KINDS, MOST_SECONDS, Fault, Faults
+
+_ORDER = v.wrapped(
+    "fault",
+    {
+        "kind": {"enum": list(KINDS)},
+        "count": {"type": "integer", "minimum": 1, "maximum": 1_000_000},
+        "method": {"enum": ["*", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"]},
+        "path": {"type": "string", "maxLength": 255, "pattern": r"[/*][!-~]*"},
+        "seconds": {"type": "number", "minimum": 0, "maximum": MOST_SECONDS},
+    },
+    ["kind"],
+)
+
+
+class Ephemeral(Protocol):
+    """What the process of such a cloud puts into `Services.extras`, as "testing"."""
+
+    faults: Faults
+
+    def reset(self) -> None: ...
+
+
+@route("POST", "/testing/reset", needs="admin", success=204, raw=True)
+def reset(request: Request) -> None:
+    _ephemeral(request, "A reset").reset()
+
+
+@route("POST", "/testing/faults", needs="admin", success=201, body=_ORDER)
+def order_fault(request: Request) -> dict[str, Any]:
+    fault = Fault(**request.body["fault"])
+    _faults(request).order(fault)
+    return {"fault": asdict(fault)}
+
+
+@route("GET", "/testing/faults", needs="admin")
+def list_faults(request: Request) -> dict[str, Any]:
+    """`count` is what is left of each."""
+    return {"faults": [asdict(fault) for fault in _faults(request).ordered]}
+
+
+@route("DELETE", "/testing/faults", needs="admin", success=204)
+def delete_faults(request: Request) -> None:
+    _faults(request).ordered.clear()
+
+
+def _faults(request: Request) -> Faults:
+    return _ephemeral(request, "A fault on demand").faults
+
+
+def _ephemeral(request: Request, what: str) -> Ephemeral:
+    found: Ephemeral | None = request.services.extras.get("testing")
+    if found is None:
+        raise Forbidden(f"{what} is only for a cloud that was started for tests: `nova0 up --fake --ephemeral`.")
+    return found

@@ -1,0 +1,145 @@
+"""Starts an ephemeral cloud, says where it is, resets it, orders faults, and ends it."""
+
+from __future__ import annotations
+
+import json
+import os
+import selectors
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any, Self
+
+MEMORY = "/dev/shm"  # noqa: S108 - the folder in it is made by mkdtemp
+MEMORY_LEAST_BYTES = 256 << 20  # a container's has 64 MiB, which is what the store keeps free of images
+READY_WITHIN_S = 60.0
+ENDS_WITHIN_S = 10.0
+
+
+class CloudError(Exception):
+    """The cloud did not start, is gone, or refused what was asked."""
+
+
+class EphemeralCloud:
+    """A cloud with pretended servers on a free port of loopback, from `start` to `stop` or within `with`.
+
+    It ends, and its files go, also when this process is killed, unless it is `detached`: then on SIGTERM alone.
+    """
+
+    def __init__(self, port: int = 0, *, detached: bool = False) -> None:
+        self._port, self._detached = port, detached
+        self._token = ""
+        self.process: subprocess.Popen[bytes] | None = None
+        self.facts: dict[str, Any] = {}  # what `nova0 up --ephemeral --json` prints
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *error: object) -> None:
+        self.stop()
+
+    @property
+    def url(self) -> str:
+        return str(self.facts["url"])
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables by which a client that is another program finds it, as the user demo."""
+        return dict(self.facts["environment"])
+
+    def settings(self, name: str = "nova0") -> dict[str, Any]:
+        """That entry of its clouds.yaml: nova0 (the user demo) or nova0-admin."""
+        entry = self.facts["clouds"][name]
+        return {**entry, "auth": dict(entry["auth"])}
+
+    def connect(self, name: str = "nova0", **more: Any) -> Any:
+        """A connection of openstacksdk, which must be installed. Neither your clouds.yaml nor OS_* has a say."""
+        import openstack
+
+        return openstack.connect(load_yaml_config=False, load_envvars=False, **self.settings(name) | more)
+
+    def start(self) -> Self:
+        """Returns when a server can be booted. Raises CloudError."""
+        if self.process is not None:
+            raise CloudError("this cloud runs already")
+        self.folder = Path(tempfile.mkdtemp(prefix="nova0-ephemeral-", dir=_in_memory()))
+        try:
+            self.facts = self._run()
+        except BaseException:
+            self.stop()
+            raise
+        self._token = self.facts.pop("token")
+        return self
+
+    def stop(self) -> None:
+        """End it and remove its files. Asked again: nothing."""
+        process, self.process = self.process, None
+        if process is not None:
+            process.terminate()
+            try:
+                process.wait(ENDS_WITHIN_S)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()
+        if hasattr(self, "folder"):
+            shutil.rmtree(self.folder, ignore_errors=True)
+
+    def reset(self) -> None:
+        """Back to how it was after the start. Raises CloudError, as when the user admin was changed."""
+        self._post("reset", None)
+
+    def fault(self, kind: str, **more: Any) -> None:
+        """For the next matching requests; `more`: count, method, path, seconds. Raises CloudError."""
+        self._post("faults", {"fault": {"kind": kind, **more}})
+
+    def last_words(self) -> str:
+        """The last line of its log."""
+        try:
+            return (self.folder / "log").read_text(errors="replace").splitlines()[-1]
+        except (OSError, IndexError):
+            return "it left no log"
+
+    def _run(self) -> dict[str, Any]:
+        owner = 0 if self._detached else os.getpid()
+        command = [sys.executable, "-P", "-m", "nova0.cli.ephemeral", str(self.folder), str(self._port), str(owner)]
+        with open(self.folder / "log", "ab") as log:
+            self.process = subprocess.Popen(
+                command,
+                env={name: value for name, value in os.environ.items() if not name.startswith("NOVA0_")},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                start_new_session=True,  # what kills our whole group leaves it to clean up
+            )
+        assert self.process.stdout is not None
+        with self.process.stdout as lines, selectors.DefaultSelector() as selector:
+            selector.register(lines, selectors.EVENT_READ)
+            line = lines.readline() if selector.select(READY_WITHIN_S) else b""
+        facts: dict[str, Any] = json.loads(line) if line else {"error": self.last_words()}
+        if "error" in facts:
+            raise CloudError(f"the ephemeral cloud did not start: {facts['error']}")
+        return facts
+
+    def _post(self, what: str, body: Any) -> None:
+        import http.client  # it brings ssl, which a user of gevent wants to patch first
+
+        connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=READY_WITHIN_S)
+        headers = {"X-Auth-Token": self._token, "Content-Type": "application/json"}
+        try:
+            connection.request("POST", f"/nova0/v1/testing/{what}", json.dumps(body) if body else None, headers)
+            answer = connection.getresponse()
+            text = answer.read().decode(errors="replace")
+        except (OSError, http.client.HTTPException) as error:
+            raise CloudError(f"{what}: {self.url} does not answer: {error}") from error
+        finally:
+            connection.close()
+        if answer.status >= 300:
+            raise CloudError(f"{what}: {answer.status} {text}")
+
+
+def _in_memory() -> str | None:
+    """None: the usual place of temporary files."""
+    usable = os.access(MEMORY, os.W_OK | os.X_OK) and shutil.disk_usage(MEMORY).free >= MEMORY_LEAST_BYTES
+    return MEMORY if usable else None
