@@ -45,7 +45,7 @@ class EphemeralProcess:
         self._controller.context.instead_of_step = self.faults.instead_of_step
         self._gate = Gate(make_app(services), self.faults)
         services.extras["testing"] = self
-        server.serve_at(self._gate, listener, None, server.CONNECTIONS_MOST)  # all clients have one address
+        server.serve_at([server.Port(listener, self._gate, None)], server.CONNECTIONS_MOST)  # clients share an address
         process.node.settings.usual_door_port = 0  # which is a lasting cloud's
         process.node.start()
         self._controller.start()
