@@ -25,7 +25,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "config": "Options",
     "db": "Rows of the store",
     "image": "Images",
-    "manage": "Upkeep of the store",
+    "manage": "The store itself, also with the API stopped",
     "mesh": "Links and signing keys",
     "node": "This machine's key",
     "operator": "People who may act on every host",

@@ -1,0 +1,28 @@
+"""Show the number of the store's schema, and the one that this nova0 has.
+
+Example:
+    $ sudo nova0 manage db version
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    pass
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.machine import settings
+    from nova0.cli.output import show_json
+    from nova0.cli.store import access
+    from nova0.controller.db import migrations
+
+    with access.snapshot(settings.state_path(args)) as store:
+        found = {"store": store.schema_version(), "nova0": migrations.numbered()[-1][0]}
+    if args.json:
+        show_json(found)
+    else:
+        print(f"the store has schema {found['store']}, this nova0 {found['nova0']}")
+    return 0

@@ -1,0 +1,39 @@
+"""List, make or delete flavors in the store, whether or not the controller runs.
+
+Example:
+    $ sudo nova0 manage flavor create big --vcpus 4 --ram 8192 --disk 40
+"""
+
+import argparse
+
+from nova0.cli import number
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("action", choices=("list", "create", "delete"), help="what is done")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
+    parser.add_argument("--vcpus", type=number.whole(1), default=1, metavar="N", help="processors (default 1)")
+    parser.add_argument("--ram", type=number.whole(1), metavar="MIB", help="memory")
+    parser.add_argument(
+        "--disk", type=number.whole(0), default=0, metavar="GIB", help="root disk (default: its image's)"
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.store import offline
+
+    every = "/v2.1/flavors/detail?is_public=None"
+    with offline.api(args) as api:
+        if args.action == "create":
+            made = {"name": offline.needed(args.name, "NAME"), "ram": offline.needed(args.ram, "--ram")}
+            rows = [
+                api.ask("POST", "/v2.1/flavors", {"flavor": made | {"vcpus": args.vcpus, "disk": args.disk}})["flavor"]
+            ]
+        elif args.action == "delete":
+            rows = [api.named(every, args.name, "flavor")]
+            api.ask("DELETE", f"/v2.1/flavors/{rows[0]['id']}")
+        else:
+            rows = api.listed(every)
+    return offline.show(args, rows, "id", "name", "vcpus", "ram", "disk")

@@ -1,0 +1,46 @@
+"""List, make or delete networks in the store, whether or not the controller runs.
+
+One on which servers have ports stays.
+
+Example:
+    $ sudo nova0 manage network create lab --project class --cidr 10.20.0.0/24
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("action", choices=("list", "create", "delete"), help="what is done")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
+    parser.add_argument("--project", metavar="PROJECT", help="for create: whose it is")
+    parser.add_argument("--cidr", metavar="RANGE", help="for create: the addresses of its subnet")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.asking import confirm
+    from nova0.cli.failure import Failure
+    from nova0.cli.store import offline
+
+    every = "/network/v2.0/networks"
+    with offline.api(args) as api:
+        if args.action == "create":
+            project = api.named("/identity/v3/projects", offline.needed(args.project, "--project"), "project")
+            own = {"name": offline.needed(args.name, "NAME"), "project_id": project["id"]}
+            subnet = own | {"cidr": offline.needed(args.cidr, "--cidr"), "ip_version": 4}
+            made = api.ask("POST", every, {"network": own})["network"]["id"]
+            try:
+                api.ask("POST", "/network/v2.0/subnets", {"subnet": subnet | {"network_id": made}})
+            except Failure:
+                api.ask("DELETE", f"{every}/{made}")
+                raise
+            rows = [api.named(every, made, "network")]
+        elif args.action == "delete":
+            rows = [api.named(every, args.name, "network")]
+            confirm(f"Delete the network {rows[0]['name']} with its subnet?", args.yes)
+            api.ask("DELETE", f"{every}/{rows[0]['id']}")
+        else:
+            rows = api.listed(every)
+    return offline.show(args, rows, "id", "name", "project_id", "shared")

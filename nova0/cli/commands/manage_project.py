@@ -1,0 +1,34 @@
+"""List, make or delete projects in the store, whether or not the controller runs.
+
+One that still has servers, images or networks stays.
+
+Example:
+    $ sudo nova0 manage project create class
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("action", choices=("list", "create", "delete"), help="what is done")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.asking import confirm
+    from nova0.cli.store import offline
+
+    every = "/identity/v3/projects"
+    with offline.api(args) as api:
+        if args.action == "create":
+            rows = [api.ask("POST", every, {"project": {"name": offline.needed(args.name, "NAME")}})["project"]]
+        elif args.action == "delete":
+            rows = [api.named(every, args.name, "project")]
+            confirm(f"Delete the project {rows[0]['name']} with its roles, quotas and credentials?", args.yes)
+            api.ask("DELETE", f"{every}/{rows[0]['id']}")
+        else:
+            rows = api.listed(every)
+    return offline.show(args, rows, "id", "name", "domain_id", "enabled")

@@ -1,0 +1,49 @@
+"""`nova0 manage` with the API stopped: what it wrote is there when the cloud is up again."""
+
+from __future__ import annotations
+
+import pytest
+import requests
+
+from tests import stores
+from tests.api.served import login
+from tests.unit.cli.test_up import box as box  # a fixture
+
+
+@pytest.mark.slow
+@pytest.mark.covers("S015")
+def test_the_store_is_managed_with_the_api_stopped(box):
+    one = box("lab1")
+    one.up()
+    assert "`nova0 down` stops it" in one.run("manage", "service", "disable", "lab1", code=1).stderr
+    one.run("down")
+    assert len(set(one.json("manage", "db", "sync").values())) == 1
+    one.run("manage", "project", "create", "class")
+    [alice] = one.json("manage", "user", "create", "alice", "--project", "class")
+    one.run("manage", "flavor", "create", "big", "--ram", "4096")
+    assert "instances" in one.run("manage", "quota", "class", "instances=many", code=1).stderr
+    one.run("manage", "quota", "class", "instances=3")
+    network = ("manage", "network", "create", "lab", "--project", "class", "--cidr")
+    assert "cidr" in one.run(*network, "no range", code=1).stderr
+    one.run(*network, "10.20.0.0/24")
+    assert "still has 1 networks" in one.run("manage", "project", "delete", "class", "--yes", code=1).stderr
+    assert one.json("manage", "service", "disable", "lab1")[0]["status"] == "disabled"
+    for damage in ("UPDATE host SET vcpus_used = 7", "UPDATE \"user\" SET enabled = FALSE WHERE name = 'admin'"):
+        stores.sql(one.state / "store.sqlite", damage)
+    for action, code in (("audit", 3), ("heal", 0)):
+        assert "vcpus_used" in one.run("manage", "placement", action, code=code).stdout
+    assert one.json("manage", "user", "reset", "admin")[0]["password"] is None
+
+    one.up()
+    url = f"http://127.0.0.1:{one.port}"
+    answer = requests.post(
+        f"{url}/identity/v3/auth/tokens", json=login("alice", "class", alice["password"]), timeout=60
+    )
+
+    def get(path):
+        return requests.get(url + path, headers={"X-Auth-Token": answer.headers["X-Subject-Token"]}, timeout=60).json()
+
+    assert get("/v2.1/limits")["limits"]["absolute"]["maxTotalInstances"] == 3
+    assert "big" in str(get("/v2.1/flavors")) and get("/network/v2.0/subnets")["subnets"][0]["cidr"] == "10.20.0.0/24"
+    assert "ComputeFilter left 0" in one.run("launch", "tiny", code=1).stderr
+    one.run("undrain", "lab1", OS_CLOUD="nova0-admin")
