@@ -117,6 +117,7 @@ def make_app(services: Services) -> WsgiApp:
         service("compute", "", routes_in(compute_versions)),
     ]  # fmt: skip
     enabled = known_apis("enabled_apis", CONF.api.enabled_apis, APIS)
+    services.extras["apis"] = [one for _, one in mounted]
     for _, one in mounted:
         one.is_enabled = one.name in enabled
 

@@ -60,11 +60,11 @@ class Service:
         self.versioned, self.legacy, self.project_in_path = versioned, legacy, project_in_path
         self.shape, self.is_enabled = SHAPES[name], True
         self.bottle = _Bottle(self._routing_error)
-        variants: dict[tuple[str, str], list[Route]] = {}
+        self.variants: dict[tuple[str, str], list[Route]] = {}  # by method and path
         for one in routes:
-            variants.setdefault((one.method, one.path), []).append(one)
-        self._collections = {path.split("/")[1] for _, path in variants} | unimplemented.collections(name)
-        for (method, path), several in variants.items():
+            self.variants.setdefault((one.method, one.path), []).append(one)
+        self._collections = {path.split("/")[1] for _, path in self.variants} | unimplemented.collections(name)
+        for (method, path), several in self.variants.items():
             self.bottle.route(path, method, self._answering(several))
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
