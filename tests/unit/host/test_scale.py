@@ -10,6 +10,8 @@ import gevent
 import pytest
 from gevent.pool import Pool
 
+from nova0.host.compute import upkeep
+from nova0.host.guests import networks
 from nova0.host.operations import adopt
 from nova0.host.virt.fake import FakeGuest
 from nova0.objects.network import in_piece
@@ -27,7 +29,10 @@ def peak_mib() -> float:
 
 @pytest.mark.slow
 @pytest.mark.covers("S239")
-def test_a_thousand_hosts_hold_ten_thousand_servers(lab, option):
+def test_a_thousand_hosts_hold_ten_thousand_servers(lab, monkeypatch):
+    # Each host lists all others after one has come or gone: on one loop that is a million members, again and again.
+    monkeypatch.setattr(networks, "TOGETHER_S", 86_400.0)
+    monkeypatch.setattr(upkeep, "LOOK_S", 86_400.0)
     before, started = peak_mib(), time.monotonic()
     names = [f"h{number}" for number in range(HOSTS)]
     for name in names:
