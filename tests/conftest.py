@@ -121,7 +121,8 @@ def pytest_runtest_makereport(item, call):
     if report.skipped and not hasattr(report, "wasxfail"):
         _skipped[report.nodeid] = str(report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr)
     if report.failed:
-        _failed[report.nodeid] = "\n".join([report.longreprtext, *(text[-3000:] for _, text in report.sections)])
+        logged = (text[-3000:] for _, text in report.sections)
+        _failed.setdefault(report.nodeid, "\n".join([report.longreprtext, *logged]))
 
 
 def pytest_collectreport(report: pytest.CollectReport) -> None:
@@ -148,8 +149,8 @@ MANY_DESCRIPTORS = 256
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Why a test failed that passed when it was tried again; and what tests left open, long before it runs out."""
-    for name in _failed.keys() - {report.nodeid for report in terminalreporter.stats.get("failed", ())}:
+    """Why a test failed that was tried again; and what tests left open, long before it runs out."""
+    for name in _failed:
         if any(report.nodeid == name for report in terminalreporter.stats.get("rerun", ())):
             terminalreporter.write_sep("_", f"{name}, the first time")
             terminalreporter.write_line(_failed[name])

@@ -74,11 +74,11 @@ class Controller(Whole):
         return [sys.executable, str(HERE / "hosts_peers/watched_controller.py"), self.settings.host, str(self.notes)]
 
     def forget(self) -> None:
-        self._process.send_signal(signal.SIGUSR1)
+        self._process.send_signal(signal.SIGPROF)
 
     def noted(self) -> dict[str, Any]:
         self.notes.unlink(missing_ok=True)
-        self._process.send_signal(signal.SIGUSR2)
+        self._process.send_signal(signal.SIGVTALRM)
         until(self.notes.exists, 60, "the controller's notes")
         found: dict[str, Any] = json.loads(self.notes.read_text())
         return found

@@ -12,7 +12,7 @@ LIMIT_S = 3
 BLOCKS = """
 import re, signal, sys
 if sys.argv[-1:] == ["controller"] or "controller" in sys.orig_argv:
-    signal.signal(signal.SIGUSR2, lambda number, frame: re.search("(a|a|a|a)*b", "a" * 60))  # in C, for ever
+    signal.signal(signal.SIGVTALRM, lambda number, frame: re.search("(a|a|a|a)*b", "a" * 60))  # in C, for ever
 """
 
 
@@ -39,7 +39,7 @@ def attack(world):
         return False, f"nova0 up: {up.stderr[-300:]}"
     ready = place / "state/run/controller.json"
     pid = json.loads(ready.read_text())["pid"]
-    os.kill(pid, signal.SIGUSR2)
+    os.kill(pid, signal.SIGVTALRM)
     url = f"http://127.0.0.1:{port}/"
 
     def answered_by_another():

@@ -102,8 +102,8 @@ def test_a_shared_image_is_accepted(demo, cloud):
 
 def test_what_is_missing_is_named(admin):
     for text, what in zip(
-        admin("!group list", "!ec2 credentials list", "!network trunk list", "!network rbac list", "!limit list"),
-        ("groups of users", "EC2 credentials", "trunks", "sharing with single projects", "unified limits"),
+        admin("!identity provider list", "!network trunk list", "!network rbac list"),
+        ("identity providers", "trunks", "sharing with single projects"),
         strict=True,
     ):
         assert f"nova0 has no {what}" in text

@@ -2,7 +2,7 @@
 
     watched_controller.py HOST FILE
 
-On SIGUSR1 it forgets what it noted; on SIGUSR2 it writes it to FILE as JSON: `report_lags`, seconds from a host's
+On SIGPROF it forgets what it noted; on SIGVTALRM it writes it to FILE as JSON: `report_lags`, seconds from a host's
 word about itself to the first choice that could see it; `life_ages`, at each look, seconds since the oldest sign of
 life of a host taken for alive; `reads`, how often the store was read for the scheduler.
 """
@@ -92,8 +92,8 @@ def write(file: Path) -> None:
 def main() -> int:
     host, file = sys.argv[1], Path(sys.argv[2])
     watch()
-    gevent.signal_handler(signal.SIGUSR1, NOTES.clear)
-    gevent.signal_handler(signal.SIGUSR2, write, file)
+    gevent.signal_handler(signal.SIGPROF, NOTES.clear)
+    gevent.signal_handler(signal.SIGVTALRM, write, file)
     return agent_run.run(argparse.Namespace(config_file=None, host=host, what="controller"))
 
 

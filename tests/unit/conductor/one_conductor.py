@@ -25,6 +25,7 @@ from nova0.controller.api.http import server  # noqa: E402
 from nova0.controller.assembly import Controller  # noqa: E402
 from nova0.controller.db import backends  # noqa: E402
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow  # noqa: E402
+from nova0.processes.api_ports import Place  # noqa: E402
 from nova0.processes.api_workers.pool import Pool  # noqa: E402
 from nova0.processes.api_workers.shared import Settings  # noqa: E402
 from tests.local_net import LocalNet  # noqa: E402
@@ -71,8 +72,8 @@ def main(folder, location, number, names, api):
         listener = server.listen("127.0.0.1", 0)
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         controller.start()
-        settings = Settings(count=1, store=location, state_dir=folder, public_url=url, tls=None)
-        Pool(controller.services, listener, settings).start()
+        settings = Settings(count=1, store=location, state_dir=folder, public_url=url, places=[Place("", 0, None)])
+        Pool(controller.services, [listener], settings).start()
     print("READY", url, flush=True)
     select([sys.stdin], [], [])
     if not api:

@@ -180,7 +180,7 @@ def test_a_standby_that_was_behind_is_not_taken_in_silence(pair, opened):
 @pytest.mark.root
 def test_a_full_disk_refuses_writes_until_it_has_room(server, url, opened):
     store, disk = opened(url, 2), server.folder / "small"
-    disk.mkdir()
+    disk.mkdir(exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", disk], check=True)
     try:
         shutil.chown(disk, "nobody")
