@@ -118,6 +118,22 @@ def test_wrong_secrets_lock_a_user_out_for_a_time_or_until_it_is_enabled(cloud, 
     assert [ask_token(cloud, by_password(spared, one)).status_code for one in ("x", "y", PASSWORD)] == [401, 401, 201]
 
 
+def test_a_change_of_password_buys_no_more_guesses_at_the_passcode(cloud, rules):
+    rules(lockout_failure_attempts=2, lockout_duration=60)
+    user = with_seed(cloud, **BOTH)
+    assert ask_token(cloud, by_passcode(user, "0")).status_code == 401
+    assert change(cloud, user, PASSWORD, "another").status_code == 204
+    assert ask_token(cloud, by_passcode(user, "0")).status_code == 401
+    assert change(cloud, user, "another", "a third").status_code == 401, "two wrong passcodes have locked it out"
+
+
+def test_a_guess_at_a_passcode_costs_a_hash_as_one_at_a_password_does(cloud, monkeypatch):
+    user, verify, hashed = with_seed(cloud), passwords.verify, []
+    monkeypatch.setattr(passwords, "verify", lambda *given: hashed.append(given) or verify(*given))
+    assert ask_token(cloud, by_passcode(user, "0")).status_code == 401
+    assert len(hashed) == 1
+
+
 def test_a_new_password_follows_the_rules(cloud, rules):
     user = member(cloud).user_id
     rules(
