@@ -46,8 +46,7 @@ def store(args: argparse.Namespace, *, stopped: bool = False, migrate: bool = Fa
 
 
 class _Alone:
-    """In place of tokens, hosts and guests: who can open the store is an administrator, and no host is heard. Hosts
-    notice changed networks when they next compare."""
+    """In place of tokens, hosts and guests: who can open the store is an administrator, and no host is heard."""
 
     def validate(self, text: str) -> Identity:
         claims = Claims(
@@ -62,7 +61,7 @@ class _Alone:
         """A running controller looks tokens up again within seconds."""
 
     def networks_changed(self, network_ids: list[str]) -> None:
-        """See above."""
+        """No host is told: each notices when it next compares."""
 
     def status_of(self, host: str) -> HostStatus:
         return unknown_status(host)
@@ -106,7 +105,8 @@ class Api:
 
     def named(self, target: str, name: str | None, kind: str, key: str = "name") -> dict[str, Any]:
         """The one of that list with this id or name."""
-        found = [one for one in self.listed(target) if needed(name, "NAME") in (one["id"], one[key])]
+        needed(name, "NAME")
+        found = [one for one in self.listed(target) if name in (one["id"], one[key])]
         if len(found) != 1:
             how = "several have that name: give its id" if found else "there is none"
             raise Failure(f"{kind} {name}: {how}; see `nova0 manage {kind} list`")

@@ -23,6 +23,7 @@ def test_the_store_is_managed_with_the_api_stopped(box):
     one.run("manage", "flavor", "create", "big", "--ram", "4096")
     assert "instances" in one.run("manage", "quota", "class", "instances=many", code=1).stderr
     one.run("manage", "quota", "class", "instances=3")
+    assert "NAME is missing" in one.run("manage", "network", "delete", code=2).stderr
     network = ("manage", "network", "create", "lab", "--project", "class", "--cidr")
     assert "cidr" in one.run(*network, "no range", code=1).stderr
     one.run(*network, "10.20.0.0/24")
@@ -33,6 +34,14 @@ def test_the_store_is_managed_with_the_api_stopped(box):
     for action, code in (("audit", 3), ("heal", 0)):
         assert "vcpus_used" in one.run("manage", "placement", action, code=code).stdout
     assert one.json("manage", "user", "reset", "admin")[0]["password"] is None
+    locked = "UPDATE \"user\" SET failed_log_ins = 9, options = ? WHERE name = 'alice'"
+    stores.sql(one.state / "store.sqlite", locked, '{"multi_factor_auth_rules": [["password", "totp"]]}')
+    [alice] = one.json("manage", "user", "reset", "alice")  # logs in below, by that password alone
+    assert not stores.sql(one.state / "store.sqlite", 'SELECT name FROM "user" WHERE failed_log_ins > 0')
+    one.run("manage", "user", "create", "bob")
+    assert "--yes" in one.run("manage", "user", "delete", "bob", code=2).stderr
+    one.run("manage", "user", "delete", "bob", "--yes")
+    assert "bob" not in [user["name"] for user in one.json("manage", "user", "list")]
 
     one.up()
     url = f"http://127.0.0.1:{one.port}"
