@@ -1,6 +1,6 @@
 """List, make or delete networks in the store, whether or not the controller runs.
 
-One on which servers have ports stays.
+A network on which servers have ports is not deleted.
 
 Example:
     $ sudo nova0 manage network create lab --project class --cidr 10.20.0.0/24

@@ -1,6 +1,6 @@
 """List, make or delete projects in the store, whether or not the controller runs.
 
-One that still has servers, images or networks stays.
+A project that still has servers, images or networks is not deleted.
 
 Example:
     $ sudo nova0 manage project create class
