@@ -9,6 +9,7 @@ epoch) run inside a transaction of the store.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -36,9 +37,12 @@ _SHOWN = ("name", "vcpus", "memory_mb", "root_gb", "ephemeral_gb")  # of a flavo
 
 @dataclass
 class Purge:
-    """One run through the store: what it removed so far, and how far it is in the history of living servers."""
+    """One run through the store: what it removed so far, and how far it is in the history of living servers.
+
+    `keep` is given a table's name and whole rows, in the transaction that removes them; what it raises undoes that."""
 
     cutoff: float
+    keep: Callable[[str, list[dict[str, Any]]], None] | None = None
     removed: Counter[str] = field(default_factory=Counter)
     _windows: dict[str, int] = field(default_factory=dict)
 
@@ -61,6 +65,12 @@ class Purge:
     def _count(self, name: str, number: int) -> None:
         after_commit(lambda: self.removed.update({name: number}))
 
+    def _remove(self, column: Any, values: list[Any]) -> None:
+        table = column.model
+        if self.keep and (rows := list(table.select().where(column.in_(values)).dicts())):
+            self.keep(table._meta.table_name, rows)
+        table.delete().where(column.in_(values)).execute()
+
     def _servers(self) -> bool:
         uuids = [uuid for (uuid,) in _servers(self.cutoff, InstanceRow.uuid).limit(SERVERS).tuples()]
         if not uuids:
@@ -77,21 +87,21 @@ class Purge:
                 return True
         for row in InstanceRow.select().where(InstanceRow.uuid.in_(uuids)):
             _remember(row)
-        InstanceRow.delete().where(InstanceRow.uuid.in_(uuids)).execute()
+        self._remove(InstanceRow.uuid, uuids)
         self._count("servers", len(uuids))
         return True
 
     def _images(self) -> bool:
         ids = [row.id for row in _aged(ImageRow, self.cutoff).limit(IMAGES)]
-        ImageMemberRow.delete().where(ImageMemberRow.image_id.in_(ids)).execute()
-        ImageRow.delete().where(ImageRow.id.in_(ids)).execute()
+        self._remove(ImageMemberRow.image_id, ids)
+        self._remove(ImageRow.id, ids)
         self._count("images", len(ids))
         return bool(ids)
 
     def _rows(self, name: str, table: Any, ids: Any) -> bool:
         found = [row.id for row in ids]
         if found:
-            table.delete().where(table.id.in_(found)).execute()
+            self._remove(table.id, found)
             self._count(name, len(found))
         return bool(found)
 

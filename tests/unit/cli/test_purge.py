@@ -65,3 +65,18 @@ def test_what_makes_no_sense_is_refused_with_the_remedy(tmp_path, monkeypatch, c
         assert main.main(["manage", "db", "purge", "--days", days]) == 2
         assert f"--days {days}" in capsys.readouterr().err
     assert not (tmp_path / "store.sqlite").exists()
+
+
+@pytest.mark.covers("S015")
+def test_an_archive_gets_the_rows_before_they_go(state, capsys):
+    def archive(file, days):
+        return main.main(["manage", "db", "archive", str(file), "--days", days, "--yes"])
+
+    assert archive(state / "store.sqlite", "0") == 2 and "is no archive" in capsys.readouterr().err
+    assert archive(state / "nowhere/a.jsonl", "0") == 1 and "still in the store" in capsys.readouterr().err
+    assert images(state) == ["i1", "i100", "i40"]
+    file = state / "a.jsonl"
+    assert [archive(file, "50"), archive(file, "30")] == [0, 0]
+    lines = [json.loads(line) for line in file.read_text().splitlines()]
+    assert [(line["table"], line["row"]["id"]) for line in lines] == [("image", "i100"), ("image", "i40")]
+    assert images(state) == ["i1"] and file.stat().st_mode & 0o777 == 0o600
