@@ -19,6 +19,7 @@ from nova0.controller.conductor.reports import Reported
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.expiry import servers as expired_servers
 from nova0.controller.hosts import auto_evacuation, fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
@@ -233,6 +234,12 @@ class ConductorAgent(ConductorAPI):
     @every(60)
     def run_backup_plans(self) -> str:
         return backup_plans.run_due(self.store)
+
+    @every(15)
+    def end_expired_servers(self) -> str:
+        """Servers are stopped at their expiry time or their project's, and deleted some time after their own."""
+        deleted = expired_servers.delete(self.store, self.controller.upkeep.clock)
+        return f"to stop: {expired_servers.stop(self.store, self.controller.liveness.alive())}; to delete: {deleted}"
 
     @every(5)
     def evacuate_dead_hosts(self) -> str:

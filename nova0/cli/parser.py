@@ -13,15 +13,17 @@ from nova0.cli.table import wrapped
 
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
     "Every day": "up launch ps list ssh log start stop restart rm image",
-    "Changing servers": "resize rebuild rescue unrescue snapshot shelve unshelve backup-plan import",
+    "Changing servers": "resize rebuild rescue unrescue snapshot shelve unshelve backup-plan expire import",
     "Moving servers": "migrate drain undrain fence evacuate-host",
     "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
-    "upgrade-check",
+    "status upgrade-check",
+    "Teaching": "class",
     "Looking closer": "watch top ping schedule metrics config manage version completion",
     "Agents and keys": "call cast agent mesh node operator tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
     "agent": "An agent in the foreground",
+    "class": "Users and projects from a list",
     "config": "Options",
     "db": "Rows of the store",
     "image": "Images",

@@ -43,7 +43,7 @@ def act_on_resting(store: Store, vm_state: VmState, seconds: int, action: str) -
     """Begin that server action on all that have rested so for that long. Returns what was done, for people."""
     table = InstanceRow
     due = (table.vm_state == vm_state) & table.task_state.is_null() & (table.rests_since < store.clock.now() - seconds)
-    return _each(
+    return each(
         store, table, due, lambda row: server_actions.begin(action, row.uuid, server_actions.system_context(row))
     )
 
@@ -54,7 +54,7 @@ def end_long_builds(store: Store, seconds: int) -> str:
         OperationRow.step.is_null() | OperationRow.step.in_(("schedule", "address", "prepare"))
     )
     reason = f"The build took over {seconds} s (instance_build_timeout): see the log of its host"
-    return _each(store, OperationRow, due, lambda row: cancellation.turn_back(row, reason))
+    return each(store, OperationRow, due, lambda row: cancellation.turn_back(row, reason))
 
 
 def harden_long_reboots(store: Store, seconds: int) -> str:
@@ -64,7 +64,7 @@ def harden_long_reboots(store: Store, seconds: int) -> str:
     def reboot(row: InstanceRow) -> None:
         server_actions.begin("reboot", row.uuid, server_actions.system_context(row), {"type": "HARD"})
 
-    return _each(store, InstanceRow, due, reboot)
+    return each(store, InstanceRow, due, reboot)
 
 
 def _older(store: Store, kind: str, seconds: int) -> Any:
@@ -72,7 +72,7 @@ def _older(store: Store, kind: str, seconds: int) -> Any:
     return table.state.in_(UNDER_WAY) & (table.kind == kind) & (table.taken_at < store.clock.now() - seconds)
 
 
-def _each(store: Store, table: Any, due: Any, act: Callable[[Any], Any]) -> str:
+def each(store: Store, table: Any, due: Any, act: Callable[[Any], Any]) -> str:
     """Each in a transaction of its own, if it is still due there; one that fails stops no other."""
 
     def closure(uuid: str) -> None:

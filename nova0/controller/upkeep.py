@@ -42,7 +42,7 @@ declare(
 class Upkeep:
     def __init__(self, store: Store, state_dir: Path) -> None:
         self._store, self._state_dir = store, state_dir
-        self._clock = SlowClock()
+        self.clock = SlowClock()
         self._greenlets: list[gevent.Greenlet] = []
         self._deleted = Event()
         self.removing = RLock()  # held while the bytes of deleted images go
@@ -63,7 +63,7 @@ class Upkeep:
 
         def look() -> float:
             self._store.clock.keep()
-            return self._clock.now()
+            return self.clock.now()
 
         catalogue.sweep(self._store, self._state_dir)
         imports.sweep(self._store, self._state_dir)

@@ -30,6 +30,11 @@ from nova0.objects.fields import (
 from nova0.objects.instance import GuestCpu, GuestSpec
 from nova0.objects.states import PowerState
 
+# What a host can do, as a number: one more whenever a feature needs all hosts to have new code. `Task.service_version`
+# has an action wait for it.
+# 0: it does not say. 1: live migration.
+SERVICE_VERSION = 1
+
 # bounds of ours, past what any machine has: a report is kept in the store and read with each choice of a host
 MOST = 1024  # entries of each list and mapping in a report
 MOST_NOTES = 64
@@ -115,6 +120,7 @@ class HostState(msgspec.Struct, kw_only=True):
     auto_evacuate: bool = False  # its servers opt in, unless they say otherwise
     need_fencing: Count = 0  # servers that opt in, where it does not fence itself
     permits_post_copy: bool = False
+    service_version: Count = 0  # its SERVICE_VERSION
     run_id: Word = ""  # another whenever its agent was started
     booted_at: Instant | None = None  # the machine, by its own clock
     metrics: Annotated[dict[Word, Measure], Meta(max_length=MOST)] = {}

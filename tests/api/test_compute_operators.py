@@ -2,11 +2,13 @@
 
 import re
 
+import msgspec
 import pytest
 from compute_cloud import HOST
 from compute_oracle import check
 
 from nova0.controller.api.microversion import MAXIMUM
+from nova0.controller.conductor import reports
 from nova0.controller.db.compute_tables import HostRow
 
 HIGHEST = str(MAXIMUM)
@@ -259,3 +261,24 @@ def test_an_admin_places_a_server_by_hand(cloud, compute):
     assert cloud.demo.post("/v2.1/servers", compute.body("z", host=HOST), version="2.74").status_code == 403
     for one in (uuid, named.json()["server"]["id"]):
         admin.delete(f"/v2.1/servers/{one}")
+
+
+@pytest.mark.covers("S066")
+def test_a_live_migration_waits_until_all_hosts_are_upgraded(cloud, compute):
+    uuid = compute.boot("waits")
+    new = msgspec.structs.replace(compute.host.resources.state(), host="old", hypervisor_hostname="old")
+
+    def refusal(state) -> str:
+        cloud.store.write(lambda: reports.host_reported(state))
+        body = {"host": "nowhere", "block_migration": "auto"}
+        return compute.act(uuid, "os-migrateLive", body, cloud.admin, version="2.25").text
+
+    old = msgspec.structs.replace(new, service_version=0)
+    assert "conflictingRequest" in refusal(old) and "these are not: old." in refusal(old)
+    assert "nowhere" in refusal(new)
+    refusal(old)
+    cloud.admin.put(
+        "/v2.1/os-services/force-down", {"host": "old", "binary": "nova-compute", "forced_down": True}, version="2.11"
+    )
+    assert "nowhere" in refusal(old)
+    cloud.store.write(lambda: HostRow.delete().where(HostRow.host == "old").execute())

@@ -10,6 +10,7 @@ import http.client
 import json
 import os
 import ssl
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -89,7 +90,7 @@ class Cloud:
         domain = {"id": auth.get("project_domain_id", "default")}
         user = {
             "name": auth.get("username"),
-            "password": auth.get("password"),
+            "password": auth.get("password") or _asked_password(self.name, auth.get("username")),
             "domain": {"id": auth.get("user_domain_id", "default")},
         }
         body = {
@@ -100,7 +101,7 @@ class Cloud:
         }
         url = str(auth.get("auth_url", "")).rstrip("/")
         answer = self._send("POST", f"{url}/auth/tokens", json=body)
-        if answer.status_code == 401:
+        if answer.status_code == 401 and "expired" not in reason(answer.content):
             raise Failure(
                 f"{self.name}: {url} does not accept the password in clouds.yaml: `nova0 up` on the controller "
                 "writes the right one"
@@ -218,6 +219,17 @@ def reason(body_text: str | bytes) -> str:
         if isinstance(value, str):
             return value
     return ""
+
+
+def _asked_password(cloud: str, user: Any) -> str:
+    """For an entry that has none, as one that was downloaded. Raises Failure where nobody can be asked."""
+    if os.environ.get("OS_PASSWORD"):
+        return os.environ["OS_PASSWORD"]
+    if sys.stdin is None or not sys.stdin.isatty():
+        raise Failure(f"{cloud}: clouds.yaml has no password for {user}: put it there under auth, or into OS_PASSWORD")
+    from getpass import getpass
+
+    return getpass(f"Password of {user}: ")
 
 
 def _entry(name: str, state_path: Path) -> dict[str, Any]:

@@ -107,7 +107,9 @@ class HttpClient:
     def _trust(self) -> ssl.SSLContext:
         if self.verify is False:
             return ssl._create_unverified_context()  # noqa: S323 - as clouds.yaml says: `verify: false`
-        return ssl.create_default_context(cafile=self.verify if isinstance(self.verify, str) else None)
+        return ssl.create_default_context(
+            cafile=os.path.expanduser(self.verify) if isinstance(self.verify, str) else None
+        )
 
 
 def _is_quiet(connection: socket.socket) -> bool:

@@ -61,18 +61,20 @@ def upload(admin: Cloud, name: str, disk: str, container: str, data: bytes | Pat
     return image_id
 
 
-def network(demo: Cloud) -> str:
-    """The demo project's network with one DHCP subnet on a free range. Returns the range, "" if it was there."""
-    if list(demo.pages("network", "/networks", "networks", name=NETWORK)):
+def network(demo: Cloud, project_id: str = "") -> str:
+    """The network of the caller's project, or of that one, with one DHCP subnet on a free range. Returns the range, ""
+    if it was there."""
+    whose = {"project_id": project_id} if project_id else {}
+    there = list(demo.pages("network", "/networks", "networks", name=NETWORK, **whose))
+    if there and (there[0]["subnets"] or not project_id):
         return ""
     taken = free_range.routed_here()
-    taken += [
-        free_range.Network(s["cidr"]) for s in demo.pages("network", "/subnets", "subnets") if s["ip_version"] == 4
-    ]
+    subnets = demo.pages("network", "/subnets", "subnets", **whose)
+    taken += [free_range.Network(subnet["cidr"]) for subnet in subnets if subnet["ip_version"] == 4]
     cidr = str(free_range.choose(taken))
-    made = demo.post("network", "/networks", {"network": {"name": NETWORK}})["network"]
+    made = there[0] if there else demo.post("network", "/networks", {"network": {"name": NETWORK} | whose})["network"]
     subnet = {"network_id": made["id"], "name": f"{NETWORK}-v4", "ip_version": 4, "cidr": cidr, "enable_dhcp": True}
-    demo.post("network", "/subnets", {"subnet": subnet})
+    demo.post("network", "/subnets", {"subnet": subnet | whose})
     return cidr
 
 
@@ -91,9 +93,10 @@ def keypair(demo: Cloud, public_key: str) -> bool:
     return True
 
 
-def rules(demo: Cloud) -> None:
-    """ssh and ping into the demo project's default group: visible rules, to be taken away like any other."""
-    groups = demo.get("network", "/security-groups", name="default", project_id=demo.project_id)["security_groups"]
+def rules(demo: Cloud, project_id: str = "") -> None:
+    """ssh and ping into the default group of the caller's project, or of that one: rules to be taken away like any."""
+    project_id = project_id or demo.project_id
+    groups = demo.get("network", "/security-groups", name="default", project_id=project_id)["security_groups"]
     group = groups[0]
     have = {
         (rule["protocol"], rule["port_range_min"])
@@ -105,6 +108,7 @@ def rules(demo: Cloud) -> None:
             continue
         rule: dict[str, Any] = {
             "security_group_id": group["id"],
+            "project_id": project_id,
             "direction": "ingress",
             "ethertype": "IPv4",
             "protocol": protocol,

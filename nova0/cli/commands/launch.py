@@ -27,6 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--key", metavar="KEY", help="default: nova0; none for no key")
     parser.add_argument("--user-data", metavar="FILE", help="handed to the guest")
     parser.add_argument("--host", metavar="HOST", help="only on this host (administrator)")
+    parser.add_argument("--expires", type=number.expiry, metavar="WHEN", help="stop and delete it then: 2h, 2027-03-31")
     waiting = parser.add_mutually_exclusive_group()
     waiting.add_argument("--wait-ready", action="store_true", help="until the guest says it is ready (default)")
     waiting.add_argument("--no-wait", action="store_true", help="return when the API has taken the request")

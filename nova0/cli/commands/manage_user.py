@@ -1,7 +1,7 @@
 """List, make, reset or delete users in the store, whether or not the controller runs.
 
-create and reset print a new password, once. reset is the way back in: it enables the user, and ends its lock-out and
-its multi-factor rules. admin and demo get the password that `nova0 up` keeps for them.
+create and reset print a new password, once. reset is the way back in: it enables the user, and ends its lock-out, its
+expiry and its multi-factor rules. admin and demo get the password that `nova0 up` keeps for them.
 
 Example:
     $ sudo nova0 manage user create alice --project class
@@ -27,6 +27,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import clouds
     from nova0.cli.store import offline
     from nova0.config import CONF
+    from nova0.controller.expiry.times import EXPIRES_AT
 
     every, password = "/identity/v3/users", secrets.token_urlsafe(18)
     with offline.api(args) as api:
@@ -49,5 +50,6 @@ def run(args: argparse.Namespace) -> int:
         kept = clouds.passwords(Path(CONF.state_path)).get(user["name"]) if is_ours else None
         spared = dict.fromkeys(("ignore_password_expiry",) if kept else (), True)  # no person could change it
         changed = {"password": kept or password, "enabled": True, "options": options | spared}
+        changed |= {EXPIRES_AT: None} if user.get(EXPIRES_AT) else {}
         user = api.ask("PATCH", f"{every}/{user['id']}", {"user": changed})["user"]
         return offline.show(args, [user | {"password": None if kept else password}], "id", "name", "password")

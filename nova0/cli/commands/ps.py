@@ -45,6 +45,7 @@ def _servers(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import age, say, show_json, show_table
     from nova0.cli.servers import host_view, servers
+    from nova0.controller.expiry import times
 
     state_path = settings.folder(args)
     cloud = Cloud.named(state_path=state_path)
@@ -62,6 +63,7 @@ def _servers(args: argparse.Namespace) -> int:
             "host_troubles": troubles.get(hosts[server["id"]].host, []),
             "addresses": servers.addresses(server),
             "age_s": host_view.age_s(server["created"]),
+            "expires_at": times.of(server.get("metadata") or {}),
             "fault": (server.get("fault") or {}).get("message"),
             "reason": None,
         }
@@ -98,6 +100,8 @@ def _servers(args: argparse.Namespace) -> int:
     for row in rows:
         if row["reason"]:
             say(f"{row['name']}: {row['reason']}")
+        if row["expires_at"]:
+            say(f"{row['name']}: expires at {row['expires_at']}; `nova0 expire` changes that")
     for host, lines in {row["host"]: row["host_troubles"] for row in rows}.items():
         for line in lines:
             say(f"host {host}: {line}")

@@ -17,6 +17,7 @@ from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.cli.servers import distributions, servers
+from nova0.controller.expiry.times import EXPIRES_AT
 
 STAGE_OF_TASK = {
     None: "scheduling",
@@ -59,6 +60,8 @@ def create(cloud: Cloud, args: argparse.Namespace) -> tuple[str, dict[str, Any]]
             body["user_data"] = base64.b64encode(Path(args.user_data).read_bytes()).decode()
         except OSError as error:
             raise Failure(f"--user-data {args.user_data}: {error.strerror}") from error
+    if args.expires:
+        body["metadata"] = {EXPIRES_AT: args.expires}
     if args.host:
         body["availability_zone"] = f"nova:{args.host}"
     try:

@@ -72,12 +72,12 @@ def add_shared(services: Services) -> None:
     services.extras.setdefault("attempts", Attempts())
     services.extras.setdefault("uploads", Uploads())
     if CONF.policy_file and "policy" not in services.extras:
-        services.extras["policy"] = Policy(Path(CONF.policy_file), _calls())
+        services.extras["policy"] = Policy(Path(CONF.policy_file), calls())
     if "long_poll" not in services.extras:
         services.extras["long_poll"] = LongPoll(services.store)
 
 
-def _calls() -> dict[str, str]:
+def calls() -> dict[str, str]:
     """By name, each with the role that it needs; where microversions differ in that, the higher one."""
     named = ((name, files) for name, packages in APIS.items() for files in packages if name != "mesh")
     routes = sorted(((name, one) for name, files in named for one in routes_of(files)), key=_rank)

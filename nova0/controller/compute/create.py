@@ -25,6 +25,7 @@ from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, KeypairRow
 from nova0.controller.db.network_tables import SecurityGroupRow
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.expiry import times as expiry
 from nova0.controller.flavors import flavors
 from nova0.controller.hosts import zones
 from nova0.controller.network import requested
@@ -88,6 +89,7 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
         )
     )
     _check_place(spec)
+    expiry.check_of_server(wanted.metadata, {})
     check.metadata_items(context.project_id, len(wanted.metadata))
     count = check.servers_allowed(
         context.project_id,

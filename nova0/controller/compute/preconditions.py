@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from nova0.controller.conductor.kinds import ANY, Rule
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import Conflict
 from nova0.objects.states import VmState
 
+MOST_NAMED = 5  # hosts in a refusal
 UPDATE = Rule(task_states=ANY, must_have_launched=False)
 UPDATE_METADATA = Rule(
     vm_states=frozenset({VmState.ACTIVE, VmState.PAUSED, VmState.SUSPENDED, VmState.STOPPED}), task_states=ANY
@@ -30,3 +31,14 @@ def check(action: str, rule: Rule, row: InstanceRow, context: RequestContext) ->
         raise Conflict(f"Cannot '{action}' instance {row.uuid}: it never started. Delete it and create a new one")
     if rule.must_have_host and not row.host:
         raise Conflict(f"Instance {row.uuid} is not ready")
+
+
+def all_hosts_have(service_version: int, feature: str) -> None:
+    """Raises Conflict while a host that is not forced down has last reported less. An index finds them, so there is no
+    cache of the least version to go stale."""
+    rows = HostRow.select(HostRow.host).where(HostRow.service_version < service_version, ~HostRow.forced_down)
+    if old := sorted(row.host for row in rows.limit(MOST_NAMED)):
+        raise Conflict(
+            f"{feature} waits until all hosts are upgraded, and these are not: {', '.join(old)}. `nova0 status` lists "
+            "them; one that is forced down does not count."
+        )

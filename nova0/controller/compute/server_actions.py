@@ -15,6 +15,7 @@ from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict, Forbidden
+from nova0.controller.expiry import times as expiry
 from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
 from nova0.objects.states import VmState
@@ -43,6 +44,8 @@ def begin_task(
         )
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
         raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting: ask again when they are done.")
+    if task.service_version:
+        preconditions.all_hosts_have(task.service_version, f"'{task.name}'")
     if task.quota:
         quota.more(row.project_id, row.user_id, task.quota)
     accepted = kinds.known()[kind].accept(row, context, body)
@@ -108,6 +111,7 @@ def reset_state(uuid: str, context: RequestContext, vm_state: VmState) -> None:
 def set_metadata(uuid: str, context: RequestContext, metadata: dict[str, str]) -> None:
     row = instances.get(uuid, context)
     preconditions.check("update metadata of", preconditions.UPDATE_METADATA, row, context)
+    expiry.check_of_server(metadata, row.metadata)
     _touch(row, metadata=metadata)
 
 

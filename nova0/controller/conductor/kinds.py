@@ -47,6 +47,7 @@ class Task:
     supersedes: bool = False  # it does not wait for what is under way, but ends it
     again: bool = False  # asked again while it is under way it changes nothing, and is not refused
     quota: dict[str, int] = field(default_factory=dict)  # what more it takes of the project's quota: cores, ram (MiB)
+    service_version: int = 0  # it is refused until all hosts have that: see objects.host.SERVICE_VERSION
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -50,6 +50,7 @@ def host_reported(state: HostState) -> Reported:
         "vcpus": state.vcpus,
         "memory_mb": state.memory_mb,
         "disk_gb": state.disk_gb,
+        "service_version": state.service_version,
         "updated_at": now(),
     }
     if known is None:

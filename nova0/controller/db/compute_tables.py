@@ -312,6 +312,7 @@ class HostRow(Table):
     self_fence = JsonField(null=True)  # its promise: objects.SelfFence as a mapping
     lease_renewed_at = FloatField(null=True)  # by the steady clock
     generation = IntegerField(default=0)  # as a resource provider
+    service_version = IntegerField(default=0, index=True)  # as last reported
     written = JsonField(null=True, of=dict)  # by an admin, over what it reports: see `placement/inventory.py`
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)

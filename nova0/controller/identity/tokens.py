@@ -34,6 +34,7 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.store import Store
+from nova0.controller.expiry import times as expiry
 from nova0.controller.identity.assignments import Role, Roles, role_ids
 
 T = TypeVar("T")
@@ -46,6 +47,10 @@ GENERATION_BYTES = 8
 
 class TokenInvalid(Exception):
     """Unknown, expired, taken back, or its user, project or roles are gone."""
+
+
+class AccountExpired(TokenInvalid):
+    """Its user or project has. Who has proved who they are is told."""
 
 
 class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -247,6 +252,7 @@ def look_up(claims: Claims) -> Identity:
         more = {"domain": _enabled_domain(claims.scope_id)}
     elif claims.scope == "system":
         more = {"system": True}
+    _check_expiry(user)
     known, holder = Roles(), user
     if claims.trust_id:
         more["trust"] = trust = TrustRow.one("id", claims.trust_id)
@@ -270,6 +276,8 @@ def look_up(claims: Claims) -> Identity:
         roles = [role for role in roles if role in given]
     if claims.scope and not roles:
         raise TokenInvalid("its user has no role there")
+    _check_expiry(holder)
+    _check_expiry(target)
     return Identity(
         claims=claims,
         user_id=user.id,
@@ -279,6 +287,14 @@ def look_up(claims: Claims) -> Identity:
         roles=roles,
         **more,
     )
+
+
+def _check_expiry(row: UserRow | ProjectRow | str) -> None:
+    if not isinstance(row, str) and expiry.has_passed(row.extra):
+        kind = "user" if isinstance(row, UserRow) else "project"
+        raise AccountExpired(
+            f"The {kind} {row.name} expired at {expiry.of(row.extra)}: ask an administrator for more time."
+        )
 
 
 def _enabled_user(user_id: str) -> UserRow:

@@ -71,7 +71,12 @@ MOST_SENDS = 3
 MOST_NAMED = 3  # hosts in a refusal
 FENCED = "fenced"  # in place of a host's answer; None is no answer
 
-MIGRATE = Task(name="os-migrateLive", allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED), state=TaskState.MIGRATING)
+MIGRATE = Task(
+    name="os-migrateLive",
+    allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED),
+    state=TaskState.MIGRATING,
+    service_version=1,
+)
 _HOST = {"host": v.or_null(v.NAME)}
 _BLOCK = {"block_migration": {"enum": [*v.BOOLEAN["enum"], "auto"]}}
 _BODY = {

@@ -19,6 +19,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.expiry import times as expiry
 from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.replacement import IMAGE_PASSED, Replacement
@@ -69,6 +70,7 @@ class Rebuild(Replacement):
         create.check_fit(flavor, image)
         if numa.wanted(flavor, image.properties) != numa.wanted(flavor, row.spec.image_properties):
             raise BadRequest("imageRef: that image asks for other NUMA cells or pinning than the server has.")
+        expiry.check_of_server(body.get("metadata", {}), row.metadata)
         quota.metadata_items(row.project_id, len(body.get("metadata", ())))
         host = HostRow.one("host", row.host)
         storage = host.state.get("shared_storage", "") if host else ""

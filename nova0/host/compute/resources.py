@@ -18,7 +18,7 @@ from nova0.host.virt.driver import Driver
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
-from nova0.objects.host import MOST_NOTES, MOST_TROUBLES, HostState, Trouble
+from nova0.objects.host import MOST_NOTES, MOST_TROUBLES, SERVICE_VERSION, HostState, Trouble
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -104,6 +104,7 @@ class Resources:
                     measured = msgspec.structs.replace(measured, disk_gb=total >> 30, disk_free_gb=free >> 30)
         return msgspec.structs.replace(
             measured,
+            service_version=SERVICE_VERSION,
             run_id=self._run_id,
             auto_evacuate=CONF.auto_evacuate,
             need_fencing=self._need_fencing(),

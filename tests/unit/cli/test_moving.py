@@ -67,7 +67,7 @@ def test_a_host_is_drained_in_several_goes_and_filled_again(boxes):
 def test_a_dead_host_is_evacuated_only_when_it_is_fenced_and_a_person_knows_what_is_lost(boxes):
     one, two = boxes
     one.run("launch", "tiny", "web", "--host", "two", **ADMIN)
-    assert [row["level"] for row in one.json("upgrade-check")] == ["ok"] * 3
+    assert [row["level"] for row in one.json("status")] == ["ok"] * 5
     assert "nova0 drain two" in one.run("evacuate-host", "two", code=1).stderr
     two.run("down")
     one.wait(lambda: "nova0 fence two" in one.run("evacuate-host", "two", code=1).stderr)

@@ -13,6 +13,7 @@ from nova0.controller import errors
 from nova0.controller.api.identity.rows import Row, found
 from nova0.controller.api.request import Request
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow, TrustRow
+from nova0.controller.expiry import times as expiry
 from nova0.controller.identity import assignments
 
 OF_MANAGERS = ("reader", "member", "manager")  # the roles that they give
@@ -98,6 +99,18 @@ def may_shut(request: Request, action: str, project_id: str) -> None:
     held = AssignmentRow.where("target_id = ?", project_id)
     if not request.context.is_admin and not _lie_in(held, own_domain(request)):
         refuse(action, _ASK)
+
+
+def may_set_expiry(request: Request, kind: str, row: Any, wanted: dict[str, Any]) -> None:
+    """ApiError 400, 403 where `wanted` gives that user or project another expiry time than it may."""
+    before = row.extra.get(expiry.EXPIRES_AT)
+    if wanted.get(expiry.EXPIRES_AT, before) == before:
+        return
+    if not request.context.is_admin:
+        raise errors.Forbidden(f"{kind}: {expiry.EXPIRES_AT} is an administrator's to set.")
+    expiry.check(kind, wanted)
+    if wanted[expiry.EXPIRES_AT] and row.id in (request.context.user_id, request.context.project_id):
+        raise errors.BadRequest(f"{kind}: {expiry.EXPIRES_AT} would lock you out: it is the {kind} of your token.")
 
 
 def room_in_domain(request: Request, table: Any, domain_id: str, what: str) -> None:

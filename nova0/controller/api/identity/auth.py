@@ -19,7 +19,7 @@ from nova0.controller.identity import catalog as service_catalog
 from nova0.controller.identity import passwords
 from nova0.controller.identity.assignments import targets
 from nova0.controller.identity.login import METHODS, RECEIPT_S, TRUST, LoginRefused, MoreProofNeeded, PasswordExpired
-from nova0.controller.identity.tokens import Identity, TokenInvalid, Tokens
+from nova0.controller.identity.tokens import AccountExpired, Identity, TokenInvalid, Tokens
 
 LOG = logging.getLogger(__name__)
 
@@ -173,7 +173,7 @@ def issue(request: Request) -> Answer:
         text, identity = _tokens(request).issue(authentication.login(request).claims(auth, request.header(_RECEIPT)))
     except MoreProofNeeded as needed:
         return _receipt(request, needed)
-    except PasswordExpired as error:
+    except (PasswordExpired, AccountExpired) as error:
         raise authentication.unauthorized(request.services.public_url, str(error)) from None
     except (LoginRefused, TokenInvalid) as error:
         LOG.info("log-in from %s refused: %s", request.environ.get("REMOTE_ADDR", "-"), error)

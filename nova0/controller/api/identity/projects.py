@@ -170,7 +170,7 @@ def create(request: Request) -> dict[str, Any]:
         if parent and not parent.enabled:
             raise errors.BadRequest(f"parent_id {parent.id}: it is disabled.")
         return _saved(
-            ProjectRow(id=uuid.uuid4().hex, domain_id=domain_id, parent_id=parent and parent.id), wanted, True
+            request, ProjectRow(id=uuid.uuid4().hex, domain_id=domain_id, parent_id=parent and parent.id), wanted, True
         )
 
     return {"project": view(request, request.store.write(closure))}
@@ -195,7 +195,7 @@ def update(request: Request, project_id: str) -> dict[str, Any]:
             raise errors.Forbidden(f"Cannot disable project {row.id}: disable those in it first.")
         if wanted.get("enabled") and row.parent_id and not get(row.parent_id).enabled:
             raise errors.Forbidden(f"Cannot enable project {row.id}: enable its parent first.")
-        return _saved(row, wanted, False)
+        return _saved(request, row, wanted, False)
 
     return {"project": view(request, request.store.write(closure))}
 
@@ -204,7 +204,8 @@ def _of_a_domain(wanted: dict[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in wanted.items() if key not in _PLACE}
 
 
-def _saved(row: ProjectRow, wanted: dict[str, Any], new: bool) -> ProjectRow:
+def _saved(request: Request, row: ProjectRow, wanted: dict[str, Any], new: bool) -> ProjectRow:
+    access.may_set_expiry(request, "project", row, wanted)
     for key in ("name", "description", "enabled", "tags"):
         if wanted.get(key) is not None:
             setattr(row, key, wanted[key])

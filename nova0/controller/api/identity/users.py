@@ -121,7 +121,7 @@ def create(request: Request) -> dict[str, Any]:
 
     def closure() -> UserRow:
         access.room_in_domain(request, UserRow, domains.get(domain_id).id, "users")
-        return _saved(UserRow(id=uuid.uuid4().hex, domain_id=domain_id), wanted, hashed, new=True)
+        return _saved(request, UserRow(id=uuid.uuid4().hex, domain_id=domain_id), wanted, hashed, new=True)
 
     return {"user": view(request, request.store.write(closure))}
 
@@ -140,7 +140,7 @@ def update(request: Request, user_id: str) -> dict[str, Any]:
             void_all(row)
         if hashed or wanted.get("enabled"):
             row.failed_log_ins = 0
-        return _saved(row, wanted, hashed, new=False)
+        return _saved(request, row, wanted, hashed, new=False)
 
     return {"user": view(request, request.store.write(closure))}
 
@@ -154,7 +154,8 @@ def _hashed(request: Request, wanted: dict[str, Any]) -> str | None:
     return passwords.hash_new(wanted["password"]) if wanted.get("password") else None
 
 
-def _saved(row: UserRow, wanted: dict[str, Any], hashed: str | None, new: bool) -> UserRow:
+def _saved(request: Request, row: UserRow, wanted: dict[str, Any], hashed: str | None, new: bool) -> UserRow:
+    access.may_set_expiry(request, "user", row, wanted)
     if wanted.get("password_expires_at") not in (None, expiry(row.password_expires_at)):
         raise errors.BadRequest("user.password_expires_at: it follows from the option password_expires_days.")
     for key in ("description", "email", "default_project_id", "name", "enabled"):

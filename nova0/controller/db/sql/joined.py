@@ -26,6 +26,11 @@ class JoinedField(JsonField):
         table, owners = self._owners([key])
         return self._among(owners if value is None else owners.where(table.value == value))
 
+    def has_between(self, key: str, least: str, most: str) -> Any:
+        """SQL: the mapping has under that key a value from `least` to `most`, as texts sort."""
+        table, owners = self._owners([key])
+        return self._among(owners.where(table.value.between(least, most)))
+
     def has_any(self, keys: Collection[str]) -> Any:
         return self._among(self._owners(keys)[1])
 

@@ -1,0 +1,1 @@
+"""A class: users and projects that are made from a list, and end together. docs/teaching.md."""

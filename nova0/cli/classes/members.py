@@ -1,0 +1,54 @@
+"""The users and projects of a class, as the identity API has them: each bears its class's name as an attribute."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from dataclasses import dataclass
+from typing import Any
+
+from nova0.cli import near
+from nova0.cli.cloud.cloud import Cloud
+from nova0.cli.failure import Failure
+from nova0.controller.expiry import times
+
+CLASS = "nova0:class"
+Named = dict[str, dict[str, Any]]
+
+
+def administrator(args: argparse.Namespace) -> Cloud:
+    """$OS_CLOUD, else this machine's own. Raises Failure."""
+    cloud = Cloud.of(args, os.environ.get("OS_CLOUD") or "nova0-admin")
+    if not cloud.is_admin:
+        raise Failure(f"classes are an administrator's, and {cloud.name} is none: set OS_CLOUD=nova0-admin")
+    return cloud
+
+
+@dataclass
+class Members:
+    """By their names, of the default domain."""
+
+    users: Named
+    projects: Named
+
+    @classmethod
+    def everybody(cls, admin: Cloud) -> Members:
+        lists = (admin.get("identity", f"/{kind}", domain_id="default")[kind] for kind in ("users", "projects"))
+        return cls(*({one["name"]: one for one in found} for found in lists))
+
+    def classes(self) -> list[str]:
+        marks = (one.get(CLASS) for one in (*self.users.values(), *self.projects.values()))
+        return sorted({mark for mark in marks if mark and isinstance(mark, str)})
+
+    def of(self, name: str) -> Members:
+        """Raises Failure where there is no such class."""
+        if name not in self.classes():
+            raise Failure(f"no class {name!r}: {near.instead(name, self.classes())}")
+        kinds = (self.users, self.projects)
+        return Members(*({key: one for key, one in kind.items() if one.get(CLASS) == name} for kind in kinds))
+
+    def expire(self, admin: Cloud, when: str) -> None:
+        """All of them then; "" is never."""
+        for kind, named in (("user", self.users), ("project", self.projects)):
+            for one in named.values():
+                admin.ask("PATCH", "identity", f"/{kind}s/{one['id']}", json={kind: {times.EXPIRES_AT: when or None}})

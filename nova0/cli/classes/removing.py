@@ -1,0 +1,64 @@
+"""Deleting a class with all that its projects have. A run that was cut short is repeated."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from nova0.cli.classes.members import Members
+from nova0.cli.cloud.cloud import Cloud, NotFound
+from nova0.cli.failure import Failure
+from nova0.controller.expiry import times
+
+SERVERS_GONE_WITHIN_S = 120.0
+KINDS = {  # in the order in which they can go: service, path, the filter by project, and more filters
+    "servers": (
+        "compute",
+        "/servers",
+        "project_id",
+        [{"all_tenants": 1}, {"all_tenants": 1, "status": "SOFT_DELETED"}],
+    ),
+    "images": ("image", "/images", "owner", [{"visibility": "all"}, {"visibility": "all", "os_hidden": "true"}]),
+    "ports": ("network", "/ports", "project_id", [{}]),
+    "networks": ("network", "/networks", "project_id", [{}]),
+    "security_groups": ("network", "/security-groups", "project_id", [{}]),
+}
+
+
+def owned(admin: Cloud, members: Members, kind: str) -> list[str]:
+    """Ids of what its projects have of one of KINDS."""
+    service, path, by, searches = KINDS[kind]
+    queries: list[dict[str, Any]] = [{by: one["id"], **more} for one in members.projects.values() for more in searches]  # type: ignore[attr-defined]
+    return list({one["id"]: None for query in queries for one in admin.pages(service, path, kind, **query)})
+
+
+def remove(admin: Cloud, members: Members, begun: Callable[[str], None]) -> None:
+    """Raises Failure."""
+    members.expire(admin, times.written(0))  # nobody makes more meanwhile
+    for kind, (service, path, *_) in KINDS.items():
+        begun(kind.replace("_", " "))
+        for id in owned(admin, members, kind):
+            with suppress(NotFound):
+                _delete(admin, service, f"{path}/{id}")
+        deadline = time.monotonic() + SERVERS_GONE_WITHIN_S
+        while kind == "servers" and (left := owned(admin, members, kind)):
+            if time.monotonic() > deadline:
+                raise Failure(f"{len(left)} servers are not gone yet: see `nova0 ps --all`")
+            time.sleep(0.2)  # polling: as any client of the compute API
+    for kind, named in (("projects", members.projects), ("users", members.users)):
+        begun(kind)
+        for one in named.values():
+            admin.delete("identity", f"/{kind}/{one['id']}")
+
+
+def _delete(admin: Cloud, service: str, path: str) -> None:
+    if service == "compute":
+        admin.post(service, f"{path}/action", {"forceDelete": None})
+        return
+    if service == "image":
+        change = [{"op": "replace", "path": "/protected", "value": False}]
+        patch = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
+        admin.ask("PATCH", service, path, json=change, headers=patch)
+    admin.delete(service, path)

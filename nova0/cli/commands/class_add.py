@@ -1,0 +1,81 @@
+"""Make users and projects from a CSV file, with quotas and an expiry time, and files to hand out to each.
+
+The file's first line names the columns. Only `user` is needed; others are project (default: one for each user),
+role, email, password (default: one is made), expires, and the project's quotas: instances, cores, ram (MiB), networks,
+images, image_mb. Each project gets a network, and rules that let ssh and ping in. Given again, it adds who is new and
+brings the others up to date, but for their passwords; it removes nobody. docs/teaching.md.
+
+Example:
+    $ nova0 class add os101.csv --expires 2027-03-31
+    class os101: 30 users (30 new) in 30 projects; hand each their folder in os101/: it holds their password
+"""
+
+import argparse
+from pathlib import Path
+
+from nova0.cli import number
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", type=Path, metavar="FILE", help="the list")
+    parser.add_argument("--name", metavar="CLASS", help="default: the file's")
+    parser.add_argument(
+        "--expires", type=number.expiry, metavar="WHEN", help="where a row says nothing: 90d, 2027-03-31"
+    )
+    parser.add_argument("--out", type=Path, metavar="FOLDER", help="for what is handed out (default: the class's name)")
+    parser.add_argument("--dry-run", action="store_true", help="only show how the file is read")
+
+
+def run(args: argparse.Namespace) -> int:
+    import sys
+
+    from nova0.cli import terminal
+    from nova0.cli.classes import class_list, making, members
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import Passing, say, show_json, show_table
+
+    listed, name = class_list.read(args.file), args.name or args.file.stem
+    if not class_list.NAME.fullmatch(name):
+        raise Failure(f"{name!r} is no name for a class: give --name with {class_list.NAME_RULE}", code=2)
+    students, folder = listed.students, args.out or Path(name)
+    for one in students:
+        one.expires = args.expires if one.expires is None else one.expires
+    for note in listed.notes:
+        print(terminal.cell(f"nova0: {args.file}: {note}"), file=sys.stderr)
+    admin = members.administrator(args)
+    there = members.Members.everybody(admin)
+    making.check_names(name, students, there)
+    rows = [{"new": one.user not in there.users} | vars(one) for one in students]
+    if not args.dry_run:
+        line, again = Passing(args.json), "the same command goes on where this one ended"
+        try:
+            making.make(admin, name, students, there, folder, lambda one: line.draw(f"{one.user} ..."))
+        except (Failure, OSError, KeyboardInterrupt) as error:
+            code = 130 if isinstance(error, KeyboardInterrupt) else 1
+            raise Failure(f"{str(error).rstrip('.') or 'interrupted'}; {again}", code=code) from error
+        finally:
+            line.clear()
+    if args.json:
+        show_json([{key: value for key, value in row.items() if key != "password"} for row in rows])
+    elif args.dry_run:
+        show_table(
+            ["USER", "PROJECT", "ROLE", "EXPIRES", "QUOTAS"],
+            [
+                [
+                    one.user,
+                    one.project,
+                    one.role,
+                    one.expires or "-",
+                    " ".join(f"{k}={v}" for k, v in one.quotas.items()),
+                ]
+                for one in students
+            ],
+        )
+    else:
+        counts = (
+            f"{len(rows)} users ({sum(row['new'] for row in rows)} new) in {len({one.project for one in students})}"
+        )
+        say(f"class {name}: {counts} projects; hand each their folder in {folder}/: it holds their password")
+    return 0

@@ -1,0 +1,34 @@
+"""Give all users and projects of a class another expiry time.
+
+From then on nobody of it logs in, and its servers are stopped. Nothing is deleted: a later time gives it all back.
+
+Example:
+    $ nova0 class expire os101 now
+    class os101: 30 users and 30 projects expire at 2027-03-31T18:00:00Z
+"""
+
+import argparse
+
+from nova0.cli import number
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="CLASS", help="its name")
+    parser.add_argument("when", type=number.expiry, metavar="WHEN", help="90m, 12h, 30d, 2027-03-31, now or never")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.classes import members
+    from nova0.cli.output import say, show_json
+
+    admin = members.administrator(args)
+    found = members.Members.everybody(admin).of(args.name)
+    found.expire(admin, args.when)
+    if args.json:
+        show_json({"users": sorted(found.users), "projects": sorted(found.projects), "expires_at": args.when or None})
+    else:
+        then = f"expire at {args.when}" if args.when else "do not expire"
+        say(f"class {args.name}: {len(found.users)} users and {len(found.projects)} projects {then}")
+    return 0

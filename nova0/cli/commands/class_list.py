@@ -1,0 +1,45 @@
+"""Show the users of all classes, or of one: their project, its servers, and when they expire.
+
+Example:
+    $ nova0 class list
+    CLASS  USER   PROJECT  SERVERS  EXPIRES
+    os101  alice  alice    2        2027-03-31T21:59:59Z
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", nargs="?", metavar="CLASS", help="default: all")
+
+
+def run(args: argparse.Namespace) -> int:
+    from collections import Counter
+
+    from nova0.cli.classes import members
+    from nova0.cli.output import show_json, show_table
+    from nova0.controller.expiry import times
+
+    admin = members.administrator(args)
+    there = members.Members.everybody(admin)
+    projects = {one["id"]: name for name, one in there.projects.items()}
+    servers = Counter(one["tenant_id"] for one in admin.pages("compute", "/servers/detail", "servers", all_tenants=1))
+    rows = [
+        {
+            "class": name,
+            "user": user,
+            "project": projects.get(one.get("default_project_id")),
+            "servers": servers[one.get("default_project_id")],
+            "expires_at": times.of(one),
+        }
+        for name in ([args.name] if args.name else there.classes())
+        for user, one in sorted(there.of(name).users.items())
+    ]
+    if args.json:
+        show_json(rows)
+    else:
+        cells = [["-" if value is None else value for value in row.values()] for row in rows]
+        show_table(["CLASS", "USER", "PROJECT", "SERVERS", "EXPIRES"], cells, "no classes: `nova0 class add` makes one")
+    return 0

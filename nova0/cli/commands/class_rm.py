@@ -1,0 +1,44 @@
+"""Delete a class for good: its users, its projects, and their servers, images and networks, locked or protected or not.
+
+It says what goes, and asks first.
+
+Example:
+    $ nova0 class rm os101
+    Delete class os101 for good: 30 users, 30 projects, 41 servers, 2 images, 30 networks? [y/N] y
+    class os101 is gone
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="CLASS", help="its name")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.asking import confirm
+    from nova0.cli.classes import members, removing
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import Progress, say, show_json
+
+    admin = members.administrator(args)
+    found = members.Members.everybody(admin).of(args.name)
+    counts = {"users": len(found.users), "projects": len(found.projects)}
+    counts |= {kind: len(removing.owned(admin, found, kind)) for kind in ("servers", "images", "networks")}
+    listed = ", ".join(f"{number} {kind}" for kind, number in counts.items())
+    confirm(f"Delete class {args.name} for good: {listed}?", args.yes)
+    progress = Progress(quiet=args.json)
+    try:
+        removing.remove(admin, found, progress.stage)
+    except Failure as error:
+        raise Failure(f"{str(error).rstrip('.')}; the class has expired, and the same command goes on") from error
+    finally:
+        progress.end()
+    if args.json:
+        show_json({"removed": counts})
+    else:
+        say(f"class {args.name} is gone")
+    return 0

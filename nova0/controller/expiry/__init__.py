@@ -1,0 +1,1 @@
+"""Users, projects and servers that end at a time: docs/teaching.md."""

@@ -1,0 +1,50 @@
+"""When something expires: a property of a server, an attribute of a user or a project, under one name and in one form.
+
+That form sorts as the times do, so they are compared as texts.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from nova0.controller.errors import BadRequest
+
+EXPIRES_AT = "nova0:expires_at"
+_FORM = "%Y-%m-%dT%H:%M:%SZ"
+LATE_S = 300  # a server's time may lie so far back when it is set: "now" by a client's clock
+
+
+def written(seconds: float) -> str:
+    """Seconds since the epoch, as 2027-03-31T18:00:00Z."""
+    return time.strftime(_FORM, time.gmtime(seconds))
+
+
+def of(properties: Mapping[str, Any]) -> str | None:
+    """Its time; None where it has none, or what is none."""
+    text: Any = properties.get(EXPIRES_AT)
+    try:
+        return text if text and time.strftime(_FORM, time.strptime(text, _FORM)) == text and len(text) == 20 else None
+    except (TypeError, ValueError):
+        return None
+
+
+def has_passed(properties: Mapping[str, Any], moment: float | None = None) -> bool:
+    """At that moment, or now."""
+    text = of(properties)
+    return text is not None and text <= written(time.time() if moment is None else moment)
+
+
+def check(field: str, properties: Mapping[str, Any]) -> None:
+    """Raises BadRequest for what is neither a time nor empty."""
+    if properties.get(EXPIRES_AT) not in (None, "") and of(properties) is None:
+        raise BadRequest(f"{field}: {EXPIRES_AT} takes a time in UTC, written as {written(time.time())}.")
+
+
+def check_of_server(metadata: Mapping[str, str], before: Mapping[str, str]) -> None:
+    """Raises BadRequest, also for a new time that has passed: a wrong year shall not delete a server."""
+    if metadata.get(EXPIRES_AT) != before.get(EXPIRES_AT):
+        check("metadata", metadata)
+        if has_passed(metadata, time.time() - LATE_S):
+            raise BadRequest(f"metadata: {EXPIRES_AT} has passed: it is {written(time.time())} here.")
