@@ -150,6 +150,8 @@ def setup(
         logging.getLogger(name).setLevel(level)
     root.setLevel(max(logging.getLogger("nova0").level, logging.INFO))
     logging.getLogger("peewee").setLevel(logging.WARNING)
+    logging._srcfile = None  # no line shows these, and each request makes one: the logging HOWTO's "Optimization"
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
     logging.raiseExceptions = False  # a line that can't be written is no reason for a traceback with its arguments
     sys.excepthook = _crashed
     threading.excepthook = lambda crash: _crashed(crash.exc_type, crash.exc_value, crash.exc_traceback)

@@ -31,6 +31,9 @@ class Hosts(Protocol):
 
     def status_of(self, host: str) -> HostStatus: ...
 
+    def is_alive(self, host: str) -> bool:
+        """`status_of(host).alive` as of a moment ago, at a cost that does not grow with the hosts: for lists."""
+
     def all(self) -> list[HostStatus]: ...
 
     def evicted(self) -> dict[str, tuple[str, float]]:

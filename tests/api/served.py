@@ -40,6 +40,9 @@ class FakeHosts:
     def status_of(self, host: str) -> HostStatus:
         return self.statuses.get(host) or HostStatus(host=host, alive=False, status="unknown", age_s=None)
 
+    def is_alive(self, host: str) -> bool:
+        return self.status_of(host).alive
+
     def all(self) -> list[HostStatus]:
         return list(self.statuses.values())
 

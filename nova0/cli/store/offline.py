@@ -66,6 +66,9 @@ class _Alone:
     def status_of(self, host: str) -> HostStatus:
         return unknown_status(host)
 
+    def is_alive(self, host: str) -> bool:
+        return False
+
     def all(self) -> list[HostStatus]:
         return []
 

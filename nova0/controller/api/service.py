@@ -219,7 +219,8 @@ class Service:
         is_strict = chosen.query_strict is not None and version >= chosen.query_strict
         if self.legacy or not (is_strict or (chosen.method == "GET" and version >= microversion.STRICT_QUERIES)):
             values = {key: value for key, value in values.items() if key in schema["properties"]}
-        validation.check(schema, values, query=True)
+        if values:
+            validation.check(schema, values, query=True)
         return Query(values)
 
     def _error(self, error: ApiError) -> bottle.HTTPResponse:

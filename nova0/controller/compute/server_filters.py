@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -100,15 +101,15 @@ class Search:
         if position is None and self._asked.marker:
             position = order.position(I.select().where(self._scope), self._asked.marker)
         if not self._patterns:
-            return order.piece(self._rows(all_of(self._where)), position, most)
+            return order.piece(I.select(I.id).where(all_of(self._where)), position, most, self._rows)
         named, position = order.piece(I.select(*self._few).where(all_of(self._where)).namedtuples(), position, TRIED)
         uuids = self._matching(named)
         if len(uuids) > most:
             position = order.position(I, uuids[most - 1])
-        return list(order.after(self._rows(I.uuid.in_(uuids[:most])), None)), position
+        return list(self._rows(order.after(I.select(I.id).where(I.uuid.in_(uuids[:most])), None))), position
 
-    def _rows(self, which: Any) -> Any:
-        return I.select(*(self._few if self._brief else ())).where(which)
+    def _rows(self, selected: Any) -> Iterator[I]:
+        return I.rows_of(selected, tuple(column.name for column in self._few) if self._brief else ())
 
     def _matching(self, rows: list[Any]) -> list[str]:
         for name in self._searched:

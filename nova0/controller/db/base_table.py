@@ -6,6 +6,7 @@ import logging
 import math
 import time
 import uuid
+from collections.abc import Iterable, Iterator
 from functools import cache, lru_cache
 from typing import Any, Self, cast
 
@@ -36,15 +37,25 @@ class Table(peewee.Model):
     def where(cls, condition: str, *values: Any) -> list[Self]:
         """Whole rows by what follows WHERE in SQL, with `?` for each value: for what every request asks. `condition`
         is our own text, never a client's."""
-        statement, names, converted = _select(cls)
-        rows = []
-        for found in DATABASE.execute_sql(statement + condition, values):
-            row: Any = cls(__no_default__=1)
-            row.__data__.update(zip(names, found, strict=True))
+        columns, table, *_ = _select(cls, ())
+        return list(cls._rows(DATABASE.execute_sql(f"SELECT {columns} FROM {table} WHERE {condition}", values), ()))  # noqa: S608
+
+    @classmethod
+    def rows_of(cls, selected: Any, names: tuple[str, ...] = ()) -> Iterator[Self]:
+        """Of a select from this table alone: whole rows, or with these fields. For lists that are asked often: peewee
+        takes longer to name the columns of a wide table, and to make its rows, than the database to find them."""
+        return cls._rows(DATABASE.execute(selected.select(peewee.SQL(_select(cls, names)[0]))), names)
+
+    @classmethod
+    def _rows(cls, found: Iterable[Any], names: tuple[str, ...]) -> Iterator[Self]:
+        _, _, names, converted = _select(cls, names)
+        for values in found:
+            data = dict(zip(names, values, strict=True))
             for name, convert in converted:
-                row.__data__[name] = convert(row.__data__[name])
-            rows.append(row)
-        return rows
+                data[name] = convert(data[name])
+            row = cls.__new__(cls)
+            row.__dict__.update(__data__=data, _dirty=set(), __rel__={})  # all that peewee's __init__ does
+            yield row
 
     @classmethod
     def create(cls, **columns: Any) -> Self:
@@ -89,15 +100,18 @@ class Table(peewee.Model):
         return found
 
 
-@cache
-def _select(table: type[Table]) -> tuple[str, tuple[str, ...], tuple[tuple[str, Any], ...]]:
-    """The statement up to its condition, the fields it gives, and those whose values are not as SQLite gives them."""
+@lru_cache(512)
+def _select(
+    table: type[Table], names: tuple[str, ...]
+) -> tuple[str, str, tuple[str, ...], tuple[tuple[str, Any], ...]]:
+    """Of those fields, or of all: their columns and the table in SQL, their names, and those whose values are not as
+    SQLite gives them."""
     meta = table._meta  # type: ignore[attr-defined]
-    columns = ", ".join(f'"{field.column_name}"' for field in meta.sorted_fields)
-    statement = f'SELECT {columns} FROM "{meta.table_name}" WHERE '  # noqa: S608
+    fields = [meta.fields[name] for name in names] or meta.sorted_fields
+    columns = ", ".join(f'"{field.column_name}"' for field in fields)
     other = (JsonField, peewee.BooleanField)
-    converted = tuple((field.name, field.python_value) for field in meta.sorted_fields if isinstance(field, other))
-    return statement, tuple(field.name for field in meta.sorted_fields), converted
+    converted = tuple((field.name, field.python_value) for field in fields if isinstance(field, other))
+    return columns, f'"{meta.table_name}"', tuple(field.name for field in fields), converted
 
 
 @cache

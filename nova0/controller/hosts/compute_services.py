@@ -16,9 +16,10 @@ from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import zones
+from nova0.controller.hosts.liveness import unknown_status
 from nova0.controller.numbers import whole
 from nova0.controller.placement import allocations
-from nova0.controller.services import Hosts
+from nova0.controller.services import Hosts, HostStatus
 
 COMPUTE = "nova-compute"
 OF_CONTROLLER = ("nova-conductor", "nova-scheduler")
@@ -64,14 +65,19 @@ def listed(hosts: Hosts) -> list[Service]:
             )
         )
     named = zones.zones_of_hosts()
+    statuses = {status.host: status for status in hosts.all()}  # at once: asking for one is a look at all
     for row in HostRow.select().order_by(HostRow.id):
-        found.append(compute_service(row, hosts, named.get(row.host, zones.default_zone())))
+        status = statuses.get(row.host) or unknown_status(row.host)
+        found.append(_compute_service(row, status, named.get(row.host, zones.default_zone())))
     return found
 
 
 def compute_service(row: HostRow, hosts: Hosts, zone: str) -> Service:
     """`state` comes from the mesh's liveness (seconds), unless an operator forced the host down."""
-    status = hosts.status_of(row.host)
+    return _compute_service(row, hosts.status_of(row.host), zone)
+
+
+def _compute_service(row: HostRow, status: HostStatus, zone: str) -> Service:
     seen_at = now() - status.age_s if status.age_s is not None else row.updated_at
     return Service(
         number=row.id + len(OF_CONTROLLER),

@@ -19,6 +19,7 @@ class HostLiveness:
         self._bus = bus
         self._alive: set[str] = set()
         self._looked_at = -1e9
+        self._answering: tuple[float, int, set[str]] = (-1e9, 0, set())  # when, at which `changes`
         self.changes = 0  # grows whenever the mesh says that a member came, went or fell silent
         bus.on_member(self._changed)
 
@@ -46,6 +47,14 @@ class HostLiveness:
             if status.host == host:
                 return status
         return unknown_status(host)
+
+    def is_alive(self, host: str) -> bool:
+        at, changes, answering = self._answering
+        if changes != self.changes or time.monotonic() - at >= LOOK_S:
+            changes = self.changes
+            answering = {status.host for status in self.all() if status.alive}
+            self._answering = time.monotonic(), changes, answering
+        return host in answering
 
     def evicted(self) -> dict[str, tuple[str, float]]:
         return self._bus.evicted_hosts()

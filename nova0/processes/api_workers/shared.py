@@ -154,18 +154,24 @@ class _Hosts:
         self._known: dict[str, tuple[float, Any]] = {}
 
     def status_of(self, host: str) -> HostStatus:
-        return next((one for one in self.all() if one.host == host), None) or unknown_status(host)
+        return self._by_name().get(host) or unknown_status(host)
+
+    def is_alive(self, host: str) -> bool:
+        return self.status_of(host).alive
 
     def all(self) -> list[HostStatus]:
-        return list(self._recent("all"))
+        return list(self._by_name().values())
 
     def evicted(self) -> dict[str, tuple[str, float]]:
-        return dict(self._recent("evicted"))
+        return dict(self._recent("evicted", dict))
 
-    def _recent(self, method: str) -> Any:
+    def _by_name(self) -> Any:
+        return self._recent("all", lambda found: {one.host: one for one in found})
+
+    def _recent(self, method: str, arranged: Callable[[Any], Any]) -> Any:
         until, value = self._known.get(method, (0.0, None))
         if time.monotonic() > until:
-            value = self._ask(method)
+            value = arranged(self._ask(method))
             self._known[method] = time.monotonic() + HOSTS_S, value
         return value
 

@@ -127,7 +127,7 @@ def _id(request: Request, row: HostRow) -> int | str:
 
 
 def _brief(request: Request, row: HostRow) -> dict[str, Any]:
-    alive = request.services.hosts.status_of(row.host).alive and not row.forced_down
+    alive = request.services.hosts.is_alive(row.host) and not row.forced_down
     return {
         "id": _id(request, row),
         "hypervisor_hostname": row.state.get("hypervisor_hostname") or row.host,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Annotated, Any
 
 import msgspec
-from peewee import fn
+from peewee import SQL, fn
 
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
@@ -56,6 +56,7 @@ _NOT_SORTED_BY = {  # taken, and left out, before 2.75
     "disable_terminate", "ephemeral_gb", "ephemeral_key_uuid", "id", "key_data", "launched_on", "locked", "memory_mb",
     "os_type", "reservation_id", "root_gb", "shutdown_terminate", "user_data", "vcpus", "vm_mode",
 }  # fmt: skip
+_LIVING = SQL(f"deleted_at IS NULL AND vm_state != '{VmState.SOFT_DELETED}'")  # written out: nearly every list has it
 _NEWEST_FIRST = [("created_at", "desc"), ("uuid", "desc")]
 _NUMBERS = {name: SORT_COLUMNS[name] for name in ("launch_index", "power_state", "progress")}
 _TIMES = {name: SORT_COLUMNS[name] for name in ("created_at", "updated_at", "launched_at", "terminated_at")}
@@ -207,7 +208,7 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
     if deleted:
         conditions.append(I.deleted_at.is_null(False) | soft)
     elif deleted is not None:
-        conditions += [I.deleted_at.is_null()] if "SOFT_DELETED" in several else [I.deleted_at.is_null(), ~soft]
+        conditions += [I.deleted_at.is_null()] if "SOFT_DELETED" in several else [_LIVING]
     return True
 
 

@@ -50,7 +50,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
     row, known, began = request.store.read(closure)
     if request.services.extras["long_poll"].wait(row.uuid, began):
         row, known, _ = request.store.read(closure)
-    return {"server": views.full(request, row, known, one=True)}
+    return {"server": msgspec.Raw(msgspec.json.encode(views.full(request, row, known, one=True)))}
 
 
 @route("PUT", "/servers/<server_id>", needs="member", body=schemas.UPDATE)
@@ -129,11 +129,14 @@ def _page(
         rows, position = search.piece(after, most)
         return rows, gather(rows), position
 
-    shown: dict[str, dict[str, Any]] = {}
+    def encoded(known: Any, row: InstanceRow) -> tuple[str, msgspec.Raw]:
+        return row.uuid, msgspec.Raw(msgspec.json.encode(view(row, known)))
+
+    shown: dict[str, msgspec.Raw] = {}
     position = None
     while True:
         rows, known, position = request.store.read(partial(read, position, min(PIECE, asked.limit - len(shown))))
-        shown.update(turns.each(lambda row, known=known: (row.uuid, view(row, known)), rows))  # type: ignore[misc]
+        shown.update(turns.each(partial(encoded, known), rows))
         if position is None or len(shown) >= asked.limit:
             break
     links = paging.compute_links(

@@ -61,6 +61,7 @@ class _Handler(WSGIHandler):
     head: Head
     code: int | None
     response_length: int
+    _together: list[bytes] | None = None  # held back, to be sent at once
 
     @property
     def connection(self) -> Connection:
@@ -184,8 +185,24 @@ class _Handler(WSGIHandler):
             self.response_headers.append((b"Connection", b"close"))
         super().finalize_headers()
 
+    def _write_with_headers(self, data: Any) -> None:
+        """With a small body in one packet."""
+        if len(data) > SEND_BYTES:
+            super()._write_with_headers(data)
+            return
+        together: list[bytes] = []
+        self._together = together
+        try:
+            super()._write_with_headers(data)
+        finally:
+            self._together = None
+        self._sendall(b"".join(together))
+
     def _sendall(self, data: Any) -> None:
         """Piece by piece: a client that takes nothing for IDLE_S is gone, and until then may have to give way."""
+        if self._together is not None:
+            self._together.append(data)
+            return
         view, connection = memoryview(data), self.connection
         try:
             connection.take_answer(len(view))
@@ -372,7 +389,7 @@ def listen(host: str, port: int, option: str = "osapi_listen_port") -> socket.so
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    # Head and body of an answer are two writes: without this the second waits 40 ms for the client's ACK.
+    # Head and body of a large answer are two writes: without this the second waits 40 ms for the client's ACK.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     try:
         listener.bind((host, port))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import peewee
@@ -60,11 +60,13 @@ class Order:
         rows = list(self.after(selected, self.position(selected, marker)).limit(limit + 1))
         return rows[:limit], len(rows) > limit
 
-    def piece(self, selected: Any, position: Position | None, most: int) -> tuple[list[Any], Position | None]:
+    def piece(
+        self, selected: Any, position: Position | None, most: int, rows_of: Callable[[Any], Iterable[Any]] = iter
+    ) -> tuple[list[Any], Position | None]:
         """Up to `most` rows, and where another transaction goes on: None where none remain. The select
-        gives the columns that are sorted by."""
+        gives the columns that are sorted by; `rows_of` runs it."""
         rows = []
-        for row in self.after(selected, position).limit(most + 1):
+        for row in rows_of(self.after(selected, position).limit(most + 1)):
             commits_first()
             rows.append(row)
         if len(rows) <= most or not most:

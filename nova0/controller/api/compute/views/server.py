@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
 from nova0.controller.api.compute.views.links import bookmark, pair
@@ -17,14 +18,17 @@ from nova0.controller.api.request import Request
 from nova0.controller.compute import instances, server_groups
 from nova0.controller.compute.instances import Address
 from nova0.controller.db.base_table import Unreadable, placeholders
-from nova0.controller.db.compute_tables import UNREADABLE, FaultRow, HostRow, InstanceRow
+from nova0.controller.db.compute_tables import UNREADABLE, FaultRow, InstanceRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import zones
 from nova0.objects import states
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
+from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import VmState
 
 _WITH_PROGRESS = {"ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"}
+_HOSTS = "SELECT host, forced_down, disabled FROM host WHERE host IN "
 _IMAGE_PROPERTY = re.compile(r"[a-zA-Z0-9_:. ]{1,255}")
 
 
@@ -36,7 +40,8 @@ class Gathered:
     group_names: dict[str, str] = field(default_factory=dict)
     faults: dict[str, FaultRow] = field(default_factory=dict)
     zones: dict[str, str] = field(default_factory=dict)
-    hosts: dict[str, HostRow] = field(default_factory=dict)
+    default_zone: str = ""
+    hosts: dict[str, str] = field(default_factory=dict)  # -> what an operator has said of it: DOWN, MAINTENANCE or ""
     server_groups: dict[str, list[str]] = field(default_factory=dict)
     evicted: dict[str, tuple[str, float]] = field(default_factory=dict)
 
@@ -46,12 +51,14 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
     uuids = [row.uuid for row in rows]
     addresses = instances.addresses_of(uuids)
     failed = [row.uuid for row in rows if row.vm_state in (VmState.ERROR, VmState.DELETED)]
-    hosts: dict[str, HostRow] = {}
-    if request.context.is_admin and request.at_least("2.16"):
-        names = {row.host for row in rows if row.host}
-        hosts = (
-            {host.host: host for host in HostRow.where(f"host IN {placeholders(len(names))}", *names)} if names else {}
-        )
+    hosts: dict[str, str] = {}
+    if (
+        request.context.is_admin
+        and request.at_least("2.16")
+        and (names := list({row.host for row in rows if row.host}))
+    ):
+        found = DATABASE.rows(_HOSTS + placeholders(len(names)), names)
+        hosts = {host: "DOWN" if down else "MAINTENANCE" if disabled else "" for host, down, disabled in found}
     groups: dict[str, list[str]] = {}
     if one and request.at_least("2.71"):
         groups = {uuid: [group] for uuid in uuids if (group := server_groups.of_server(uuid))}
@@ -62,6 +69,7 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
         ),
         faults=instances.faults_of(failed),
         zones=zones.zones_of_hosts() if any(row.host for row in rows) else {},
+        default_zone=zones.default_zone(),
         hosts=hosts,
         server_groups=groups,
         evicted=request.services.hosts.evicted(),
@@ -74,7 +82,8 @@ def brief(request: Request, row: InstanceRow) -> dict[str, Any]:
 
 def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> dict[str, Any]:
     """GET /servers/detail and, with `one`, GET /servers/{id}."""
-    view, spec = _common(request, row, known), row.shown_spec
+    spec = row.shown_spec
+    view = _common(request, row, spec, known)
     admin = request.context.is_admin
     for label, several in view["addresses"].items():
         for shown, address in zip(several, _of_label(known.addresses.get(row.uuid, []), label), strict=True):
@@ -89,7 +98,7 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
     view["OS-EXT-STS:vm_state"] = row.vm_state
     view["OS-EXT-STS:power_state"] = row.power_state
     view["os-extended-volumes:volumes_attached"] = []
-    groups = security_group_names(row, known)
+    groups = _security_groups(row, spec, known)
     if groups:  # Nova leaves the key out where there are none
         view["security_groups"] = [{"name": name} for name in groups]
     if admin:
@@ -115,31 +124,27 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
 
 def updated(request: Request, row: InstanceRow, known: Gathered) -> dict[str, Any]:
     """PUT /servers/{id}: a smaller body before 2.75, the full one from it."""
-    return full(request, row, known, one=True) if request.at_least("2.75") else _common(request, row, known)
+    return (
+        full(request, row, known, one=True)
+        if request.at_least("2.75")
+        else _common(request, row, row.shown_spec, known)
+    )
 
 
-def security_group_names(row: InstanceRow, known: Gathered) -> list[str]:
+def _security_groups(row: InstanceRow, spec: ServerSpec, known: Gathered) -> list[str]:
     """Of its ports; before it has any, those asked for."""
     addresses = known.addresses.get(row.uuid, [])
     if not addresses:
-        spec = row.shown_spec
         return list(dict.fromkeys(spec.security_groups)) if spec.requested_networks != "none" else []
     ids = dict.fromkeys(group for address in addresses for group in address.security_groups)
     return [known.group_names[group] for group in ids if group in known.group_names]
 
 
-def host_status(request: Request, host: str | None, hosts: dict[str, HostRow]) -> str:
+def host_status(request: Request, host: str | None, hosts: dict[str, str]) -> str:
     """UP, DOWN, MAINTENANCE, UNKNOWN; empty without a host."""
     if not host:
         return ""
-    known = hosts.get(host)
-    if known is None:
-        return "UNKNOWN"
-    if known.forced_down:
-        return "DOWN"
-    if known.disabled:
-        return "MAINTENANCE"
-    return "UP" if request.services.hosts.status_of(host).alive else "DOWN"
+    return hosts.get(host, "UNKNOWN") or ("UP" if request.services.hosts.is_alive(host) else "DOWN")
 
 
 def _of_evicted_host(request: Request, host: str, why: str, since: float) -> dict[str, Any]:
@@ -160,6 +165,7 @@ def _of_broken_record(row: InstanceRow) -> dict[str, Any]:
     return {"code": 500, "created": seconds_z(row.updated_at or row.created_at), "message": message}
 
 
+@lru_cache(1024)
 def host_id(project_id: str, host: str | None) -> str:
     """Lets a user see whether two servers share a host, without its name."""
     return hashlib.sha224((project_id + host).encode()).hexdigest() if host else ""
@@ -178,14 +184,13 @@ def _of_label(several: list[Address], label: str) -> list[Address]:
 
 def _zone(row: InstanceRow, known: Gathered) -> str:
     if row.host:
-        return known.zones.get(row.host, zones.default_zone())
+        return known.zones.get(row.host, known.default_zone)
     return row.shown_spec.zone or row.availability_zone or ""
 
 
-def _common(request: Request, row: InstanceRow, known: Gathered) -> dict[str, Any]:
+def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathered) -> dict[str, Any]:
     evicted = known.evicted.get(row.host or "") if row.vm_state in states.AT_ITS_HOST else None
     status = "UNKNOWN" if evicted else states.status(row.vm_state, row.task_state)
-    spec = row.shown_spec
     broken = spec is UNREADABLE or isinstance(row.metadata, Unreadable) or isinstance(row.tags, Unreadable)
     view: dict[str, Any] = {
         "id": row.uuid,

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import datetime
 import math
+from functools import lru_cache
 
 from nova0.controller.api.times import seconds_of
 
+_EPOCH = datetime.datetime(1970, 1, 1)
 
+
+@lru_cache(4096)  # clients poll, and three times were a tenth of a server's view
 def seconds_z(at: float | None) -> str | None:
     """2026-08-01T10:00:00Z: `created` and `updated` of servers."""
-    return None if at is None else _utc(at).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return None if at is None else _utc(at).isoformat("T", "seconds") + "Z"
 
 
+@lru_cache(4096)
 def micro(at: float | None) -> str | None:
     """2026-08-01T10:00:00.000000, no zone: everything else."""
-    return None if at is None else _utc(at).strftime("%Y-%m-%dT%H:%M:%S.%f")
+    return None if at is None else _utc(at).isoformat("T", "microseconds")
 
 
 def parse(text: str) -> float:
@@ -30,4 +35,5 @@ def until(text: str) -> float:
 
 
 def _utc(at: float) -> datetime.datetime:
-    return datetime.datetime.fromtimestamp(at, datetime.UTC)
+    """Without a zone: `isoformat` then writes none, in a third of the time of `strftime`."""
+    return _EPOCH + datetime.timedelta(0, at)
