@@ -204,7 +204,8 @@ class PostgresqlStore(Store):
                 found = connection.store_error(error)
                 if isinstance(found, StoreDamaged) or not isinstance(found, StoreUnavailable):
                     raise
-                self._failing[connection] = found
+                if connection.timeout_s >= self._timeout_s / 2 or time.monotonic() < deadline - PAUSE_S:
+                    self._failing[connection] = found  # else our own haste was all that this try has shown
                 _sleep(PAUSE_S)
             else:
                 self._failing.pop(connection, None)
