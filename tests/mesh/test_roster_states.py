@@ -212,3 +212,11 @@ def test_hints_without_a_listing_are_bounded(tmp_path):
         target.roster.hint(info)
     assert sum(p.chain is None for p in target.roster.peers.values()) == rosters.MAX_HINTS
     assert isinstance(target.chains["lab1"], Chain)
+
+
+def test_a_handshake_that_was_overtaken_takes_no_topic_away():
+    target = House()
+    first = msgspec.structs.replace(target.info_of("lab1"), topics=(), serial=1)
+    peer = target.roster.prove(target.chains["lab1"], first, first.key)
+    target.roster.update_info(peer, msgspec.structs.replace(first, topics=("compute",), serial=2))
+    assert target.roster.prove(target.chains["lab1"], first, first.key).info.topics == ("compute",)
