@@ -77,7 +77,7 @@ AddressOrNone = Annotated[str, Meta(pattern=_whole(f"(?:{_V4}|{_V6})?"), max_len
 Cidr = Annotated[
     str, Meta(pattern=_whole(rf"{_V4}/(?:3[0-2]|[12]?[0-9])|{_V6}/(?:12[0-8]|1[01][0-9]|[1-9]?[0-9])"), max_length=49)
 ]
-CidrOrNone = Annotated[str, Meta(pattern=_whole(rf"(?:{_V4}/(?:3[0-2]|[12]?[0-9]))?"), max_length=18)]
+Cidr4 = Annotated[str, Meta(pattern=_whole(rf"{_V4}/(?:3[0-2]|[12]?[0-9])"), max_length=18)]
 Remote = Annotated[
     str,
     Meta(

@@ -211,7 +211,10 @@ def listing(instance: Instance, files: Mapping[str, bytes], path: str) -> bytes 
 def _network(index: int, port: Port, address: FixedIpv4 | FixedIpv6) -> dict[str, Any]:
     interface = ipaddress.ip_interface(f"{address.ip}/{address.prefix_length}")
     anywhere = "::" if interface.version == 6 else "0.0.0.0"  # noqa: S104 (a route, not a socket)
-    routes = [{"network": anywhere, "netmask": anywhere, "gateway": address.gateway}] if address.gateway else []
+    own = [(ipaddress.ip_network(one.destination, strict=False), one.nexthop) for one in getattr(address, "routes", ())]
+    routes = [{"network": str(to.network_address), "netmask": str(to.netmask), "gateway": via} for to, via in own]
+    if address.gateway and all(to.prefixlen for to, _ in own):
+        routes.insert(0, {"network": anywhere, "netmask": anywhere, "gateway": address.gateway})
     return {
         "id": f"network{index}",
         "type": f"ipv{interface.version}",

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv4Address, IPv4Network
 
 import msgspec
 
 from nova0.objects.fields import (
     Address,
     AddressOrNone,
-    CidrOrNone,
+    Cidr4,
     Direction,
     Ethertype,
     Generation,
@@ -43,6 +43,32 @@ class Rule(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     any_remote: bool = True
 
 
+class HostRoute(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A route that the guests of a subnet are given."""
+
+    destination: Cidr4
+    nexthop: Ipv4
+
+
+class Subnet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A range of a network, and what DHCP says of it."""
+
+    cidr: Cidr4
+    gateway: Ipv4 | None
+    dhcp: bool = True
+    dns: tuple[Ipv4, ...] = ()
+    routes: tuple[HostRoute, ...] = ()
+
+    @property
+    def range(self) -> IPv4Network:
+        return IPv4Network(self.cidr, strict=False)
+
+    @property
+    def has_gateway_outside(self) -> bool:
+        """Its gateway's address is none of its range: guests and hosts need a route that says it is on the link."""
+        return self.gateway is not None and IPv4Address(self.gateway) not in self.range
+
+
 class FixedIpv4(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="version", tag=4):
     """An IPv4 address of a port, and what its subnet says of it."""
 
@@ -50,6 +76,7 @@ class FixedIpv4(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="
     prefix_length: PrefixLength
     gateway: Ipv4 | None = None
     dns: tuple[Ipv4, ...] = ()
+    routes: tuple[HostRoute, ...] = ()
 
 
 class FixedIpv6(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="version", tag=6):
@@ -117,21 +144,16 @@ class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     name: Name
     revision: Generation
     vni: Vni
-    cidr: CidrOrNone
-    gateway: Ipv4 | None
+    subnets: tuple[Subnet, ...]  # the oldest first
     gateway_mac: Mac  # the same on every host (anycast)
     mtu: Mtu
-    dhcp: bool = True
-    dns: tuple[Ipv4, ...] = ()
     ports: tuple[Port, ...] = ()  # those on the host this view is for
     neighbours: tuple[Neighbour, ...] = ()
 
     @property
-    def has_gateway_outside(self) -> bool:
-        """Its gateway's address is none of its range: guests and hosts need a route that says it is on the link."""
-        if not self.gateway or not self.cidr:
-            return False
-        return ip_address(self.gateway) not in ip_network(self.cidr, strict=False)
+    def gateways(self) -> tuple[str, ...]:
+        """The addresses that its subnets' gateways have, each once."""
+        return tuple(dict.fromkeys(subnet.gateway for subnet in self.subnets if subnet.gateway))
 
     @property
     def bridge(self) -> str:
@@ -174,6 +196,12 @@ class NetworkPieces(msgspec.Struct, frozen=True, kw_only=True):
 
     pieces: tuple[NetworkPiece, ...]
     after: PageMark
+
+
+def kept_view(text: bytes) -> NetworkView:
+    """From a host's file; one of before 2026-12-26 has its subnet's fields as its own. Raises msgspec.DecodeError."""
+    found = msgspec.json.decode(text, type=dict)
+    return msgspec.convert({"subnets": [found] if found.get("cidr") else []} | found, NetworkView)
 
 
 def in_piece(view: NetworkView) -> NetworkPiece:

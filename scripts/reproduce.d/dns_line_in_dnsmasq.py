@@ -5,7 +5,7 @@ import msgspec
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.mesh.codec import codecs_of
 from nova0.mesh.errors import MeshError
-from nova0.objects.network import NetworkPieces, NetworkView, in_piece
+from nova0.objects.network import NetworkPieces, NetworkView, Subnet, in_piece
 from nova0.rpcapi.conductor import ConductorAPI
 
 BEFORE = "dhcp-script=/x.sh stood in dnsmasq.conf, and dnsmasq ran it as root"
@@ -18,11 +18,9 @@ def attack(world):
         name="n",
         revision=1,
         vni=9,
-        cidr="10.44.0.0/24",
-        gateway="10.44.0.1",
+        subnets=(Subnet(cidr="10.44.0.0/24", gateway="10.44.0.1", dns=(f"9.9.9.9\ndhcp-script={world.folder}/x.sh",)),),
         gateway_mac="fa:16:3e:44:00:01",
         mtu=1450,
-        dns=(f"9.9.9.9\ndhcp-script={world.folder}/x.sh",),
     )
     said = []
     try:  # as it comes over the wire: the answer to ConductorAPI.networks_after

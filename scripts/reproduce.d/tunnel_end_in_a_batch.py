@@ -6,7 +6,7 @@ from nova0.host.network import bridge, links
 from nova0.mesh.codec import codecs_of
 from nova0.mesh.errors import MeshError
 from nova0.objects.host import HostState
-from nova0.objects.network import Neighbour, NetworkView
+from nova0.objects.network import Neighbour, NetworkView, Subnet
 from nova0.rpcapi.conductor import ConductorAPI
 
 BEFORE = "the commands were run as root by other hosts; any other garbage kept them from building the network"
@@ -31,7 +31,8 @@ def attack(world):
         Neighbour(mac="fa:16:3e:55:00:03", addresses=("10.55.0.3",), host="lab2", tunnel_address="192.0.2.20"),
     )
     view = NetworkView(
-        id="2c9de3a0-51f4-4c0b-8f6f-9c1f6f2f7b10", name="n", revision=1, vni=9, cidr="10.55.0.0/24", gateway=None,
+        id="2c9de3a0-51f4-4c0b-8f6f-9c1f6f2f7b10", name="n", revision=1, vni=9,
+        subnets=(Subnet(cidr="10.55.0.0/24", gateway=None),),
         gateway_mac="fa:16:3e:55:ff:01", mtu=1450, neighbours=neighbours,
     )  # fmt: skip
     batches = []

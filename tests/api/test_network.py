@@ -99,7 +99,7 @@ def test_a_reader_looks_and_changes_nothing(cloud):
         ({"allocation_pools": [{"start": "fd00::1", "end": "fd00::2"}]}, "allocation_pools"),
         ({"allocation_pools": [{"start": "10.30.0.2"}]}, "end"),
         ({"dns_nameservers": ["not an address"]}, "dns_nameservers"),
-        ({"host_routes": [{"destination": "0.0.0.0/0", "nexthop": "10.30.0.7"}]}, "host_routes"),
+        ({"host_routes": [{"destination": "10.0.0.1/8", "nexthop": "10.30.0.7"}]}, "host_routes"),
         ({"nonsense": 1}, "nonsense"),
     ],
 )
@@ -134,15 +134,6 @@ def test_without_pools_only_ports_that_name_an_address_get_one(cloud):
 def test_networks_may_have_the_same_range_or_anybodys(cloud, cidr):
     for person, name in ((cloud.demo, "first"), (cloud.demo, "second"), (cloud.admin, "third")):
         assert make_subnet(person, make_network(person, f"same-range-{name}"), cidr)["cidr"] == cidr
-
-
-def test_overlapping_and_second_subnets_of_a_network_are_refused(cloud):
-    network = make_network(cloud.demo, "two-subnets")
-    make_subnet(cloud.demo, network, "10.40.0.0/16")
-    body = {"network_id": network["id"], "cidr": "10.40.1.0/24", "ip_version": 4}
-    refused(cloud.demo.post(V2 + "/subnets", {"subnet": body}), 400, "overlaps")
-    body["cidr"] = "10.41.0.0/24"
-    refused(cloud.demo.post(V2 + "/subnets", {"subnet": body}), 400, "one subnet")
 
 
 def test_ports_get_free_addresses_until_there_are_none(cloud):

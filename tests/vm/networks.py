@@ -14,7 +14,7 @@ import nova0.host.image.tiny as tiny
 from nova0.host.network import links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.linux import LinuxNetworkDriver
-from nova0.objects.network import FixedIpv4, Neighbour, NetworkView, Port, Rule
+from nova0.objects.network import FixedIpv4, Neighbour, NetworkView, Port, Rule, Subnet
 from tests.vm.hosts import Host, run
 
 CLUSTER = "c1a5e2f0aaaa"
@@ -65,13 +65,13 @@ class Network:
 
     def view(self, host: Host) -> NetworkView:
         self.revision += 1
+        of_subnet = {name: value for name, value in self.more.items() if name in Subnet.__struct_fields__}
         values = dict(
             id=self.id,
             name=f"net{self.number}",
             revision=self.revision,
             vni=self.number,
-            cidr=self.cidr,
-            gateway=self.gateway,
+            subnets=(Subnet(**{"cidr": self.cidr, "gateway": self.gateway} | of_subnet),),
             gateway_mac=f"fa:16:3e:{self.number:02x}:ff:01",
             mtu=self.mtu,
             ports=tuple(port for at, port in self.ports.values() if host in (at, self.prepared.get(port.id))),
@@ -80,7 +80,7 @@ class Network:
                 for at, port in self.ports.values()
             ),
         )
-        return NetworkView(**{**values, **self.more})
+        return NetworkView(**values | {name: value for name, value in self.more.items() if name not in of_subnet})
 
 
 def network_driver(host: Host, **more: str) -> LinuxNetworkDriver:

@@ -10,7 +10,7 @@ import pytest
 from nova0.host.network import nft
 from nova0.host.network.linux import LinuxNetworkDriver
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import Rule
+from nova0.objects.network import HostRoute, Rule, Subnet
 from tests.vm.networks import CLUSTER, EMPTY, PING, Network, StandIn, network_driver, tcp
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
@@ -342,6 +342,36 @@ def test_a_gateway_outside_the_range_is_told_to_be_on_the_link_and_answers(cloud
     assert guest.dhcp()
     assert "default via 10.99.99.1" in guest.run("ip", "route")
     assert guest.pings("10.99.99.1")
+
+
+def test_guests_of_several_subnets_get_their_own_routes_and_reach_each_other(cloud):
+    lab1, lab2 = cloud.hosts
+    # one more than the API takes, in place of that to a gateway outside
+    most = tuple(HostRoute(destination=f"172.20.0.{number}/32", nexthop="10.72.0.9") for number in range(15))
+    subnets = (
+        Subnet(cidr="10.71.0.0/30", gateway="10.71.0.1"),
+        Subnet(cidr="10.72.0.0/28", gateway="10.72.0.1", dns=tuple(f"9.9.9.{n}" for n in range(5)), routes=most),
+        Subnet(cidr="10.73.0.0/30", gateway=None),
+    )
+    network, guests = cloud.network(70, subnets=subnets), []
+    for number, host in enumerate((lab1, lab1, lab2)):
+        port = network.port(host, number + 1, PING)
+        own = msgspec.structs.replace(port.addresses[0], ip=f"10.7{number + 1}.0.2")
+        port = msgspec.structs.replace(port, addresses=(own,), hostname="h" * 63)
+        network.ports[port.id] = (host, port)
+        cloud.apply(network)
+        guests.append(StandIn(host, cloud.network_drivers[host], port))
+        cloud.guests.append(guests[-1])
+        assert guests[-1].dhcp() and f"{own.ip}/" in guests[-1].run("ip", "-4", "addr")
+    routes = [guest.run("ip", "route") for guest in guests]
+    assert "default via 10.71.0.1" in routes[0] and "172.20" not in routes[0] and "default" not in routes[2]
+    assert "default via 10.72.0.1" in routes[1] and routes[1].count("via 10.72.0.9") == 15
+    assert guests[1].reached("10.71.0.2", "10.73.0.2", "10.77.0.1") == {"10.71.0.2", "10.73.0.2", "10.77.0.1"}
+    guests[2].run("ip", "route", "add", "default", "via", "10.71.0.1", check=True)
+    assert guests[2].reached("10.71.0.2", "10.77.0.1") == {"10.71.0.2"}, "without a gateway it has no way out"
+    with lab1.inside():
+        cloud.network_drivers[lab1].tend()
+        assert not cloud.network_drivers[lab1]._missing(network.view(lab1))
 
 
 def test_a_sweep_takes_all_of_this_cluster_off_the_machine_even_without_records(cloud):

@@ -71,6 +71,33 @@ def free_count(subnet: SubnetRow) -> int:
     return sum(high - low + 1 - sum(1 for one in taken if low <= one <= high) for low, high in _ranges(subnet))
 
 
+def lowest_free(subnet: SubnetRow, known: Used) -> str | None:
+    """Of its pools."""
+    if subnet.id not in known:
+        known[subnet.id] = used(subnet)
+    taken = known[subnet.id]
+    found = next((one for low, high in _ranges(subnet) for one in range(low, high + 1) if one not in taken), None)
+    return None if found is None else str(IPv4Address(found))
+
+
+def subnet_for(wanted: str, subnets: list[SubnetRow], network_id: str) -> SubnetRow:
+    """The one of these in which a port can have that address. ApiError 400."""
+    if len(subnets) != 1:
+        subnets = [one for one in subnets if holds(one.cidr, wanted)]
+    if not subnets:
+        raise errors.BadRequest(f"Network {network_id} has no subnet for address {wanted}.", "InvalidIpForNetwork")
+    check_usable(subnets[0], wanted)
+    return subnets[0]
+
+
+def holds(cidr: str, address: str) -> bool:
+    """False for what is no address, too."""
+    try:
+        return IPv4Address(address) in IPv4Network(cidr)
+    except ValueError:
+        return False
+
+
 def take(subnet: SubnetRow, port_id: str, wanted: str | None = None, known: Used | None = None) -> str:
     """Give a port an address: `wanted`, which may lie outside the pools, else the lowest free one.
 
@@ -78,19 +105,15 @@ def take(subnet: SubnetRow, port_id: str, wanted: str | None = None, known: Used
     """
     known = {} if known is None else known
     if wanted is None:
-        if subnet.id not in known:
-            known[subnet.id] = used(subnet)
-        taken = known[subnet.id]
-        found = next((one for low, high in _ranges(subnet) for one in range(low, high + 1) if one not in taken), None)
-        if found is None:
-            why = "is used up; make another network with a larger subnet."
+        wanted = lowest_free(subnet, known)
+        if wanted is None:
+            why = "is used up; give its network another subnet."
             if not subnet.allocation_pools:
                 why = "gives none by itself, for it has no allocation pool: name an address, or give it a pool."
             raise errors.Conflict(
                 f"No more IP addresses available on network {subnet.network_id}: subnet {subnet.cidr} {why}",
                 "IpAddressGenerationFailure",
             )
-        wanted = str(IPv4Address(found))
     else:
         check_usable(subnet, wanted)
     try:

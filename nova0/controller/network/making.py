@@ -17,6 +17,7 @@ FIRST_VNI = 1001  # below: left to people who run VXLAN of their own on these ho
 LAST_VNI = 2**24 - 1
 _NEXT_VNI = "next_vni"
 _MAC_TRIES = 16
+Fixed = dict[str, Any]  # an address that is asked for: {"subnet_id"?, "ip_address"?}; without, the lowest free one
 
 
 def gateway_mac(network_id: str) -> str:
@@ -54,29 +55,30 @@ def new_mac(network_id: str) -> str:
     )
 
 
-def subnet_of(network_id: str) -> SubnetRow | None:
-    """The network's subnet; one a network is offered."""
-    return SubnetRow.one("network_id", network_id)
+def subnets_of(network_id: str) -> list[SubnetRow]:
+    """The oldest first: in that order their addresses are given."""
+    return SubnetRow.where("network_id = ? ORDER BY created_at, id", network_id)
 
 
 def port(
-    network_row: NetworkRow,
-    *,
-    fixed: Sequence[str | None] = (None,),
-    known: addresses.Used | None = None,
-    **values: Any,
+    network_row: NetworkRow, *, fixed: Sequence[Fixed] = ({},), known: addresses.Used | None = None, **values: Any
 ) -> PortRow:
-    """A port with these addresses (None: the lowest free one) where the network has a subnet. ApiError 400/409."""
+    """A port with these addresses, where the network has a subnet. ApiError 400/409."""
     row = PortRow.create(id=new_id(), network_id=network_row.id, **({"mac_address": new_mac(network_row.id)} | values))
     give_addresses(row, fixed, known)
     return row
 
 
-def give_addresses(row: PortRow, fixed: Sequence[str | None], known: addresses.Used | None = None) -> None:
-    """Those named first: else one of them might be given in place of any (None). ApiError 400/409."""
-    subnet = subnet_of(row.network_id)
-    for wanted in sorted(fixed, key=lambda one: one is None):
-        if subnet is not None:
-            addresses.take(subnet, row.id, wanted, known)
-        elif wanted is not None:
-            raise errors.BadRequest(f"Network {row.network_id} has no subnet for address {wanted}.", "InvalidInput")
+def give_addresses(row: PortRow, fixed: Sequence[Fixed], known: addresses.Used | None = None) -> None:
+    """Those named first: else one of them might be given in place of any. ApiError 400/409."""
+    subnets, known = subnets_of(row.network_id), {} if known is None else known
+    for one in sorted(fixed, key=lambda one: not one.get("ip_address")):
+        among = [subnet for subnet in subnets if one.get("subnet_id") in (None, subnet.id)]
+        if one.get("subnet_id") and not among:
+            message = f"fixed_ips: subnet {one['subnet_id']} is not on network {row.network_id}."
+            raise errors.BadRequest(message, "InvalidInput")
+        if wanted := one.get("ip_address"):
+            addresses.take(addresses.subnet_for(wanted, among, row.network_id), row.id, wanted, known)
+        elif among:
+            with_room = (subnet for subnet in among[:-1] if addresses.lowest_free(subnet, known))
+            addresses.take(next(with_room, among[-1]), row.id, None, known)

@@ -51,7 +51,7 @@ def available(project_id: str) -> list[NetworkRow]:
 
 
 def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted | str:
-    usable = [row for row in available(context.project_id) if making.subnet_of(row.id) is not None]
+    usable = [row for row in available(context.project_id) if making.subnets_of(row.id)]
     if len(usable) > 1:
         raise errors.Conflict("Multiple possible networks found, use a Network ID to be more specific.")
     if not usable:
@@ -67,17 +67,16 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
     row = NetworkRow.get_or_none(NetworkRow.id == entry["uuid"])
     if row is None or not (row.shared or context.can_see(row.project_id)):
         raise errors.BadRequest(f"Network {entry['uuid']} could not be found.")
-    subnet = making.subnet_of(row.id)
-    if subnet is None:
+    subnets = making.subnets_of(row.id)
+    if not subnets:
         raise errors.BadRequest(f"Network {row.id} requires a subnet in order to boot instances on.")
     wanted = entry.get("fixed_ip")
     if wanted is not None:
         if count > 1:
             raise errors.BadRequest("Invalid fixed IP Address: one address can't be given to several servers.")
-        addresses.check_usable(subnet, wanted)
-        if addresses.is_taken(subnet, wanted):
+        if addresses.is_taken(addresses.subnet_for(wanted, subnets, row.id), wanted):
             raise errors.BadRequest(f"Fixed IP address {wanted} is already in use.")
-    elif addresses.free_count(subnet) < count:
+    elif sum(map(addresses.free_count, subnets)) < count:
         raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} wanted.")
 
 

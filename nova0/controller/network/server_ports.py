@@ -35,7 +35,7 @@ def allocate(instance: InstanceRow, requested: Any) -> list[PortRow]:
     if held or requested == "none":
         return held
     if requested is None or requested == "auto":
-        usable = [row for row in available(instance.project_id) if making.subnet_of(row.id) is not None]
+        usable = [row for row in available(instance.project_id) if making.subnets_of(row.id)]
         requested = [{"uuid": row.id} for row in usable[:1]]
     owner = f"compute:{instance.availability_zone or 'nova'}"
     groups = ids_of(list(instance.spec.security_groups), instance.project_id) if requested else []
@@ -89,11 +89,11 @@ def _make(
     network = NetworkRow.one("id", id)
     if network is None:
         raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was asked for.")
-    if making.subnet_of(id) is None:
+    if not making.subnets_of(id):
         raise errors.BadRequest(f"Network {id} requires a subnet in order to boot instances on.")
     return making.port(
         network,
-        fixed=[entry.get("fixed_ip")],
+        fixed=[{"ip_address": entry.get("fixed_ip")}],
         known=known,
         project_id=instance.project_id,
         device_id=instance.uuid,

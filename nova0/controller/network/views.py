@@ -9,21 +9,23 @@ from typing import Any, NamedTuple
 from nova0.controller import errors, numbers
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import HostRow
-from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
+from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
-from nova0.controller.network import making
+from nova0.controller.network import addresses, making
 from nova0.controller.network.groups import Compiler
 from nova0.objects import fields
 from nova0.objects.fields import guest_name, one_machines
 from nova0.objects.network import (
     FixedIpv4,
     FixedIpv6,
+    HostRoute,
     Neighbour,
     NetworkPiece,
     NetworkPieces,
     NetworkView,
     Port,
+    Subnet,
     in_piece,
 )
 
@@ -85,15 +87,15 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     order = 'ORDER BY "position", "port"."created_at", "port"."id"'
     read = _rows(_READ.format(host="NULL", here="NULL") + of_servers + order, instance_uuids)
     rows = [row for row in read if row.addresses]
-    known: dict[str, tuple[NetworkRow, SubnetRow | None]] = {
-        network_id: (NetworkRow.known("id", network_id), making.subnet_of(network_id))
+    known: dict[str, tuple[NetworkRow, tuple[Subnet, ...]]] = {
+        network_id: (NetworkRow.known("id", network_id), _subnets(network_id))
         for network_id in {row.network_id for row in rows}
     }
     ports = _Ports(rows, rules=rules)
     for row in rows:
-        network, subnet = known[row.network_id]
-        if subnet is not None:
-            found[row.device_id].append(ports.of(row, network, subnet))
+        network, subnets = known[row.network_id]
+        if subnets:
+            found[row.device_id].append(ports.of(row, network, subnets))
     return found
 
 
@@ -156,7 +158,7 @@ def _rows(statement: str, values: list[Any]) -> list[_Row]:
 
 
 def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
-    subnet = making.subnet_of(network.id)
+    subnets = _subnets(network.id)
     placed = [row for row in placed if row.addresses]
     here = [row for row in placed if row.here]
     active = [(row, row.host) for row in placed if row.host]
@@ -166,13 +168,10 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
         name=fields.name(network.name or ""),
         revision=network.revision,
         vni=network.vni,
-        cidr=subnet.cidr if subnet else "",
-        gateway=subnet.gateway_ip if subnet else None,
+        subnets=subnets,
         gateway_mac=network.gateway_mac,
         mtu=network.mtu,
-        dhcp=subnet.enable_dhcp if subnet else False,
-        dns=tuple(subnet.dns_nameservers) if subnet else (),
-        ports=tuple(ports.of(row, network, subnet) for row in here) if subnet is not None else (),
+        ports=tuple(ports.of(row, network, subnets) for row in here) if subnets else (),
         neighbours=tuple(
             Neighbour(
                 mac=row.mac,
@@ -200,7 +199,7 @@ class _Ports:
         self._compiler = Compiler(group for groups in self._groups.values() for group in groups)
         self._hostnames = _hostnames({row.device_id for row in rows})
 
-    def of(self, row: _Row, network: NetworkRow, subnet: SubnetRow) -> Port:
+    def of(self, row: _Row, network: NetworkRow, subnets: tuple[Subnet, ...]) -> Port:
         groups = self._groups.get(row.id)
         return Port(
             id=row.id,
@@ -208,7 +207,7 @@ class _Ports:
             network_name=fields.name(network.name or ""),
             instance_uuid=row.device_id,
             mac=row.mac,
-            addresses=tuple(_address(ip, subnet) for ip in row.addresses.split(",")),
+            addresses=tuple(_address(ip, subnets) for ip in row.addresses.split(",")),
             mtu=network.mtu,
             port_security=bool(row.secured),
             rules=self._compiler.rules(groups) if row.secured and groups is not None else (),
@@ -216,13 +215,25 @@ class _Ports:
         )
 
 
-def _address(ip: str, subnet: SubnetRow) -> FixedIpv4 | FixedIpv6:
-    return (FixedIpv6 if ":" in ip else FixedIpv4)(
-        ip=ip,
-        prefix_length=int(subnet.cidr.rpartition("/")[2]),
-        gateway=subnet.gateway_ip,
-        dns=tuple(subnet.dns_nameservers),
+def _subnets(network_id: str) -> tuple[Subnet, ...]:
+    return tuple(
+        Subnet(
+            cidr=row.cidr,
+            gateway=row.gateway_ip,
+            dhcp=row.enable_dhcp,
+            dns=tuple(row.dns_nameservers),
+            routes=tuple(HostRoute(**route) for route in row.host_routes),
+        )
+        for row in making.subnets_of(network_id)
     )
+
+
+def _address(ip: str, subnets: tuple[Subnet, ...]) -> FixedIpv4 | FixedIpv6:
+    subnet = next((one for one in subnets[:-1] if addresses.holds(one.cidr, ip)), subnets[-1])
+    length = int(subnet.cidr.rpartition("/")[2])
+    if ":" in ip:
+        return FixedIpv6(ip=ip, prefix_length=length, gateway=subnet.gateway, dns=subnet.dns)
+    return FixedIpv4(ip=ip, prefix_length=length, gateway=subnet.gateway, dns=subnet.dns, routes=subnet.routes)
 
 
 def _hostnames(servers: set[str]) -> dict[str, str]:

@@ -8,13 +8,13 @@ listed gets no answer.
 from __future__ import annotations
 
 import contextlib
-import ipaddress
 import os
 import re
 import shutil
 import signal
 import time
 from dataclasses import dataclass
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from nova0 import atomic_file, programs
@@ -23,9 +23,10 @@ from nova0.host.network.nft import METADATA
 from nova0.host.network.requirements import PATH
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
-from nova0.objects.network import NetworkView
+from nova0.objects.network import NetworkView, Port, Subnet
 
 LEASE_TIME = "24h"
+_DEFAULT = "0.0.0.0/0"
 STOP_S = 5.0
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _NAME = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*")
@@ -60,7 +61,7 @@ class Dhcp:
         self.directory.chmod(0o755)
         config, hosts = _config(view, self, place), _hosts(view)
         running = self.pid()
-        stale = self._stale_leases({port.mac.lower() for port in view.ports} if view.dhcp else set())
+        stale = self._stale_leases({port.mac.lower() for _, port in _served(view)})
         if running is not None and not stale and _text(self._config) == config:
             if _text(self._hosts) != hosts:
                 atomic_file.write(self._hosts, hosts, 0o644, sync=False)
@@ -160,13 +161,20 @@ class Dhcp:
         return "nobody"
 
 
+def _served(view: NetworkView) -> list[tuple[str, Port]]:
+    """A card is given one address: its port's first in a subnet with DHCP. Of others a guest reads in its metadata."""
+    if all(subnet.dhcp for subnet in view.subnets):  # no look at thousands of addresses
+        return [(port.ip, port) for port in view.ports if port.ip] if view.subnets else []
+    ranges = [subnet.range for subnet in view.subnets if subnet.dhcp]
+    found = (([ip for ip in port.ipv4 if any(IPv4Address(ip) in one for one in ranges)], port) for port in view.ports)
+    return [(addresses[0], port) for addresses, port in found if addresses]
+
+
 def _hosts(view: NetworkView) -> str:
-    """A card is given one address, its port's first; of others the guest reads in its metadata."""
     lines = []
-    served = [port for port in view.ports if port.ip] if view.dhcp else []
-    for port in sorted(served, key=lambda port: port.ip):
+    for ip, port in sorted(_served(view), key=lambda served: served[0]):
         name = f",{port.hostname}" if _is_name(port.hostname) else ""
-        lines.append(f"{port.mac.lower()},{port.ip}{name},{LEASE_TIME}")
+        lines.append(f"{port.mac.lower()},{ip}{name},{LEASE_TIME}")
     return _written(lines)
 
 
@@ -194,36 +202,43 @@ def _config(view: NetworkView, dhcp: Dhcp, place: Place) -> str:
         f"pid-file={dhcp._pid}",
         "log-facility=/dev/null",
     ]
-    if view.dhcp and view.cidr:
-        lines += _dhcp(view, dhcp)
+    if served := [subnet for subnet in view.subnets if subnet.dhcp]:
+        lines += [
+            "no-ping",
+            "dhcp-authoritative",
+            "dhcp-ignore-clid",  # a guest is known by its MAC, which is checked; an identifier it could make up
+            f"dhcp-leasefile={dhcp._leases}",
+            f"dhcp-hostsfile={dhcp._hosts}",
+            f"dhcp-lease-max={max(16, sum(subnet.range.num_addresses for subnet in served))}",
+            f"dhcp-option=option:mtu,{view.mtu}",
+        ]
+    for number, subnet in enumerate(served):
+        lines += _range(view, subnet, f"subnet{number}")
     return _written(lines)
 
 
-def _dhcp(view: NetworkView, dhcp: Dhcp) -> list[str]:
-    net = ipaddress.ip_network(view.cidr, strict=False)
-    on_link = "0.0.0.0"  # noqa: S104  in option 121
-    via = view.gateway or on_link
-    routes = [f"{view.gateway}/32", on_link] if view.has_gateway_outside else []
-    routes += [f"{METADATA}/32", via]
-    if view.gateway:
-        routes += ["0.0.0.0/0", view.gateway]
-    lines = [
-        "no-ping",
-        "dhcp-authoritative",
-        "dhcp-ignore-clid",  # a guest is known by its MAC, which is checked; an identifier it could make up
-        f"dhcp-leasefile={dhcp._leases}",
-        f"dhcp-hostsfile={dhcp._hosts}",
-        f"dhcp-range={net.network_address},static,{net.netmask},{LEASE_TIME}",
-        f"dhcp-lease-max={max(16, net.num_addresses)}",
-        f"dhcp-option=option:classless-static-route,{','.join(routes)}",
-        f"dhcp-option=option:mtu,{view.mtu}",
-        f"dhcp-option=option:router{',' + view.gateway if view.gateway else ''}",
+def _range(view: NetworkView, subnet: Subnet, tag: str) -> list[str]:
+    """A client that takes routes (option 121) leaves the option `router` aside: RFC 3442."""
+    net, on_link = subnet.range, "0.0.0.0"  # noqa: S104  in option 121
+    routes = [(f"{subnet.gateway}/32", on_link)] if subnet.has_gateway_outside else []
+    routes += [(str(other.range), on_link) for other in view.subnets if other is not subnet]
+    routes += [
+        (f"{METADATA}/32", subnet.gateway or on_link),
+        *((one.destination, one.nexthop) for one in subnet.routes),
     ]
-    if not view.gateway or view.has_gateway_outside:
-        # No address of the network is on the leg for dnsmasq to find the range by.
+    router = next((via for to, via in routes if to == _DEFAULT), None)
+    if subnet.gateway and not router:
+        routes.append((_DEFAULT, router := subnet.gateway))
+    servers = list(subnet.dns) or (resolvers() if subnet.gateway else [])
+    lines = [
+        f"dhcp-range=set:{tag},{net.network_address},static,{net.netmask},{LEASE_TIME}",
+        f"dhcp-option=tag:{tag},option:classless-static-route,{','.join(f'{to},{via}' for to, via in routes)}",
+        f"dhcp-option=tag:{tag},option:router{',' + router if router else ''}",
+        f"dhcp-option=tag:{tag},option:dns-server{''.join(',' + server for server in servers)}",
+    ]
+    if not subnet.gateway or subnet.has_gateway_outside:
+        # No address of the range is on the leg for dnsmasq to find it by.
         lines.append(f"shared-network={view.leg},{net.network_address}")
-    servers = list(view.dns) or (resolvers() if view.gateway else [])
-    lines.append(f"dhcp-option=option:dns-server{''.join(',' + server for server in servers)}")
     return lines
 
 

@@ -1,7 +1,7 @@
 """What a network's guests take for their gateway: a namespace with a leg on the bridge, and an uplink to the host.
 
-Inside are the gateway's address (the same on every host), 169.254.169.254, DHCP, the metadata service, routes
-and connection tracking of their own, so two networks may have the same range, or the host's. Out goes
+Inside are the gateway's address in each subnet (the same on every host), 169.254.169.254, DHCP, the metadata service,
+routes and connection tracking of their own, so two networks may have the same range, or the host's. Out goes
 what is new from the guests, under the address of the uplink pair; nothing new comes in.
 
 A router between networks will be the same with more legs; its floating addresses are DNAT inside.
@@ -56,7 +56,7 @@ class Gateways:
         self._numbers: dict[str, int] = {}
 
     def has_uplink(self, view: NetworkView) -> bool:
-        return self.nat and bool(view.gateway and view.cidr)
+        return self.nat and bool(view.gateways)
 
     def devices(self, view: NetworkView) -> set[str]:
         """The host's ends of what a view needs."""
@@ -108,16 +108,17 @@ class Gateways:
     def lacks(self, view: NetworkView, seen: links.Seen, there: links.Seen, inside: str) -> tuple[list[str], list[str]]:
         """What `ip` is to do on the host, and then in the namespace (`there`: what is in it, `inside`: its path), so
         that both are as the view says; nothing where they are."""
-        pair, net = Pair(self.number(view.id)), view.cidr and ipaddress.ip_network(view.cidr, strict=False)
+        pair = Pair(self.number(view.id))
         outer, leg = self._pair(view.door, "door", view.id, view.leg, seen, there, inside)
         door = seen.devices[view.door] if leg else None
         outer += links.brought(door, view.door, mtu=view.mtu, master=view.bridge)
         addresses, routes = {f"{METADATA}/32": " scope link"}, {}
-        if net and view.gateway and not view.has_gateway_outside:
-            addresses[f"{view.gateway}/{net.prefixlen}"] = " brd +"
-        elif net:
-            routes[links.Route(str(net), "", view.leg)] = f" scope link src {view.gateway or METADATA}"
-            addresses |= {f"{view.gateway}/32": ""} if view.gateway else {}
+        for subnet in view.subnets:
+            if subnet.gateway and not subnet.has_gateway_outside:
+                addresses[f"{subnet.gateway}/{subnet.range.prefixlen}"] = " brd +"
+            else:
+                routes[links.Route(str(subnet.range), "", view.leg)] = f" scope link src {subnet.gateway or METADATA}"
+                addresses |= {f"{subnet.gateway}/32": ""} if subnet.gateway else {}
         inner = links.brought(there.devices.get("lo"), "lo")
         inner += links.brought(leg, view.leg, mtu=view.mtu, mac=view.gateway_mac.lower())
         inner += _reached(leg, view.leg, there, addresses, routes)

@@ -29,7 +29,7 @@ from nova0.host.network.network_driver import NetworkDriver, refuse_ipv6
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
-from nova0.objects.network import NetworkView, Port
+from nova0.objects.network import NetworkView, Port, kept_view
 
 LOG = logging.getLogger(__name__)
 MEMBERS = "members"  # a file: addresses of the cluster's machines as last received, good until they come again
@@ -73,7 +73,7 @@ class LinuxNetworkDriver(NetworkDriver):
         with self._lock:
             for path in self.directory.glob("*/view.json"):
                 try:
-                    view = msgspec.json.decode(path.read_bytes(), type=NetworkView)
+                    view = kept_view(path.read_bytes())
                 except (OSError, msgspec.DecodeError) as error:
                     LOG.warning("%s: %s cannot be read (%s); its network is asked for again", self.host, path, error)
                     continue

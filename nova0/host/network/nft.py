@@ -75,7 +75,7 @@ def ruleset(cluster_id: str, carried: list[Carried], ways: Ways) -> str:
 
 def gateway_rules(view: NetworkView) -> str:
     """The table inside a network's namespace: guests reach DHCP, metadata and a ping; out goes what they begin."""
-    own = ", ".join([METADATA, *([view.gateway] if view.gateway else [])])
+    own = ", ".join([METADATA, *view.gateways])
     text = f"add table ip {GATEWAY_TABLE}\ndelete table ip {GATEWAY_TABLE}\ntable ip {GATEWAY_TABLE} {{\n"
     text += _chain(
         "input",
@@ -88,13 +88,17 @@ def gateway_rules(view: NetworkView) -> str:
             f'iifname "{view.leg}" ip daddr {{ {own} }} icmp type echo-request accept',
         ],
     )
-    out = [f'iifname "{view.leg}" oifname "up" ct state new ip saddr {view.cidr} ip daddr != {LINK_LOCAL} accept']
+    out = [
+        f'iifname "{view.leg}" oifname "up" ct state new ip saddr {subnet.cidr} ip daddr != {LINK_LOCAL} accept'
+        for subnet in view.subnets
+        if subnet.gateway
+    ]
     text += _chain(
         "forward",
         [
             "type filter hook forward priority filter; policy drop;",
             "ct state established,related accept",
-            *(out if view.cidr else []),  # not what is invalid: it would go out under the guest's own address
+            *out,  # not what is invalid: it would go out under the guest's own address
         ],
     )
     text += _chain(
@@ -166,7 +170,7 @@ def _bridge_table(name: str, views: list[NetworkView]) -> str:
     text += "  set tunnels {\n    type ifname\n" + tunnels + "  }\n"
     # the gateway is each host's own: whoever speaks with its address or MAC from elsewhere is none
     owned = [(device, view) for view in views for device in (view.vxlan, *(port.tap for port in view.ports))]
-    addresses = [f'"{device}" . {address}' for device, view in owned for address in (view.gateway, METADATA) if address]
+    addresses = [f'"{device}" . {address}' for device, view in owned for address in (*view.gateways, METADATA)]
     text += "  set gateways {\n    type ifname . ipv4_addr\n" + _elements(addresses) + "  }\n"
     macs = _elements([f'"{device}" . {view.gateway_mac}' for device, view in owned])
     text += "  set gateway_macs {\n    type ifname . ether_addr\n" + macs + "  }\n"
@@ -275,7 +279,7 @@ def _ip_table(name: str, carried: list[Carried], ways: Ways) -> str:
     text += "  set within {\n    type ifname . ifname\n" + within + "  }\n"
     zones = _elements([f'"{one.view.bridge}" : {ZONES_FROM + one.number}' for one in carried])
     text += "  map zones {\n    typeof iifname : ct zone\n" + zones + "  }\n"
-    servers = [f'"{view.bridge}" . {address}' for view in views for address in (view.gateway, METADATA) if address]
+    servers = [f'"{view.bridge}" . {address}' for view in views for address in (*view.gateways, METADATA)]
     text += "  set servers {\n    type ifname . ipv4_addr\n" + _elements(servers) + "  }\n"
     with_uplink = [(one.view.uplink, one.uplink[1]) for one in carried if one.uplink]
     uplinks = _elements([f'"{device}"' for device, _ in with_uplink])

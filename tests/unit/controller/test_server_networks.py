@@ -132,7 +132,7 @@ def test_a_used_up_network_says_so_and_leaves_nothing_behind(store):
 def test_hosts_know_every_address_of_a_port_in_its_order(store):
     def closure():
         net, vm = network(), server()
-        port = making.port(net, project_id="p", fixed=["10.1.0.9", None])
+        port = making.port(net, project_id="p", fixed=[{"ip_address": one} for one in ["10.1.0.9", None]])
         facade.allocate(vm, [{"port": port.id}])
         facade.bind(vm.uuid, "lab1")
         return net, vm

@@ -32,7 +32,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import HostState
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import FixedIpv4, Neighbour, NetworkView, Port, Rule
+from nova0.objects.network import FixedIpv4, HostRoute, Neighbour, NetworkView, Port, Rule, Subnet
 
 pack = msgspec.msgpack.encode
 REFUSED = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
@@ -97,9 +97,12 @@ def a_port(number=0, **more):
 
 
 def a_view(**more):
+    """`more`: fields of the view, or of its one subnet."""
+    subnet = dict(cidr="10.0.0.0/24", gateway="10.0.0.1", dns=("9.9.9.9",))
+    subnet |= {name: more.pop(name) for name in Subnet.__struct_fields__ if name in more}
     far = Neighbour(mac="fa:16:3e:00:01:01", addresses=("10.0.0.77",), host="lab2", tunnel_address="192.168.9.2")
     values = dict(
-        id=NETWORK, name="lab", revision=3, vni=7, cidr="10.0.0.0/24", gateway="10.0.0.1", mtu=1450, dns=("9.9.9.9",),
+        id=NETWORK, name="lab", revision=3, vni=7, subnets=(Subnet(**subnet),), mtu=1450,
         gateway_mac="fa:16:3e:ff:00:01", ports=(a_port(0), a_port(1, rules=())), neighbours=(far,),
     )  # fmt: skip
     return NetworkView(**(values | more))
@@ -126,6 +129,10 @@ class View:
         several = a_port(2, addresses=(an_address("10.0.0.7"), an_address("10.0.0.8")))
         for view in (a_view(), a_view(gateway=None, dns=()), a_view(ports=(), dhcp=False), a_view(ports=(several,))):
             yield pack(view)
+        other = Subnet(
+            cidr="10.1.0.0/24", gateway=None, routes=(HostRoute(destination="0.0.0.0/0", nexthop="10.1.0.9"),)
+        )
+        yield pack(a_view(subnets=(*a_view().subnets, other)))
 
     def run(self, data):
         try:
@@ -139,11 +146,11 @@ class View:
 
     def dhcp(self, view):
         lines = dnsmasq._hosts(view).split("\n")
-        served = [port for port in view.ports if port.ip] if view.dhcp else []
+        served = sorted(dnsmasq._served(view), key=lambda one: one[0])
         assert lines.pop() == "" and len(lines) == len(served)
-        for line, port in zip(lines, sorted(served, key=lambda port: port.ip), strict=True):
+        for line, (_, port) in zip(lines, served, strict=True):
             mac, ip, *name, lease = line.split(",")
-            assert (mac, ip, lease) == (port.mac.lower(), port.ip, "24h") and len(name) <= 1
+            assert (mac, lease) == (port.mac.lower(), "24h") and ip in port.ipv4 and len(name) <= 1
             for one in name:  # dnsmasq would take these for something else
                 assert one == port.hostname and not re.fullmatch(r"(?i)[0-9.]+|[0-9]+[wdhms]|ignore|infinite", one)
         with mock.patch.object(dnsmasq, "resolvers", return_value=["10.0.0.2"]):
@@ -151,15 +158,15 @@ class View:
         assert lines.pop(0) == "# namespace 4026532001, device 2"
         keys = [line.partition("=")[0] for line in lines if line]
         known = ["interface", "except-interface", "bind-dynamic", "port", "user", "pid-file", "log-facility"]
-        if not view.dhcp or not view.cidr:
-            assert keys == known, keys
-            return
-        known += ["no-ping", "dhcp-authoritative", "dhcp-ignore-clid", "dhcp-leasefile", "dhcp-hostsfile", "dhcp-range"]
-        aside = ["shared-network"] if not view.gateway or view.has_gateway_outside else []
-        known += ["dhcp-lease-max", *["dhcp-option"] * 3, *aside, "dhcp-option"]
+        if subnets := [subnet for subnet in view.subnets if subnet.dhcp]:
+            known += ["no-ping", "dhcp-authoritative", "dhcp-ignore-clid", "dhcp-leasefile", "dhcp-hostsfile"]
+            known += ["dhcp-lease-max", "dhcp-option"]
+        for subnet in subnets:
+            known += ["dhcp-range", *["dhcp-option"] * 3]
+            assert lines[len(known) - 1].count(",") - 1 == (len(subnet.dns) or bool(subnet.gateway)), lines
+            known += ["shared-network"] if not subnet.gateway or subnet.has_gateway_outside else []
         assert keys == known, keys
         assert all(re.fullmatch(r"[A-Za-z0-9=.,:/_-]+", line) for line in lines if line), lines
-        assert lines[-2].count(",") == (len(view.dns) or bool(view.gateway)), lines[-2]
 
     def batches(self, view):
         said = []

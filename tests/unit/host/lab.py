@@ -19,7 +19,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, in_piece
+from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
@@ -238,8 +238,7 @@ def a_view(*instances: Instance, revision: int = 1, network_id: str = NETWORK) -
         name="lab",
         revision=revision,
         vni=101,
-        cidr="10.0.0.0/16",
-        gateway="10.0.0.1",
+        subnets=(Subnet(cidr="10.0.0.0/16", gateway="10.0.0.1"),),
         gateway_mac="fa:16:3e:ff:ff:01",
         mtu=1450,
         ports=tuple(port for instance in instances for port in instance.ports if port.network_id == network_id),

@@ -4,10 +4,11 @@ import os
 import subprocess
 import sys
 
+import msgspec
 import pytest
 
 from nova0.host.network import nft
-from nova0.objects.network import FixedIpv4, NetworkView, Port, Rule
+from nova0.objects.network import FixedIpv4, NetworkView, Port, Rule, Subnet, kept_view
 
 pytestmark = pytest.mark.covers("S301")
 
@@ -39,8 +40,7 @@ def view(*ports: Port, **more: object) -> NetworkView:
         name="net",
         revision=1,
         vni=7,
-        cidr="10.0.0.0/24",
-        gateway="10.0.0.1",
+        subnets=(Subnet(cidr="10.0.0.0/24", gateway="10.0.0.1"),),
         gateway_mac="fa:16:3e:00:ff:01",
         mtu=1400,
         ports=ports,
@@ -151,7 +151,11 @@ def test_nft_takes_the_whole_text_with_every_kind_of_rule():
         dict(direction="egress"),
     ]
     ports = [port(*(Rule(**{"direction": "ingress", **kind}) for kind in kinds)), port(last=6, port_security=False)]
-    views = [view(*ports), view(id="33333333-4444", gateway=None, cidr="10.9.0.0/24"), view(id="5555", cidr="")]
+    views = [
+        view(*ports),
+        view(id="33333333-4444", subnets=(Subnet(cidr="10.9.0.0/24", gateway=None),)),
+        view(id="5555", subnets=()),
+    ]
     carried = [
         nft.Carried(views[0], 1, ("169.254.0.2", "169.254.0.3")),
         nft.Carried(views[1], 2),
@@ -183,3 +187,10 @@ def test_another_firewall_that_drops_what_is_forwarded_is_told():
     done = subprocess.run(["unshare", "-n", sys.executable, "-c", FOREIGN], capture_output=True, text=True)
     nothing, told = done.stdout.splitlines()
     assert nothing == "[]" and "chain ip theirs f" in told and "n0u+" in told, done.stderr
+
+
+def test_a_view_that_was_kept_with_one_subnet_as_its_own_fields_is_read():
+    today = view(id="11111111-2222-4333-8444-555555555555")
+    before = msgspec.to_builtins(today)
+    before |= before.pop("subnets")[0]
+    assert kept_view(msgspec.json.encode(before)) == today == kept_view(msgspec.json.encode(today))

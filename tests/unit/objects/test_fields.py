@@ -33,7 +33,18 @@ from nova0.objects.host import (
 )
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import GuestCpu, Instance, Keypair, Rescue
-from nova0.objects.network import FixedIpv4, FixedIpv6, Neighbour, NetworkPiece, NetworkPieces, NetworkView, Port, Rule
+from nova0.objects.network import (
+    FixedIpv4,
+    FixedIpv6,
+    HostRoute,
+    Neighbour,
+    NetworkPiece,
+    NetworkPieces,
+    NetworkView,
+    Port,
+    Rule,
+    Subnet,
+)
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
@@ -42,7 +53,7 @@ from nova0.rpcapi.notifications import NotificationsAPI
 
 RECORDS = (
     *(Flavor, HostState, Trouble, GuestInfo, UnassignedGuest, HeldGuest, ImageRef, ImageHolders, Keypair, Instance),
-    *(Rule, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
+    *(Rule, HostRoute, Subnet, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
     *(Hardware, GuestCpu, MigrationMode, MigrationProgress, LocalAction, SelfFence),
     *(Rescue, Diagnostics, DiskCounters, NicCounters),
 )
@@ -143,7 +154,7 @@ def test_addresses_are_what_the_standard_library_takes():
         (fields.Ipv4, ["10.0.0.1", "0.0.0.0"], ["10.0.0.256", "010.0.0.1", "10.0.0", "10.0.0.1 ",
                                                        "\u0661\u0660.0.0.1", "::1"]),
         (fields.AddressOrNone, ["", "10.0.0.1", "fe80::1"], ["fe80::1%eth0", "10.0.0.1/8", " "]),
-        (fields.CidrOrNone, ["", "10.0.0.0/8", "0.0.0.0/0"], ["10.0.0.0/33", "10.0.0.0", "fd00::/8"]),
+        (fields.Cidr4, ["10.0.0.0/8", "0.0.0.0/0"], ["", "10.0.0.0/33", "10.0.0.0", "fd00::/8"]),
         (fields.Remote, ["10.0.0.1", "10.0.0.0/8", "fd00::/8"], ["10.0.0.0/33", "fd00::/129", "any", "0/0"]),
         (fields.GuestName, ["", "vm1", "a.b.c"], ["-a", "a-", "a b", "a,b", "a\n", "set:x", "*"]),
         (fields.HostName, ["lab1", "lab-1.example_x", "лаб"], ["", ".", "..", "a b", "a/b", "a~b", "a" * 65]),

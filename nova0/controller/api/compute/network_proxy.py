@@ -77,7 +77,9 @@ def _visible(request: Request) -> list[tuple[NetworkRow, str]]:
         query = NetworkRow.select().order_by(NetworkRow.created_at)
         if not request.context.is_admin:
             query = query.where((NetworkRow.project_id == request.context.project_id) | NetworkRow.shared)
-        subnets: Any = SubnetRow.select(SubnetRow.network_id, SubnetRow.cidr).tuples()
+        subnets: Any = (
+            SubnetRow.select(SubnetRow.network_id, SubnetRow.cidr).order_by(SubnetRow.created_at.desc()).tuples()
+        )
         cidrs: dict[str, str] = dict(subnets)
         return [(row, cidrs.get(row.id, "None")) for row in query]
 

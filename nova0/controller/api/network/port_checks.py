@@ -8,7 +8,6 @@ from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
-from nova0.controller.network import making
 from nova0.controller.network.groups import default_group
 
 _ADMIN_ONLY = ("binding:host_id", "binding:profile")
@@ -58,16 +57,6 @@ def groups_for(request: Request, project_id: str, wanted: list[str] | None, secu
         if id not in known:
             raise errors.NotFound.of("Security group", id, "SecurityGroupNotFound")
     return wanted
-
-
-def addresses_in(network_id: str, fixed: list[dict[str, str]]) -> list[str | None]:
-    """The addresses asked for in fixed_ips; None: any. ApiError 400."""
-    subnet = making.subnet_of(network_id)
-    for one in fixed:
-        named = one.get("subnet_id")
-        if named is not None and (subnet is None or subnet.id != named):
-            raise errors.BadRequest(f"fixed_ips: subnet {named} is not on network {network_id}.", "InvalidInput")
-    return [one.get("ip_address") for one in fixed]
 
 
 def free_mac(network_id: str, mac: str) -> str:

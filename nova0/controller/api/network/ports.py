@@ -197,7 +197,7 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
         values["mac_address"] = port_checks.free_mac(network.id, item["mac_address"])
     return making.port(
         network,
-        fixed=port_checks.addresses_in(network.id, item.get("fixed_ips", [{}])),
+        fixed=item.get("fixed_ips", [{}]),
         known=known,
         project_id=project_id,
         admin_state_up=item.get("admin_state_up", True),
@@ -250,13 +250,16 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
 
 def _readdress(row: PortRow, fixed: list[dict[str, str]]) -> None:
     """It keeps what it has of the addresses asked for, and of any others as many as are asked for without a name."""
-    have = [one.ip_address for one in _fixed(row.id)]
-    wanted = port_checks.addresses_in(row.network_id, fixed)
-    spare = [one for one in have if one not in wanted]
-    wanted = [one or (spare.pop(0) if spare else None) for one in wanted]
-    if wanted != have:
-        addresses.give_back([row.id])
-        making.give_addresses(row, wanted)
+    named = [one.get("ip_address") for one in fixed]
+    spare = [one for one in _fixed(row.id) if one.ip_address not in named]
+    wanted = [dict(one) for one in fixed]
+    for one in sorted(wanted, key=lambda one: "subnet_id" not in one):
+        kept = next((had for had in spare if one.get("subnet_id", had.subnet_id) == had.subnet_id), None)
+        if kept and "ip_address" not in one:
+            one["ip_address"] = kept.ip_address
+            spare.remove(kept)
+    addresses.give_back([row.id])
+    making.give_addresses(row, wanted)
 
 
 @route("DELETE", "/ports/<id>", needs="member", success=204)

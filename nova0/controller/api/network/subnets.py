@@ -1,4 +1,4 @@
-"""Subnets: the addresses of a network. One IPv4 subnet a network is offered; a second is refused clearly."""
+"""Subnets: the addresses of a network. It may have several, all of IPv4."""
 
 from __future__ import annotations
 
@@ -14,10 +14,12 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
-from nova0.controller.network import addresses, revision
+from nova0.controller.network import addresses, making, revision
 
 RESOURCE = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
 _POOL = v.obj({"start": v.IP, "end": v.IP}, ["start", "end"])
+_ROUTE = v.obj({"destination": v.CIDR, "nexthop": v.IP}, ["destination", "nexthop"])
+MOST_ROUTES = 16  # of a guest, to other subnets and by host_routes: what a DHCP answer of 576 bytes has room for
 _CHANGEABLE = {
     **listing.DESCRIBED,
     "gateway_ip": {"anyOf": [v.IP, {"type": "null"}]},
@@ -26,7 +28,9 @@ _CHANGEABLE = {
     "dns_nameservers": {
         "anyOf": [{"type": "array", "items": v.IP, "maxItems": 5, "uniqueItems": True}, {"type": "null"}]
     },
-    "host_routes": v.missing("routes of a subnet's own", []),
+    "host_routes": {
+        "anyOf": [{"type": "array", "items": _ROUTE, "maxItems": 20, "uniqueItems": True}, {"type": "null"}]
+    },
     "segment_id": v.missing("networks of several segments"),
     "service_types": v.missing("subnets for some kinds of ports", []),
     "dns_publish_fixed_ip": v.missing("names of guests in a DNS service", False),
@@ -113,7 +117,6 @@ def create(request: Request) -> dict[str, Any]:
 def _create(request: Request, item: dict[str, Any]) -> SubnetRow:
     network = listing.own(request, networks.get(request, item["network_id"]), "Network")
     cidr = _cidr(item)
-    _check_alone(network, cidr)
     named = item.get("project_id") or item.get("tenant_id")
     project_id = listing.owner(request, item) if named else network.project_id
     limits.check(RESOURCE, project_id)
@@ -131,7 +134,9 @@ def _create(request: Request, item: dict[str, Any]) -> SubnetRow:
         enable_dhcp=item.get("enable_dhcp", True),
         allocation_pools=pools,
         dns_nameservers=_dns(item.get("dns_nameservers")),
+        host_routes=_routes(item.get("host_routes")),
     )
+    _check_among_others(row)
     revision.touch([network.id])
     return row
 
@@ -159,20 +164,36 @@ def _cidr(item: dict[str, Any]) -> IPv4Network:
     return cidr
 
 
-def _check_alone(network: NetworkRow, cidr: IPv4Network) -> None:
-    """One subnet a network: hosts build one gateway and one range of each."""
-    for other in SubnetRow.select().where(SubnetRow.network_id == network.id):
-        if IPv4Network(other.cidr).overlaps(cidr):
+def _check_among_others(row: SubnetRow) -> None:
+    """Of its network, when it was written. ApiError 400."""
+    others = [other for other in making.subnets_of(row.network_id) if other.id != row.id]
+    for other in others:
+        if IPv4Network(other.cidr).overlaps(IPv4Network(row.cidr)):
             raise errors.BadRequest(
-                f"Invalid input for operation: Requested subnet with cidr: {cidr} for network: {network.id} "
+                f"Invalid input for operation: Requested subnet with cidr: {row.cidr} for network: {row.network_id} "
                 f"overlaps with another subnet ({other.cidr}).",
                 "InvalidInput",
             )
+        for one, beside in ((row, other), (other, row)):
+            if one.gateway_ip != beside.gateway_ip and addresses.holds(beside.cidr, one.gateway_ip or ""):
+                message = f"gateway_ip: {one.gateway_ip} of {one.cidr} would be an address of guests in {beside.cidr}."
+                raise errors.BadRequest(message, "InvalidInput")
+    if any(len(others) + len(one.host_routes) > MOST_ROUTES for one in (row, *others)):
         raise errors.BadRequest(
-            f"network_id: network {network.id} has subnet {other.cidr} already; one subnet a network is offered: "
-            "make another network.",
+            f"host_routes: with one to each other subnet of network {row.network_id}, a subnet's guests would get more "
+            f"than the {MOST_ROUTES} routes that DHCP carries: use fewer routes, or another network.",
             "InvalidInput",
         )
+
+
+def _routes(routes: list[dict[str, str]] | None) -> list[dict[str, str]]:
+    for one in routes or ():
+        try:
+            destination, _ = IPv4Network(one["destination"]), IPv4Address(one["nexthop"])
+        except ValueError as error:
+            raise errors.BadRequest(f"host_routes: they are of IPv4, and {error}.", "InvalidInput") from None
+        one["destination"] = str(destination)
+    return routes or []
 
 
 def _check_gateway(cidr: IPv4Network, gateway: str | None) -> None:
@@ -206,6 +227,8 @@ def update(request: Request, id: str) -> dict[str, Any]:
             row.allocation_pools = item["allocation_pools"]
         if "dns_nameservers" in item:
             row.dns_nameservers = _dns(item["dns_nameservers"])
+        if "host_routes" in item:
+            row.host_routes = _routes(item["host_routes"])
         if "enable_dhcp" in item:
             row.enable_dhcp = item["enable_dhcp"]
         for key in ("name", "description"):
@@ -213,6 +236,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
                 setattr(row, key, item[key])
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
+        _check_among_others(row)
         revision.touch([row.network_id])
         return row
 
