@@ -34,7 +34,7 @@ FILES = {
     "etc/machine-id": "",  # each guest makes its own
     "etc/default/locale": "LANG=C.UTF-8\n",
     "etc/cloud/cloud.cfg.d/90_nova0.cfg": (  # the locale that is there: another takes long to make
-        "datasource_list: [ OpenStack, ConfigDrive, NoCloud, None ]\napt_preserve_sources_list: true\nlocale: C.UTF-8\n"
+        "datasource_list: [ ConfigDrive, OpenStack, NoCloud, None ]\napt_preserve_sources_list: true\nlocale: C.UTF-8\n"
     ),
     "boot/grub/grub.cfg": (  # the links lead to the newest kernel, also after an upgrade
         "linux /vmlinuz root=LABEL=root ro console=tty0 console=ttyS0,115200\ninitrd /initrd.img\nboot\n"
