@@ -151,6 +151,7 @@ def test_the_console_log_comes_from_the_host(cloud, compute, server, monkeypatch
 
 
 @pytest.mark.parametrize("action", sorted(NOT_YET))
+@pytest.mark.covers("S063")
 def test_what_is_not_built_says_so_by_name(cloud, compute, server, action):
     since, _, _ = NOT_YET[action]
     answer = compute.act(server, action, {}, http=cloud.as_user("admin", "demo"), version=since)

@@ -263,7 +263,7 @@ def test_an_admin_places_a_server_by_hand(cloud, compute):
         admin.delete(f"/v2.1/servers/{one}")
 
 
-@pytest.mark.covers("S066")
+@pytest.mark.covers("S066", "S080")
 def test_a_live_migration_waits_until_all_hosts_are_upgraded(cloud, compute):
     uuid = compute.boot("waits")
     new = msgspec.structs.replace(compute.host.resources.state(), host="old", hypervisor_hostname="old")

@@ -127,7 +127,7 @@ def test_a_users_day(demo, tmp_path, at):
     demo.openstack("image", "delete", f"i{on}")
 
 
-@pytest.mark.covers("S002", "S186", "S333")
+@pytest.mark.covers("S002", "S186", "S333", "S044")
 @pytest.mark.parametrize("at", AT, ids=["highest", "2.1"])
 def test_an_operators_day(admin, cloud, at):
     assert sorted(row["Hypervisor Hostname"] for row in admin.read(*at, "hypervisor", "list")) == ["lab1", "lab2"]

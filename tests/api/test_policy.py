@@ -26,7 +26,7 @@ def holder(cloud, role, project):
     return cloud.new_user(f"a-{role}", project, role)
 
 
-@pytest.mark.covers("S349")
+@pytest.mark.covers("S349", "S037")
 def test_itsec_quarantines_any_server_and_makes_none(cloud, compute, load):
     server, itsec = compute.boot("suspect", networks=[{"uuid": compute.network_id}]), holder(cloud, "itsec", "security")
     assert compute.act(server, "os-stop", http=itsec).status_code == 403, "without the file"
@@ -46,7 +46,7 @@ def test_itsec_quarantines_any_server_and_makes_none(cloud, compute, load):
     assert cloud.stranger.get(f"/v2.1/servers/{server}").status_code == 404
 
 
-@pytest.mark.covers("S351")
+@pytest.mark.covers("S351", "S107")
 def test_netadmin_writes_its_projects_networks_and_nothing_else(cloud, compute, load):
     load(SAMPLE)
     netadmin, groups = holder(cloud, "netadmin", "demo"), "/network/v2.0/security-groups"

@@ -244,7 +244,7 @@ def enabled(lab):
     return [name for name in names if not name.startswith("claim:")]
 
 
-@pytest.mark.covers("S129", "S130", "S132", "S133")
+@pytest.mark.covers("S129", "S130", "S132", "S133", "S085")
 def test_novas_own_lines_choose_driver_and_filters(cloud, own):
     lab = cloud(FIELD.format(mine=own(OWN_FILTER)))
     assert {lab.where() for _ in range(3)} == {"lab2"}

@@ -204,6 +204,7 @@ def test_one_that_is_killed_is_replaced_within_a_second_and_no_later_request_fai
     assert cloud.rested(cloud.boot())["status"] == "ACTIVE"
 
 
+@pytest.mark.covers("S361")
 def test_an_upload_counts_at_the_other_until_its_worker_dies(cloud, both):
     body = {"disk_format": "raw", "container_format": "bare"}
     first, second = (f"/image/v2/images/{both[0].post('/image/v2/images', json=body).json()['id']}" for _ in "12")

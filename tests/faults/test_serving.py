@@ -44,7 +44,7 @@ def log_of(cloud):
     return (cloud.controller.state / "controller.log").read_text()
 
 
-@pytest.mark.covers("S060", "S064", "S067", "S057")
+@pytest.mark.covers("S060", "S064", "S067", "S057", "S041", "S068")
 @pytest.mark.parametrize("workers", [0, 1])
 def test_an_api_has_its_own_port_behind_the_operators_filters_and_a_process_reports(tmp_path, workers):
     (tmp_path / "mine.py").write_text(FILTERS)
@@ -105,7 +105,7 @@ def test_a_filter_that_is_not_there_is_named(tmp_path):
         assert cloud.controller.died() and "wsgi_filters: absent:filter" in log_of(cloud)
 
 
-@pytest.mark.covers("S024")
+@pytest.mark.covers("S024", "S356")
 def test_gunicorn_serves_them_through_a_restart_of_the_controller(tmp_path):
     with started(tmp_path, hosts=1, external_workers=True) as cloud:
         own, other = cloud.start().url, f"127.0.0.1:{free_port()}"

@@ -27,7 +27,7 @@ def member(node, of):
 NEWER = (SPEAKS[1] + 1, SPEAKS[1] + 1)
 
 
-@pytest.mark.covers("S212")
+@pytest.mark.covers("S212", "S080", "S092")
 @pytest.mark.design("V3")
 @pytest.mark.parametrize("speaks, older", [(NEWER, "lab0/controller"), ((0, 0), "lab1/host")])
 def test_an_incompatible_node_is_refused_and_both_sides_say_which_to_upgrade(lab, speaks, older):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 
 import msgspec
+import pytest
 from fuzz_targets import House
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
@@ -204,8 +205,12 @@ TestRoster.settings = settings(
 )
 
 
-def test_hints_without_a_listing_are_bounded(tmp_path):
-    target = House()
+@pytest.fixture
+def target():
+    return House()
+
+
+def test_hints_without_a_listing_are_bounded(target):
     for number in range(rosters.MAX_HINTS + 50):
         info = msgspec.structs.replace(target.info_of("lab1"), node=f"x{number}/host", key=b"k" * 32)
         target.roster._most = 5000
@@ -214,8 +219,7 @@ def test_hints_without_a_listing_are_bounded(tmp_path):
     assert isinstance(target.chains["lab1"], Chain)
 
 
-def test_a_handshake_that_was_overtaken_takes_no_topic_away():
-    target = House()
+def test_a_handshake_that_was_overtaken_takes_no_topic_away(target):
     first = msgspec.structs.replace(target.info_of("lab1"), topics=(), serial=1)
     peer = target.roster.prove(target.chains["lab1"], first, first.key)
     target.roster.update_info(peer, msgspec.structs.replace(first, topics=("compute",), serial=2))

@@ -174,7 +174,7 @@ def test_diagnostics_in_both_schemas(world):
     assert world.request("GET", path).status_code == 409
 
 
-@pytest.mark.covers("S283")
+@pytest.mark.covers("S283", "S082")
 def test_external_events_have_a_code_each(world):
     server = world.boot()
     events = [

@@ -96,7 +96,7 @@ def test_bandwidth_adds_up_through_a_restart_of_the_counters(world, monkeypatch)
     assert world.users.stranger.get(path).status_code == 404
 
 
-@pytest.mark.covers("S288", "S338", "S340")
+@pytest.mark.covers("S288", "S338", "S340", "S103")
 def test_the_audit_notifies_each_server_of_a_period_once(world, option, monkeypatch):
     option("instance_usage_audit", True)
     monkeypatch.setattr(usage, "SERVERS", 1)

@@ -15,7 +15,7 @@ pages = runpy.run_path(str(REPO / "scripts/pages"))["pages"]
 parts = runpy.run_path(str(REPO / "scripts/parts"))
 
 
-@pytest.mark.covers("S050")
+@pytest.mark.covers("S050", "S037", "S097", "S106", "S402")
 def test_generated_pages_and_the_sample_configuration_are_up_to_date():
     done = subprocess.run(
         [sys.executable, "scripts/pages", "--check"], cwd=REPO, capture_output=True, text=True, timeout=120
@@ -82,6 +82,7 @@ def test_links_lead_somewhere(page):
             assert (page.parent / target).exists(), target
 
 
+@pytest.mark.covers("S105")
 def test_parts_and_their_page_agree_and_each_test_carries_its_mark():
     done = subprocess.run([sys.executable, "scripts/parts", "--check"], cwd=REPO, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
@@ -122,3 +123,12 @@ def test_specification_names_tests_that_exist():
     for test in re.findall(r"`(tests/[^`]+)`", (REPO / "SPECIFICATION.md").read_text()):
         file, _, name = test.partition("::")
         assert f"def {name}(" in (REPO / file).read_text(), test
+
+
+@pytest.mark.covers("S187", "S188", "S167")
+def test_the_tables_that_stand_for_novas_are_there():
+    text = (REPO / "nova0/controller/db/DESIGN.md").read_text().partition("## Nova's tables here")[2]
+    schema = "".join(path.read_text() for path in (REPO / "nova0/controller/db/migrations").glob("*.sql"))
+    named = {name for line in text.splitlines() for name in re.findall(r"`(\w+)`", line.rpartition(" | ")[2])}
+    joined = {"_".join(pair) for pair in re.findall(r'JOIN TABLE FOR \w+ "(\w+)"\."(\w+)"', schema)}
+    assert len(named) > 20 and not {name for name in named - joined if f'"{name}"' not in schema}

@@ -9,7 +9,7 @@ from tests.upgrade.cloud import Api, Cloud, lost
 
 
 @pytest.mark.slow
-@pytest.mark.covers("S212")
+@pytest.mark.covers("S212", "S092", "S044")
 @pytest.mark.parametrize("archive", fixture.archives(), ids=lambda path: path.name)
 def test_a_cloud_of_an_earlier_commit_goes_on(archive, tmp_path):
     told = fixture.unpack(archive, tmp_path)

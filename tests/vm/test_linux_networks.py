@@ -137,7 +137,7 @@ def test_networks_do_not_reach_each_other(cloud):
     assert not one.pings(two.port.ip)
 
 
-@pytest.mark.covers("S078")
+@pytest.mark.covers("S078", "S373")
 def test_metadata_is_answered_on_the_host_whatever_the_rules_and_nothing_else_of_the_host_is(cloud):
     lab1, _ = cloud.hosts
     network = cloud.network(58)

@@ -140,6 +140,7 @@ def test_absent_configuration_files_are_no_error(monkeypatch, tmp_path, capsys):
     assert main(["config", "show"]) == 0
 
 
+@pytest.mark.covers("S056", "S106")
 def test_a_damaged_configuration_names_the_file(tmp_path, capsys):
     (tmp_path / "nova0.conf").write_text("this is no option\n")
     assert main(["config", "show", "--config-file", str(tmp_path / "nova0.conf")]) == 1

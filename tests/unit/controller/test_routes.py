@@ -57,6 +57,7 @@ def test_the_first_part_that_differs_decides_and_a_literal_wins(tmp_path, monkey
 @pytest.mark.parametrize(
     "api", [compute, identity, image, mesh, network, nova0, placement], ids=lambda api: api.__name__
 )
+@pytest.mark.covers("S063")
 def test_no_two_routes_answer_the_same_request(api):
     """Neither could win: which one does would be chance."""
     groups = {}

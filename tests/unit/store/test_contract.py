@@ -220,7 +220,7 @@ def test_pages_give_every_row_once_in_the_same_order_on_both(store):
             assert ids[1:] == [row.id for row in rows], keys
 
 
-@pytest.mark.covers("S167")
+@pytest.mark.covers("S167", "S091")
 def test_migrations_make_the_schema_of_the_tables(store):
     def closure():
         expected = set()

@@ -19,7 +19,7 @@ def test_the_fake_driver_loads_by_name_and_is_open(tmp_path):
     assert driver.found() == []
 
 
-@pytest.mark.covers("S246", "S048")
+@pytest.mark.covers("S246", "S048", "S042")
 def test_a_driver_of_ones_own_loads_by_class_path(tmp_path, monkeypatch):
     (tmp_path / "my_own_driver.py").write_text(
         "from nova0.host.virt.fake import FakeDriver\nclass Mine(FakeDriver):\n    name = 'mine'\n"
@@ -51,6 +51,7 @@ def test_auto_without_libvirt_names_both_remedies(tmp_path, monkeypatch):
         load_driver("auto", "lab1", "c1", tmp_path)
 
 
+@pytest.mark.covers("S095")
 def test_drivers_are_called_as_their_entry_points():
     for point in loader.offered(GROUP):
         assert find(point.name, "lab1").name == point.name
