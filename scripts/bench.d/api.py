@@ -34,6 +34,7 @@ sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
 from crowd import fill
 from served import PASSWORD, login, served
 
+from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from tests import stores
 from tests.unit.conductor.conftest import ScriptedHost
@@ -106,6 +107,7 @@ def crowded(folder: Path) -> Figures:
             place.mkdir()
             store = stores.open_store(place / "store.sqlite")
             bootstrap(store, PASSWORD)
+            store.write(seed_flavors)
             store.close()
             names = [f"host{number}" for number in range(hosts)]
             fill(stores.location(place / "store.sqlite"), servers=servers, hosts=names, projects=projects)
@@ -124,6 +126,8 @@ def _times_ms(demo) -> dict[str, float]:
     image, answers = demo.get("/image/v2/images?limit=1").json()["images"][0]["id"], []
     body = {"server": {"name": "s", "imageRef": image, "flavorRef": "1"}}
     times = {"a create": timed_ms(lambda: answers.append(demo.post("/v2.1/servers", body)))}
+    if not answers[0].ok:
+        raise SystemExit(f"a boot: {answers[0].text}")
     path = f"/v2.1/servers/{answers[0].json()['server']['id']}"
     if '"ACTIVE"' not in demo.get(path).text:
         raise SystemExit("a boot was not over in time: is the machine idle?")
