@@ -23,6 +23,7 @@ NETWORK, COMPUTE, IDENTITY = "/network/v2.0", "/v2.1", "/identity/v3"
 NOT_SHOWN = {
     "adminPass", "check_limit", "force", "max_count", "min_count", "password", "return_reservation_id", "secret",
     "block_device_mapping", "block_device_mapping_v2", "flavorRef", "networks", "personality", "tenant_id",
+    "use_default_subnetpool",
 }  # fmt: skip
 SHOWN_AS = {
     "availability_zone": "OS-EXT-AZ:availability_zone",
@@ -117,6 +118,9 @@ class World:
             "hypervisor_hostname": ["lab1"], "remote_ip_prefix": ["10.9.9.9/24", "0.0.0.0/0"], "protocol": ["udp", "6"],
             "provider:segmentation_id": [4711, "4712"], "mtu": [1300, "1301"], "owner": [project],
             "server_groups": [7], "roles": [[{"name": "reader"}]], "id": [unique("id")],
+            "prefixes": [["10.78.0.0/16"]], "object_id": [self.network], "max_prefixlen": [28],
+            "subnetpool_id": [self.made(NETWORK, "/subnetpools", "subnetpool", self.least("/subnetpools"))["id"]],
+            "host_routes": [[{"destination": "10.1.0.0/16", "nexthop": "10.78.0.7"}]],
             "os:scheduler_hints": [{"colour": "red"}], "type": ["ssh"],
         }  # fmt: skip
 
@@ -133,6 +137,9 @@ class World:
         """A body that makes one more thing at a path."""
         bodies: dict[str, dict[str, Any]] = {
             "/ports": {"network_id": self.network},
+            "/subnetpools": {"prefixes": ["10.78.0.0/16"], "default_prefixlen": 24},
+            "/rbac-policies": {"object_type": "network", "object_id": self.network, "action": "access_as_shared",
+                               "target_tenant": unique()},
             "/security-group-rules": {"security_group_id": self.group, "direction": "ingress", "protocol": "tcp",
                                       "port_range_min": 1 + next(NUMBERS), "port_range_max": 60000},
             "/servers": {"name": unique(), "imageRef": self.image, "flavorRef": "42",

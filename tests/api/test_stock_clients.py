@@ -102,7 +102,7 @@ def test_a_shared_image_is_accepted(demo, cloud):
 
 def test_what_is_missing_is_named(admin):
     for text, what in zip(
-        admin("!identity provider list", "!network trunk list", "!network rbac list"),
+        admin("!identity provider list", "!network trunk list", "network rbac list"),
         ("identity providers", "trunks", "sharing with single projects"),
         strict=True,
     ):

@@ -13,7 +13,7 @@ import pytest
         ("POST /network/v2.0/routers", 404, "routers"),
         ("PUT /network/v2.0/routers/x/add_router_interface", 404, "routers"),
         ("GET /network/v2.0/qos/policies", 404, "quality of service"),
-        ("GET /network/v2.0/subnetpools?name=x", 404, "subnet pools"),
+        ("GET /network/v2.0/address-scopes?name=x", 404, "address scopes"),
         ("GET /image/v2/cache", 404, "control of the image cache"),
         ("GET /v2.1/os-floating-ips", 501, "floating addresses"),
         ("GET /v2.1/os-floating-ips/1", 501, "floating addresses"),

@@ -23,6 +23,7 @@ KINDS = {  # in the order in which they can go: service, path, the filter by pro
     "images": ("image", "/images", "owner", [{"visibility": "all"}, {"visibility": "all", "os_hidden": "true"}]),
     "ports": ("network", "/ports", "project_id", [{}]),
     "networks": ("network", "/networks", "project_id", [{}]),
+    "subnetpools": ("network", "/subnetpools", "project_id", [{}]),
     "security_groups": ("network", "/security-groups", "project_id", [{}]),
 }
 

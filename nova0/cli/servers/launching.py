@@ -129,10 +129,10 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
     for network in networks:
         if network["name"] == seed.NETWORK and network.get("project_id") in (cloud.project_id, None):
             return [{"uuid": network["id"]}]
-    if len(networks) == 1:
-        return [{"uuid": networks[0]["id"]}]
+    if len(networks) <= 1:  # the cloud takes that unless a stranger shares it, or makes one
+        return "auto"
     have = ", ".join(network["name"] for network in networks)
-    raise Failure(f"name a --network ({have}), or none" if networks else "there is no network: give --network none")
+    raise Failure(f"name a --network ({have}), or none")
 
 
 def _seeded_key(cloud: Cloud) -> str | None:

@@ -22,6 +22,7 @@ class NetworkRow(Table):
     mtu = IntegerField(default=1450)
     vni = IntegerField(unique=True)
     gateway_mac = CharField()
+    auto_allocated = BooleanField(default=False)  # made for a project that asked for just any
     zone_hints = JsonField(default=list)  # availability zones asked for; every network is in all
     tags = JoinedField(default=list)
     revision = IntegerField(default=1)
@@ -30,6 +31,43 @@ class NetworkRow(Table):
 
     class Meta:
         table_name = "network"
+
+
+class RbacPolicyRow(Table):
+    """Another project may use a network. All may where the target is "*": such a row is there just while the network
+    is `shared`."""
+
+    id = CharField(primary_key=True, default=new_id)
+    project_id = CharField(index=True)
+    object_id = CharField()
+    target_tenant = CharField()
+
+    class Meta:
+        table_name = "rbac_policy"
+        indexes = ((("target_tenant", "object_id"), True), (("object_id",), False))
+
+
+class SubnetPoolRow(Table):
+    """Ranges from which subnets are cut, so that no two of them overlap."""
+
+    id = CharField(primary_key=True, default=new_id)
+    name = CharField(default="")
+    description = TextField(default="")
+    project_id = CharField(index=True)
+    prefixes = JsonField(default=list)  # CIDRs, merged and sorted
+    min_prefixlen = IntegerField()
+    default_prefixlen = IntegerField()
+    max_prefixlen = IntegerField()
+    default_quota = IntegerField(null=True)  # addresses that one project may take
+    shared = BooleanField(default=False)
+    is_default = BooleanField(default=False)
+    tags = JoinedField(default=list)
+    revision = IntegerField(default=1)
+    created_at = FloatField(default=now)
+    updated_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "subnet_pool"
 
 
 class SubnetRow(Table):
@@ -44,7 +82,8 @@ class SubnetRow(Table):
     enable_dhcp = BooleanField(default=True)
     allocation_pools = JsonField(default=list)  # [{"start", "end"}]
     dns_nameservers = JsonField(default=list)
-    host_routes = JsonField(default=list)
+    host_routes = JsonField(default=list)  # [{"destination", "nexthop"}]
+    subnetpool_id = CharField(null=True, index=True)
     tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)

@@ -31,7 +31,7 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.db.network_tables import PortRow, RbacPolicyRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.image import catalogue
 
@@ -88,6 +88,7 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
     )
     _delete(project_id, *(table.project_id for table in owned))
     ImageMemberRow.delete().where(ImageMemberRow.member_id == project_id).execute()
+    _delete(project_id, RbacPolicyRow.target_tenant)
     grants(project_id)
     UserRow.update(default_project_id=None).where(UserRow.default_project_id == project_id).execute()
     ProjectRow.delete().where(ProjectRow.id == project_id).execute()

@@ -14,6 +14,29 @@ from nova0.controller.db.network_tables import FixedAddressRow, SubnetRow
 
 Pool = dict[str, str]  # {"start", "end"}
 Used = dict[str, set[int]]  # subnet id -> its addresses in use: read once where one transaction takes several
+NOT_FOR_GUESTS = {  # what a guest could not use; any other range may be in use elsewhere, also on its host
+    IPv4Network("0.0.0.0/8"): "this network",
+    IPv4Network("127.0.0.0/8"): "loopback",
+    IPv4Network("169.254.0.0/16"): "the link itself, metadata too",
+    IPv4Network("224.0.0.0/4"): "multicast",
+    IPv4Network("240.0.0.0/4"): "broadcast and nothing else",
+}
+
+
+def range_for_guests(field: str, text: str) -> IPv4Network:
+    """Of a CIDR in a request. ApiError 400."""
+    if ":" in text:
+        raise errors.BadRequest(f"{field}: nova0 has no IPv6 subnets yet; use an IPv4 range.", "InvalidInput")
+    if "/" not in text:
+        raise errors.BadRequest(f"{field}: {text} has no prefix length, e.g. /24.", "InvalidInput")
+    cidr = IPv4Network(text, strict=False)
+    if cidr.network_address != IPv4Address(text.partition("/")[0]):
+        raise errors.BadRequest(f"{field}: {text} has host bits set; did you mean {cidr}?", "InvalidInput")
+    for kept, purpose in NOT_FOR_GUESTS.items():
+        if cidr.overlaps(kept):
+            message = f"{field}: {cidr} can't be given to guests: {kept} is for {purpose}. Use e.g. 10.20.0.0/24."
+            raise errors.BadRequest(message, "InvalidInput")
+    return cidr
 
 
 def default_gateway(cidr: IPv4Network) -> str | None:

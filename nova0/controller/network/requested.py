@@ -7,7 +7,7 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, making, sharing
 
 Wanted = list[dict[str, Any]]  # [{"uuid" | "port", "fixed_ip"?, "tag"?}]
 
@@ -43,29 +43,30 @@ def validate_request(context: RequestContext, requested: Any, count: int = 1) ->
     return kept or _only_network(context, count, must=False)
 
 
-def available(project_id: str) -> list[NetworkRow]:
-    """Networks a project's servers may use: its own and shared ones."""
+def usable(project_id: str) -> list[NetworkRow]:
+    """Those with a subnet that a server gets without naming one: the project's own, and what an admin shares with all.
+    Not what is shared with it alone: any stranger could do that, and have its servers on their network."""
     table = NetworkRow
-    own = (table.project_id == project_id) | table.shared
-    return list(table.select().where(own, ~table.external).order_by(table.created_at))
+    rows = table.select().where((table.project_id == project_id) | table.shared, ~table.external)
+    return [row for row in rows.order_by(table.created_at) if making.subnets_of(row.id)]
 
 
 def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted | str:
-    usable = [row for row in available(context.project_id) if making.subnets_of(row.id)]
-    if len(usable) > 1:
+    found = usable(context.project_id)
+    if len(found) > 1:
         raise errors.Conflict("Multiple possible networks found, use a Network ID to be more specific.")
-    if not usable:
+    if not found:
         if must:
             raise errors.BadRequest("Unable to automatically allocate a network: the project has none; make one first.")
         return "none"
-    entry = {"uuid": usable[0].id}
+    entry = {"uuid": found[0].id}
     _check_network(context, entry, count)
     return [entry]
 
 
 def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -> None:
     row = NetworkRow.get_or_none(NetworkRow.id == entry["uuid"])
-    if row is None or not (row.shared or context.can_see(row.project_id)):
+    if row is None or not sharing.may_use(row, context):
         raise errors.BadRequest(f"Network {entry['uuid']} could not be found.")
     subnets = making.subnets_of(row.id)
     if not subnets:

@@ -11,7 +11,7 @@ from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortR
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses, making
 from nova0.controller.network.groups import ids_of
-from nova0.controller.network.requested import available
+from nova0.controller.network.requested import usable
 from nova0.controller.network.revision import networks_naming, ports_changed
 
 # written out as in Table.one: every step of a boot asks; device_id alone is a free text of its maker
@@ -35,8 +35,7 @@ def allocate(instance: InstanceRow, requested: Any) -> list[PortRow]:
     if held or requested == "none":
         return held
     if requested is None or requested == "auto":
-        usable = [row for row in available(instance.project_id) if making.subnets_of(row.id)]
-        requested = [{"uuid": row.id} for row in usable[:1]]
+        requested = [{"uuid": row.id} for row in usable(instance.project_id)[:1]]
     owner = f"compute:{instance.availability_zone or 'nova'}"
     groups = ids_of(list(instance.spec.security_groups), instance.project_id) if requested else []
     made: list[PortRow] = []

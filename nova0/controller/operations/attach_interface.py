@@ -30,6 +30,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
+from nova0.controller.network import sharing
 from nova0.controller.operations.staged import StagedOperation
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import InstanceNotFound, NotSupported
@@ -133,9 +134,7 @@ def _entry(row: InstanceRow, context: RequestContext, body: dict[str, Any]) -> d
         raise BadRequest("Must input net_id when request IP address (fixed_ips)")
     if port_id and not ((port := PortRow.one("id", port_id)) and context.can_see(port.project_id)):
         raise NotFound.of("Port", port_id)
-    if network_id and not (
-        (net := NetworkRow.one("id", network_id)) and (net.shared or context.can_see(net.project_id))
-    ):
+    if network_id and not ((net := NetworkRow.one("id", network_id)) and sharing.may_use(net, context)):
         raise NotFound.of("Network", network_id)
     named = [{"uuid": network_id, "port": port_id, "fixed_ip": fixed[0]["ip_address"] if fixed else None}]
     owner = dataclasses.replace(context, project_id=row.project_id)

@@ -8,6 +8,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
 from nova0.controller.errors import Gone, NotFound
+from nova0.controller.network import sharing
 
 _ABSENT = [
     "bridge",
@@ -76,7 +77,9 @@ def _visible(request: Request) -> list[tuple[NetworkRow, str]]:
     def closure() -> list[tuple[NetworkRow, str]]:
         query = NetworkRow.select().order_by(NetworkRow.created_at)
         if not request.context.is_admin:
-            query = query.where((NetworkRow.project_id == request.context.project_id) | NetworkRow.shared)
+            query = query.where(
+                (NetworkRow.project_id == request.context.project_id) | sharing.with_project(request.context.project_id)
+            )
         subnets: Any = (
             SubnetRow.select(SubnetRow.network_id, SubnetRow.cidr).order_by(SubnetRow.created_at.desc()).tuples()
         )

@@ -9,10 +9,12 @@ from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views.links import pair
+from nova0.controller.api.network import auto_allocated
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, Forbidden, Unimplemented
 from nova0.objects.server_spec import ServerSpec
 
@@ -26,7 +28,13 @@ def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
     wanted = _wanted(request)
     request.project_id  # noqa: B018 - raises without one
-    rows = request.store.write(lambda: create.boot(request.context, wanted))
+
+    def closure() -> list[InstanceRow]:
+        if wanted.networks == "auto":
+            auto_allocated.for_server(request)
+        return create.boot(request.context, wanted)
+
+    rows = request.store.write(closure)
     first = rows[0]
     if v.truth(request.body["server"].get("return_reservation_id", False)):
         return Answer({"reservation_id": first.reservation_id})

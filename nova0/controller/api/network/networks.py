@@ -14,8 +14,8 @@ from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
-from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
-from nova0.controller.network import making, revision
+from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
+from nova0.controller.network import making, revision, sharing
 
 RESOURCE = Resource(
     name="network",
@@ -56,7 +56,7 @@ _CREATE = v.obj(
 )
 _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = {
-    **listing.columns(NetworkRow, "shared", "admin_state_up", "mtu", "port_security_enabled"),
+    **listing.columns(NetworkRow, "admin_state_up", "mtu", "port_security_enabled"),
     **dict.fromkeys(("provider:network_type", "provider:physical_network", "provider:segmentation_id")),
     **dict.fromkeys(("ipv4_address_scope", "ipv6_address_scope")),
     "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
@@ -69,7 +69,7 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
     shown = listing.common(row) | {
         "admin_state_up": row.admin_state_up,
         "status": "ACTIVE" if row.admin_state_up else "DOWN",
-        "shared": row.shared,
+        "shared": sharing.is_shared(row, request.context.project_id),
         "router:external": row.external,
         "port_security_enabled": row.port_security_enabled,
         "mtu": row.mtu,
@@ -90,14 +90,14 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
 
 def get(request: Request, network_id: str) -> NetworkRow:
     """Inside a store closure: a network the caller may use. ApiError 404."""
-    return listing.get(request, NetworkRow, network_id, "Network", NetworkRow.shared)
+    return listing.get(request, NetworkRow, network_id, "Network", sharing.with_project(request.context.project_id))
 
 
 def _subnets(network_id: str) -> list[str]:
     return [row.id for row in SubnetRow.select().where(SubnetRow.network_id == network_id)]
 
 
-@route("GET", "/networks", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
+@route("GET", "/networks", needs="reader", query=listing.query("shared", *_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     def views(rows: list[NetworkRow]) -> list[dict[str, Any]]:
         subnets: dict[str, list[str]] = {}
@@ -105,8 +105,12 @@ def index(request: Request) -> dict[str, Any]:
             subnets.setdefault(subnet.network_id, []).append(subnet.id)
         return [view(request, row, subnets.get(row.id, [])) for row in rows]
 
-    attributes = _FILTERS | (_OF_ADMINS if request.context.is_admin else {})
-    return listing.page(request, "networks", listing.visible(request, NetworkRow, NetworkRow.shared), attributes, views)
+    shared = sharing.with_project(request.context.project_id)
+    attributes = _FILTERS | {
+        "shared": NetworkRow.shared if "shared" in request.query.all("sort_key") else listing.whether(shared)
+    }
+    attributes |= _OF_ADMINS if request.context.is_admin else {}
+    return listing.page(request, "networks", listing.visible(request, NetworkRow, shared), attributes, views)
 
 
 @route("GET", "/networks/<id>", needs="reader", query=listing.FIELDS)
@@ -120,17 +124,20 @@ def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "network", _CREATE, "networks")
 
     def closure() -> list[dict[str, Any]]:
-        return [view(request, _create(request, item), []) for item in items]
+        return [view(request, make(request, item), []) for item in items]
 
     return listing.answer_created("network", "networks", request.store.write(closure), many)
 
 
-def _create(request: Request, item: dict[str, Any]) -> NetworkRow:
+def make(request: Request, item: dict[str, Any]) -> NetworkRow:
+    """In a transaction, of a checked body."""
     _only_admin(request, item)
     project_id = listing.owner(request, item)
     limits.check(RESOURCE, project_id)
     hints = item.get("availability_zone_hints", [])
     row = making.network(project_id=project_id, zone_hints=hints, **_values(item))
+    if row.shared:
+        sharing.grant(row, sharing.EVERYBODY, project_id)
     vni = item.get("provider:segmentation_id")
     if vni is not None and vni != row.vni:
         if NetworkRow.get_or_none(NetworkRow.vni == vni) is not None:
@@ -161,7 +168,9 @@ def update(request: Request, id: str) -> dict[str, Any]:
         _only_admin(request, item)
         values = _values(item)
         if row.shared and values.get("shared") is False:
-            _check_unshare(row)
+            sharing.revoke(row, sharing.EVERYBODY, "InvalidSharedSetting")
+        elif values.get("shared") and not row.shared:
+            sharing.grant(row, sharing.EVERYBODY, row.project_id)
         for key, value in values.items():
             setattr(row, key, value)
         row.revision, row.updated_at = row.revision + 1, now()
@@ -173,28 +182,25 @@ def update(request: Request, id: str) -> dict[str, Any]:
     return {"network": changed}
 
 
-def _check_unshare(row: NetworkRow) -> None:
-    others = PortRow.select().where(PortRow.network_id == row.id, PortRow.project_id != row.project_id)
-    if others.exists():
-        raise errors.Conflict(
-            f"Unable to reconfigure sharing settings for network {row.id}. Multiple tenants are using it.",
-            "InvalidSharedSetting",
-        )
-
-
 @route("DELETE", "/networks/<id>", needs="member", success=204)
 def delete(request: Request, id: str) -> None:
     def closure() -> None:
         row = listing.own(request, get(request, id), "Network")
         if_match.check(request, row)
-        if PortRow.select().where(PortRow.network_id == id).exists():
-            raise errors.Conflict(
-                f"Unable to complete operation on network {id}. "
-                "There are one or more ports still in use on the network.",
-                "NetworkInUse",
-            )
-        revision.touch([id])
-        SubnetRow.delete().where(SubnetRow.network_id == id).execute()
-        row.delete_instance()
+        remove(row)
 
     request.store.write(closure)
+
+
+def remove(row: NetworkRow) -> None:
+    """In a transaction, with its subnets and policies. ApiError 409."""
+    if PortRow.select().where(PortRow.network_id == row.id).exists():
+        raise errors.Conflict(
+            f"Unable to complete operation on network {row.id}. "
+            "There are one or more ports still in use on the network.",
+            "NetworkInUse",
+        )
+    revision.touch([row.id])
+    SubnetRow.delete().where(SubnetRow.network_id == row.id).execute()
+    RbacPolicyRow.delete().where(RbacPolicyRow.object_id == row.id).execute()
+    row.delete_instance()

@@ -7,14 +7,15 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing, networks
+from nova0.controller.api.network import if_match, limits, listing, networks, subnet_pools
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
-from nova0.controller.network import addresses, making, revision
+from nova0.controller.network import addresses, making, revision, sharing
+from nova0.controller.network.subnet_pools import allocate
 
 RESOURCE = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
 _POOL = v.obj({"start": v.IP, "end": v.IP}, ["start", "end"])
@@ -44,29 +45,19 @@ _CREATE = v.obj(
         "ip_version": {"type": "integer", "enum": [4], "missing": "IPv6 subnets"},
         "ipv6_address_mode": v.missing("IPv6 subnets"),
         "ipv6_ra_mode": v.missing("IPv6 subnets"),
-        "prefixlen": v.missing("subnet pools"),
-        "subnetpool_id": v.missing("subnet pools"),
-        "use_default_subnetpool": v.missing("subnet pools", False),
+        "prefixlen": {"type": ["integer", "null"], "minimum": 8, "maximum": 30},
+        "subnetpool_id": v.or_null(v.UUID),
+        "use_default_subnetpool": TRUTH,
     },
-    ["network_id", "cidr", "ip_version"],
+    ["network_id", "ip_version"],
 )
 _UPDATE = v.obj(_CHANGEABLE)
-_OF_NETWORK = {"shared": NetworkRow.shared, "router:external": NetworkRow.external}  # filters that no subnet shows
 _FILTERS = {
-    **listing.columns(SubnetRow, "network_id", "cidr", "ip_version", "gateway_ip", "enable_dhcp"),
-    **dict.fromkeys(("subnetpool_id", "segment_id", "ipv6_ra_mode", "ipv6_address_mode", "service_types")),
-    **{
-        name: listing.whether(SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(column)))
-        for name, column in _OF_NETWORK.items()
-    },
-}
-
-_NOT_FOR_GUESTS = {  # what a guest could not use; any other range may be in use elsewhere, also on its host
-    IPv4Network("0.0.0.0/8"): "this network",
-    IPv4Network("127.0.0.0/8"): "loopback",
-    IPv4Network("169.254.0.0/16"): "the link itself, metadata too",
-    IPv4Network("224.0.0.0/4"): "multicast",
-    IPv4Network("240.0.0.0/4"): "broadcast and nothing else",
+    **listing.columns(SubnetRow, "network_id", "cidr", "ip_version", "gateway_ip", "enable_dhcp", "subnetpool_id"),
+    **dict.fromkeys(("segment_id", "ipv6_ra_mode", "ipv6_address_mode", "service_types")),
+    "router:external": listing.whether(  # this and `shared` are its network's
+        SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(NetworkRow.external))
+    ),
 }
 
 
@@ -80,25 +71,27 @@ def view(row: SubnetRow) -> dict[str, Any]:
         "allocation_pools": row.allocation_pools,
         "dns_nameservers": row.dns_nameservers,
         "host_routes": row.host_routes,
-        "subnetpool_id": None,
+        "subnetpool_id": row.subnetpool_id,
         "ipv6_ra_mode": None,
         "ipv6_address_mode": None,
         "service_types": [],
     }
 
 
-def _shared() -> Any:
-    return SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(NetworkRow.shared))
+def _shared(request: Request) -> Any:
+    networks = NetworkRow.select(NetworkRow.id).where(sharing.with_project(request.context.project_id))
+    return SubnetRow.network_id.in_(networks)
 
 
 def get(request: Request, subnet_id: str) -> SubnetRow:
-    return listing.get(request, SubnetRow, subnet_id, "Subnet", _shared())
+    return listing.get(request, SubnetRow, subnet_id, "Subnet", _shared(request))
 
 
-@route("GET", "/subnets", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
+@route("GET", "/subnets", needs="reader", query=listing.query("shared", *_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    selected = listing.visible(request, SubnetRow, _shared())
-    return listing.page(request, "subnets", selected, _FILTERS, lambda rows: map(view, rows))
+    selected = listing.visible(request, SubnetRow, _shared(request))
+    attributes = _FILTERS | {"shared": listing.whether(_shared(request))}
+    return listing.page(request, "subnets", selected, attributes, lambda rows: map(view, rows))
 
 
 @route("GET", "/subnets/<id>", needs="reader", query=listing.FIELDS)
@@ -109,17 +102,18 @@ def show(request: Request, id: str) -> dict[str, Any]:
 @route("POST", "/subnets", needs="member", success=201)
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "subnet", _CREATE, "subnets")
-    rows = request.store.write(lambda: [_create(request, item) for item in items])
+    rows = request.store.write(lambda: [make(request, item) for item in items])
     listing.tell(request, [row.network_id for row in rows])
     return listing.answer_created("subnet", "subnets", [view(row) for row in rows], many)
 
 
-def _create(request: Request, item: dict[str, Any]) -> SubnetRow:
+def make(request: Request, item: dict[str, Any]) -> SubnetRow:
+    """In a transaction, of a checked body."""
     network = listing.own(request, networks.get(request, item["network_id"]), "Network")
-    cidr = _cidr(item)
     named = item.get("project_id") or item.get("tenant_id")
     project_id = listing.owner(request, item) if named else network.project_id
     limits.check(RESOURCE, project_id)
+    cidr, pool_id = _range(request, item, project_id)
     gateway = item["gateway_ip"] if "gateway_ip" in item else addresses.default_gateway(cidr)
     _check_gateway(cidr, gateway)
     pools = item.get("allocation_pools", addresses.default_pools(cidr, gateway))
@@ -130,6 +124,7 @@ def _create(request: Request, item: dict[str, Any]) -> SubnetRow:
         name=item.get("name", ""),
         description=item.get("description", ""),
         cidr=str(cidr),
+        subnetpool_id=pool_id,
         gateway_ip=gateway,
         enable_dhcp=item.get("enable_dhcp", True),
         allocation_pools=pools,
@@ -141,27 +136,22 @@ def _create(request: Request, item: dict[str, Any]) -> SubnetRow:
     return row
 
 
-def _cidr(item: dict[str, Any]) -> IPv4Network:
-    if ":" in item["cidr"]:
-        raise errors.BadRequest("cidr: nova0 has no IPv6 subnets yet; use an IPv4 range.", "InvalidInput")
-    if "/" not in item["cidr"]:
-        raise errors.BadRequest(f"cidr: {item['cidr']} has no prefix length, e.g. /24.", "InvalidInput")
-    try:
-        cidr = IPv4Network(item["cidr"])
-    except ValueError:
-        cidr = IPv4Network(item["cidr"], strict=False)
-        raise errors.BadRequest(
-            f"cidr: {item['cidr']} has host bits set; did you mean {cidr}?", "InvalidInput"
-        ) from None
+def _range(request: Request, item: dict[str, Any], project_id: str) -> tuple[IPv4Network, str | None]:
+    """And the id of the pool that it is cut from. ApiError 400, 404, 409."""
+    if "cidr" in item and item.get("prefixlen"):
+        raise errors.BadRequest("cidr and prefixlen must not be supplied together.", "InvalidInput")
+    cidr = addresses.range_for_guests("cidr", item["cidr"]) if "cidr" in item else None
+    pool = subnet_pools.get(request, item["subnetpool_id"]) if item.get("subnetpool_id") else None
+    if item.get("use_default_subnetpool") and (pool or not (pool := subnet_pools.default(request))):
+        message = "use_default_subnetpool: it needs a default pool (an admin makes one), and no subnetpool_id."
+        raise errors.BadRequest(message, "InvalidInput")
+    if pool:
+        cidr = allocate(pool, project_id, cidr or item.get("prefixlen") or pool.default_prefixlen)
+    if cidr is None:
+        raise errors.BadRequest("cidr: give one, or a subnetpool_id to cut it from.", "InvalidInput")
     if cidr.prefixlen > 30 or cidr.prefixlen < 8:
         raise errors.BadRequest(f"cidr: {cidr} must have a prefix of /8 to /30.", "InvalidInput")
-    for kept, purpose in _NOT_FOR_GUESTS.items():
-        if cidr.overlaps(kept):
-            raise errors.BadRequest(
-                f"cidr: {cidr} can't be given to guests: {kept} is for {purpose}. Use e.g. 10.20.0.0/24.",
-                "InvalidInput",
-            )
-    return cidr
+    return cidr, pool.id if pool else None
 
 
 def _check_among_others(row: SubnetRow) -> None:
@@ -200,7 +190,7 @@ def _check_gateway(cidr: IPv4Network, gateway: str | None) -> None:
     """It may lie outside the range: guests are told that it is on their link."""
     if gateway is None:
         return
-    if ":" in gateway or any(IPv4Address(gateway) in kept for kept in _NOT_FOR_GUESTS):
+    if ":" in gateway or any(IPv4Address(gateway) in kept for kept in addresses.NOT_FOR_GUESTS):
         raise errors.BadRequest(f"gateway_ip: {gateway} can't be the gateway of {cidr}.", "InvalidInput")
     if IPv4Address(gateway) in (cidr.network_address, cidr.broadcast_address):
         raise errors.BadRequest(f"gateway_ip: {gateway} is no host address of {cidr}.", "InvalidInput")

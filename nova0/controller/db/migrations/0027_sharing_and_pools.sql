@@ -1,0 +1,11 @@
+ALTER TABLE "network" ADD COLUMN "auto_allocated" BOOLEAN NOT NULL DEFAULT FALSE;
+ALTER TABLE "subnet" ADD COLUMN "subnetpool_id" VARCHAR(255);
+CREATE TABLE "rbac_policy" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "object_id" VARCHAR(255) NOT NULL, "target_tenant" VARCHAR(255) NOT NULL);
+CREATE INDEX "rbac_policy_project_id" ON "rbac_policy" ("project_id");
+CREATE UNIQUE INDEX "rbac_policy_target_tenant_object_id" ON "rbac_policy" ("target_tenant", "object_id");
+CREATE INDEX "rbac_policy_object_id" ON "rbac_policy" ("object_id");
+CREATE TABLE "subnet_pool" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "name" VARCHAR(255) NOT NULL, "description" TEXT NOT NULL, "project_id" VARCHAR(255) NOT NULL, "prefixes" TEXT NOT NULL, "min_prefixlen" INTEGER NOT NULL, "default_prefixlen" INTEGER NOT NULL, "max_prefixlen" INTEGER NOT NULL, "default_quota" INTEGER, "shared" BOOLEAN NOT NULL, "is_default" BOOLEAN NOT NULL, "tags" TEXT NOT NULL, "revision" INTEGER NOT NULL, "created_at" REAL NOT NULL, "updated_at" REAL NOT NULL);
+CREATE INDEX "subnet_pool_project_id" ON "subnet_pool" ("project_id");
+CREATE INDEX "subnet_subnetpool_id" ON "subnet" ("subnetpool_id");
+CREATE JOIN TABLE FOR LIST "subnet_pool"."tags" BY "id";
+INSERT INTO "rbac_policy" SELECT "id", "project_id", "id", '*' FROM "network" WHERE "shared";

@@ -1,0 +1,53 @@
+"""Which projects may use a network beside its own. Inside a store closure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller import errors
+from nova0.controller.context import RequestContext
+from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow
+
+EVERYBODY = "*"
+
+
+def with_project(project_id: str) -> Any:
+    """SQL: a network is shared with it."""
+    named = RbacPolicyRow.select(RbacPolicyRow.object_id).where(RbacPolicyRow.target_tenant == project_id)
+    return NetworkRow.shared | NetworkRow.id.in_(named)
+
+
+def is_shared(network: NetworkRow, project_id: str) -> bool:
+    """With that project."""
+    return network.shared or bool(RbacPolicyRow.where("target_tenant = ? AND object_id = ?", project_id, network.id))
+
+
+def may_use(network: NetworkRow, context: RequestContext) -> bool:
+    return context.can_see(network.project_id) or is_shared(network, context.project_id)
+
+
+def grant(network: NetworkRow, target: str, project_id: str) -> RbacPolicyRow:
+    """`project_id`: the policy's own. ApiError 409 where there is one."""
+    if RbacPolicyRow.where("target_tenant = ? AND object_id = ?", target, network.id):
+        message = f"An RBAC policy already exists with those values: target_tenant {target}, object_id {network.id}."
+        raise errors.Conflict(message, "DuplicateRbacPolicy")
+    if target == EVERYBODY:
+        NetworkRow.change({"id": network.id}, shared=True)
+    return RbacPolicyRow.create(project_id=project_id, object_id=network.id, target_tenant=target)
+
+
+def revoke(network: NetworkRow, target: str, kind: str = "RbacPolicyInUse") -> None:
+    """ApiError 409 of that kind where a project would be left with ports on a network that it may not use."""
+    table = RbacPolicyRow
+    table.delete().where(table.object_id == network.id, table.target_tenant == target).execute()
+    left = {row.target_tenant for row in table.where("object_id = ?", network.id)}
+    ports = PortRow.select().where(PortRow.network_id == network.id, PortRow.project_id != network.project_id)
+    ports = ports.where(PortRow.project_id.not_in(list(left)) if target == EVERYBODY else PortRow.project_id == target)
+    if EVERYBODY not in left and ports.exists():
+        raise errors.Conflict(
+            f"Unable to reconfigure sharing settings for network {network.id}. Multiple tenants are using it: their "
+            "ports must go first.",
+            kind,
+        )
+    if target == EVERYBODY:
+        NetworkRow.change({"id": network.id}, shared=False)
