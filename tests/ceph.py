@@ -1,0 +1,143 @@
+"""A Ceph cluster for tests, of Debian's programs: one monitor and one OSD on a sparse file, on free ports of loopback.
+`Gateway` is an S3 server on it. Any user may run them; they end with the tests, however those end."""
+
+from __future__ import annotations
+
+import atexit
+import secrets
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+import uuid
+from pathlib import Path
+from typing import Any
+
+_CONF = """[global]
+fsid = {fsid}
+mon host = {address}
+public addr = 127.0.0.1
+auth cluster required = none
+auth service required = none
+auth client required = none
+ms mon client mode = crc
+run dir = {folder}
+admin socket =
+crash dir = {folder}
+log file = {folder}/$name.log
+mon cluster log file = {folder}/cluster.log
+mon data = {folder}/mon
+mon data avail crit = 0
+paxos propose interval = 0.02
+paxos min wait = 0.01
+osd data = {folder}/osd
+osd objectstore = bluestore
+bluestore block size = 10737418240
+bluestore block create = true
+bluestore cache autotune = false
+bluestore cache size = 67108864
+osd pool default size = 1
+osd pool default pg num = 1
+osd pool default pgp num = 1
+osd pool default pg autoscale mode = off
+osd crush chooseleaf type = 0
+osd class update on start = false
+rgw data = {folder}
+rgw thread pool size = 8
+"""
+
+
+def is_installed() -> bool:
+    return all(shutil.which(program) for program in ("ceph", "ceph-mon", "ceph-osd", "radosgw"))
+
+
+class Cluster:
+    """Started. `conf` is what clients need; there are no keys."""
+
+    def __init__(self) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix="nova0-ceph-"))
+        self.conf, self._daemons = self.folder / "ceph.conf", []
+        atexit.register(self.remove)
+        fsid, osd, monmap = str(uuid.uuid4()), str(uuid.uuid4()), self.folder / "monmap"
+        port = _free_port()
+        address = f"[v2:127.0.0.1:{port}]"
+        self.conf.write_text(_CONF.format(fsid=fsid, address=address, folder=self.folder))
+        (self.folder / "osd").mkdir()
+        self.run("monmaptool", "--create", "--addv", "a", address, "--fsid", fsid, monmap)
+        self.run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap)
+        _await_port(port, self.daemon("ceph-mon", "-i", "a", "--public-addrv", address))
+        self.run("ceph", "osd", "new", osd)
+        self.run("ceph-osd", "-i", "0", "--mkfs", "--osd-uuid", osd, "--no-mon-config")
+        self.daemon("ceph-osd", "-i", "0")  # clients wait for it by themselves
+
+    def run(self, program: str, *words: Any) -> str:
+        """One of Ceph's programs (ceph, rbd, radosgw-admin); what it prints."""
+        done = subprocess.run([program, "-c", self.conf, *words], capture_output=True, text=True, timeout=180)
+        assert done.returncode == 0, f"{program}: {done.stderr}"
+        return done.stdout
+
+    def daemon(self, program: str, *words: Any) -> subprocess.Popen:
+        with open(self.folder / f"{program}.out", "ab") as out:
+            words = ("setpriv", "--pdeathsig=KILL", program, "-c", self.conf, "-f", *words)
+            self._daemons.append(subprocess.Popen(words, stdout=out, stderr=out, cwd="/"))
+        return self._daemons[-1]
+
+    def remove(self) -> None:
+        while self._daemons:
+            _kill(self._daemons.pop())
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class Gateway:
+    """radosgw, started, with one user."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster, self._port = cluster, _free_port()
+        self.url = f"http://127.0.0.1:{self._port}"
+        self.access_key, self.secret_key = secrets.token_hex(10), secrets.token_hex(20)
+        self.start()
+        keys = (f"--access-key={self.access_key}", f"--secret-key={self.secret_key}")
+        cluster.run("radosgw-admin", "user", "create", "--uid=nova0", "--display-name=nova0", *keys)
+
+    def start(self) -> None:
+        self._process = self._cluster.daemon("radosgw", f"--rgw-frontends=beast endpoint=127.0.0.1:{self._port}")
+        _await_port(self._port, self._process)
+
+    def kill(self) -> None:
+        _kill(self._process)
+
+    def client(self) -> Any:
+        import boto3
+        from botocore.config import Config
+
+        session = boto3.Session(self.access_key, self.secret_key, region_name="us-east-1")
+        config = Config(request_checksum_calculation="when_required", proxies={})
+        return session.client("s3", endpoint_url=self.url, config=config)
+
+    def image_options(self, bucket: str) -> dict[str, str]:
+        """Make the bucket; nova0's options of the group `image` for it."""
+        self.client().create_bucket(Bucket=bucket)
+        keys = {"s3_access_key": self.access_key, "s3_secret_key": self.secret_key}
+        return {"s3_url": self.url, "s3_bucket": bucket} | keys
+
+
+def _kill(process: subprocess.Popen) -> None:
+    process.kill()
+    process.wait()
+
+
+def _free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+def _await_port(port: int, process: subprocess.Popen) -> None:
+    deadline = time.monotonic() + 180
+    while True:
+        with socket.socket() as probe:
+            if not probe.connect_ex(("127.0.0.1", port)):
+                return
+        assert process.poll() is None and time.monotonic() < deadline, f"it does not get ready: {process.args}"
+        time.sleep(0.05)
