@@ -48,9 +48,11 @@ setup(
         "plot": ["matplotlib>=3.7"],
         "libvirt": ["libvirt-python>=9"],
         "postgresql": ["psycopg[binary]>=3.2,<4"],
+        "s3": ["boto3>=1.36,<2"],
         "fixture": ["pytest>=8", "openstacksdk>=4"],
         "test": [
             "psycopg[binary]>=3.2,<4",
+            "boto3>=1.36,<2",
             "pytest>=8",
             "pytest-timeout>=2.3",
             "pytest-rerunfailures>=14",

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 from nova0.controller.assembly import Controller
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.image import cache, storage
 from nova0.controller.image import catalogue as images
+from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.mesh.errors import NotAllowed
 from nova0.mesh.streams.contents import Contents
 from nova0.mesh.streams.files import Files
@@ -50,8 +56,8 @@ class ImagesAgent(ImagesAPI):
         bus = self.controller.bus
         node = bus.caller().node
         if holder == bus.host:
-            path = images.path(self.controller.services.state_dir, image_id)
-            return self.files.offer(path, peer=node, expires_s=TICKET_S).ticket
+            with self._file(image_id) as path:
+                return self.files.offer(path, peer=node, expires_s=TICKET_S).ticket
         if (holder, image_id) not in self._allowed or holder == bus.caller().host:
             raise ImageUnusable(f"{holder} never fetched image {image_id}, or asks for its own")
         given = bus.stub(ComputeAPI, holder).offer_image(image_id, self._contents(image_id).digest, node)
@@ -59,8 +65,16 @@ class ImagesAgent(ImagesAPI):
         return given
 
     def _contents(self, image_id: str) -> Contents:
+        with self._file(image_id) as path:
+            return self.files.contents(path)
+
+    @contextmanager
+    def _file(self, image_id: str) -> Iterator[Path]:
+        image = self.store.read(lambda: ImageRow.one("id", image_id))
         try:
-            return self.files.contents(images.path(self.controller.services.state_dir, image_id))
+            yield cache.file_of(self.controller.services.state_dir, image)
+        except (ImageStoreFailed, storage.StorageFull) as error:
+            raise ImageUnusable(f"image {image_id}: {error}") from error
         except OSError as error:
             raise ImageUnusable(
                 f"image {image_id}: its file on {self.controller.bus.host}: {error.strerror}: upload it again"

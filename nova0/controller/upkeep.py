@@ -15,15 +15,16 @@ from nova0.controller.db import ageing
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store, Topic
-from nova0.controller.image import catalogue, imports
+from nova0.controller.image import cache, catalogue, copies, imports
 from nova0.controller.notifications import outbox
-from nova0.native import Mailbox
+from nova0.native import Mailbox, offload
 
 log = logging.getLogger(__name__)
 DAY_S = 86_400.0
 EVERY_S = 3600.0
 FIRST_S = 60.0  # after a start there is other work
 IMPORTS_S = 5.0  # between two looks at imports that a process which is ending may still hold
+IMAGE_STORE_S = 60.0  # between two tries to remove bytes from an image store that fails
 PAUSE_S = 0.05  # between two pieces, for others to be served
 
 declare(
@@ -67,6 +68,8 @@ class Upkeep:
 
         catalogue.sweep(self._store, self._state_dir)
         imports.sweep(self._store, self._state_dir)
+        offload(cache.trim, self._state_dir)
+        self._deleted.set()
         believed = self._store.write(look)
         while self._store.write(lambda: outbox.expire(believed)):
             gevent.sleep(PAUSE_S)
@@ -80,15 +83,17 @@ class Upkeep:
 
     def _tend_images(self) -> None:
         """Woken at the start, by a deletion, and by the end of an API worker."""
-        importing = False
+        pause_s: float | None = None
         while True:
-            is_woken = self._deleted.wait(IMPORTS_S if importing else None)
+            is_woken = self._deleted.wait(pause_s)
             self._deleted.clear()
             try:
                 with self.removing:
                     if is_woken:
                         catalogue.remove_deleted(self._store, self._state_dir)
                     importing = imports.sweep(self._store, self._state_dir)
+                    copying, failing = copies.sweep(self._store, self._state_dir)
+                pause_s = IMPORTS_S if importing or copying else IMAGE_STORE_S if failing else None
             except Exception:
                 log.exception("the bytes of deleted images and interrupted imports stay; tried again within an hour")
 

@@ -464,7 +464,7 @@ def test_a_file_of_this_machine_becomes_an_image_hosts_can_read(cloud, tmp_path)
     found = cloud.store.read(lambda: catalogue.ref(image_id))
     assert found.sha512 == hashlib.sha512((tmp_path / "disk").read_bytes()).hexdigest()
     assert (found.kernel.name, found.ramdisk.name) == ("kernel", "ramdisk")
-    assert catalogue.path(services.state_dir, image_id).read_bytes() == bytes(range(256)) * 10
+    assert storage.path(services.state_dir, image_id).read_bytes() == bytes(range(256)) * 10
     queued = make(cloud.demo, "no bytes")
     assert cloud.store.read(lambda: catalogue.ref(queued["id"])) is None
 

@@ -92,7 +92,7 @@ def web(options, monkeypatch):
 
     server = StreamServer(("127.0.0.1", 0), handle)
     server.start()
-    made.port, made.url = server.server_port, url
+    made.port, made.url, made.answers = server.server_port, url, answers
     made.redirect = lambda to, **at: url(f"HTTP/1.1 302 Found\r\nLocation: {to}\r\n\r\n".encode(), **at)
     options(download_hosts=["*"], download_ports=[80, made.port], download_networks=["127.0.0.1/32"])
     monkeypatch.setattr(download, "WATCH_S", 0.05)

@@ -1,6 +1,7 @@
 """Write the controller's store, keys and images into one file, while it runs.
 
-The store is that of one moment, from SQLite or PostgreSQL, and is compared row by row. Guests' disks are not in it.
+The store is that of one moment, from SQLite or PostgreSQL, and is compared row by row. Guests' disks are not in it,
+nor the bytes of images that are only in S3 or at a URL: it says how many those are.
 Who has the file has the cloud's keys and passwords: it is of mode 0600. An earlier backup of that name is replaced once
 the new one is whole; no other file is (docs/backup.md).
 
@@ -50,9 +51,12 @@ def run(args: argparse.Namespace) -> int:
         progress.end()
     size = file.stat().st_size
     if args.json:
-        show_json({"file": file, "bytes": size, "rows": manifest.rows, "images": manifest.images, "left_out": gone})
+        images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
+        show_json({"file": file, "bytes": size, "rows": manifest.rows} | images)
         return 0
     print(f"{file}: {manifest.rows} rows, {manifest.images} images, the cluster's keys; {size / 1e6:.1f} MB")
+    for line in archive.left_out(manifest.elsewhere):
+        print(line)
     for image in gone:
         print(f"image {image} is left out: it was deleted meanwhile")
     return 0

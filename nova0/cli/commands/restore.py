@@ -28,6 +28,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import show_json
     from nova0.cli.store import restoring
+    from nova0.controller.db.transfer import archive
 
     done = restoring.restore(
         Path(args.file), settings.state_path(args), keep_store=args.keep_store, yes=args.yes, quiet=args.json
@@ -41,5 +42,7 @@ def run(args: argparse.Namespace) -> int:
         print(f"the store that was here: {done['replaced_store']}")
     for image in done["images_without_bytes"]:
         print(f"image {image} has no bytes here: copy its file to images/, or delete it")
+    for line in archive.left_out(done["images_elsewhere"]):
+        print(f"{line}; they are whole if they are still there")
     print(f"next: {', then '.join(done['next'])}")
     return 0

@@ -64,7 +64,7 @@ def restore(file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet:
             witness.want_this(state_path)
         kept_token.forget(state_path)
         with access.snapshot(state_path) as store:
-            lacking = archive.images_without_bytes(store, state_path)
+            lacking, elsewhere = archive.images_without_bytes(store, state_path), archive.images_elsewhere(store)
     if was_up:
         _wait_for_controller(state_path)
     return {
@@ -72,6 +72,7 @@ def restore(file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet:
         "rows": 0 if keep_store else manifest.rows,
         "replaced_store": aside or None,
         "images_without_bytes": lacking,
+        "images_elsewhere": elsewhere,
         "next": ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"],
     }
 

@@ -1,4 +1,4 @@
-"""Tables of the image service; the bytes are files named by image id."""
+"""Tables of the image service; the bytes are in image stores, under the image's id."""
 
 from __future__ import annotations
 
@@ -31,6 +31,12 @@ class ImageRow(Table):
     deleted_at = FloatField(null=True)
     hash_algo = CharField(null=True)  # given with a location, and found true
     hash_value = CharField(null=True)
+    stores = CharField(default="file")  # with commas between, sorted; see `stored_in`
+    location = TextField(null=True)  # the URL of its bytes in the store http
+
+    def stored_in(self) -> list[str]:
+        """The image stores that have its bytes."""
+        return str(self.stores).split(",") if self.status in ("active", "deactivated") else []
 
     class Meta:
         table_name = "image"
@@ -70,6 +76,17 @@ class ImageTaskRow(Table):
     class Meta:
         table_name = "image_task"
         indexes = ((("created_at", "id"), False),)
+
+
+class ImageRemovalRow(Table):
+    """Bytes that may be in an image store, and that no image lists there (`image.copies`)."""
+
+    image_id = CharField()
+    store = CharField()
+
+    class Meta:
+        table_name = "image_removal"
+        indexes = ((("image_id", "store"), True),)
 
 
 class NamespaceRow(Table):

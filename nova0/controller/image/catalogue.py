@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from nova0.controller.db.base_table import new_id, now
-from nova0.controller.db.image_tables import ImageMemberRow, ImageRow, ImageTaskRow
+from nova0.controller.db.image_tables import ImageMemberRow, ImageRemovalRow, ImageRow, ImageTaskRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
-from nova0.controller.image.storage import path
+from nova0.controller.image.stores.http import HttpStore
 from nova0.native import offload
 from nova0.objects import fields
 from nova0.objects.image import ImageRef
 
-__all__ = ["activate", "delete", "path", "ref", "register_file", "remove_deleted", "requeue", "stage", "sweep", "turn"]
 _AWAITING = ("queued", "saving")  # an upload may begin before a starting controller requeues
 
 
@@ -83,13 +83,28 @@ def sweep(store: Store, state_dir: Path) -> None:
 
 def delete(image_id: str) -> None:
     """Inside a store closure; `remove_deleted` follows."""
-    at = now()
-    ImageRow.change(
-        {"id": image_id, "deleted_at": None}, status="deleted", deleted_at=at, updated_at=at, properties={}, tags=[]
-    )
+    at, row = now(), ImageRow.one("id", image_id)
+    remove_later(image_id, set(row.stored_in() if row else ()) - {storage.FILE})
+    gone: dict[str, Any] = {"status": "deleted", "properties": {}, "tags": [], "location": None}
+    ImageRow.change({"id": image_id, "deleted_at": None}, deleted_at=at, updated_at=at, **gone)
     ImageMemberRow.delete().where(ImageMemberRow.image_id == image_id).execute()
     ImageTaskRow.delete().where(ImageTaskRow.image_id == image_id).execute()
     notify(Topic.IMAGES)
+
+
+def remove_later(image_id: str, stores: Iterable[str]) -> None:
+    """Inside a store closure: its bytes go from these image stores, unless `list_stores` comes first."""
+    for name in set(stores) - {HttpStore.name}:
+        ImageRemovalRow.insert(image_id=image_id, store=name).on_conflict_ignore().execute()
+        notify(Topic.IMAGES)
+
+
+def list_stores(image_id: str, stores: Iterable[str]) -> None:
+    """Inside a store closure: these are the image stores that have its bytes."""
+    names = sorted(set(stores))
+    located = {} if HttpStore.name in names else {"location": None}
+    ImageRow.change({"id": image_id}, stores=",".join(names), updated_at=now(), **located)
+    ImageRemovalRow.delete().where(ImageRemovalRow.image_id == image_id, ImageRemovalRow.store.in_(names)).execute()
 
 
 def delete_empty(project_id: str) -> None:
@@ -109,7 +124,7 @@ def remove_deleted(store: Store, state_dir: Path) -> None:
 def activate(image_id: str, received: storage.Received) -> bool:
     """Inside a store closure: the bytes are there. False when the image was deleted, or got its bytes, meanwhile."""
     awaits = ImageRow.status.in_((*_AWAITING, "importing"))
-    return (
+    is_active = (
         ImageRow.update(
             status="active",
             size=received.size,
@@ -122,6 +137,9 @@ def activate(image_id: str, received: storage.Received) -> bool:
         .execute()
         == 1
     )
+    if is_active:
+        list_stores(image_id, received.stores)
+    return bool(is_active)
 
 
 def stage(image_id: str, received: storage.Received) -> bool:

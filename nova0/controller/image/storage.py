@@ -13,9 +13,11 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
+from typing import IO
 
 import gevent
 
@@ -26,7 +28,8 @@ from nova0.native import offload
 
 LOG = logging.getLogger(__name__)
 
-STORE = "file"  # the one store, as the API names it
+FILE = "file"  # this folder as an image store
+_LOCK_S = 0.1  # between two tries of a lock
 _BLOCK = 1024 * 1024  # bytes handed to a thread at a time, in and out
 _SPARE_BYTES = 64 * 1024 * 1024  # left free for the store, which shares the disk
 
@@ -49,12 +52,16 @@ class StorageFull(Exception):
 
 @dataclass(frozen=True)
 class Received:
-    """What came, after it was made durable under its final name."""
+    """What came, and the image stores in which it is durable."""
 
     size: int
     md5: str
     sha512: str
-    virtual_size: int | None
+    virtual_size: int | None = None
+    stores: tuple[str, ...] = (FILE,)
+
+
+Keep = Callable[[Path, Received], AbstractContextManager[Received]]
 
 
 def folder(state_dir: Path) -> Path:
@@ -124,6 +131,12 @@ def _blocks(descriptor: int, close: Callable[[], None], start: int, stop: int) -
         close()
 
 
+def blocks_of(file: IO[bytes], watch: Callable[[], None] = lambda: None) -> Iterator[bytes]:
+    while block := offload(file.read, _BLOCK):
+        watch()
+        yield block
+
+
 def _part(state_dir: Path, image_id: str) -> Path:
     return path(state_dir, f"{image_id}.part")
 
@@ -134,37 +147,59 @@ def receive(
     pieces: Iterable[bytes],
     length: int | None,
     *,
-    saving: AbstractContextManager[str],
+    saving: AbstractContextManager[str | None],
     done: Callable[[Received], None],
-    to_stage: bool = False,
+    keep: Keep | None = None,
 ) -> None:
     """Take in an image. `saving` holds, and `done` runs, while the image is locked for this upload alone: `saving`
-    gives the disk format the image is said to have and raises where it has bytes already, `done` records them.
-    Bytes for the stage are not looked into: their import does that.
+    gives the disk format the image is said to have (None: it is not looked into) and raises where it has bytes already,
+    `done` records them. `keep` holds around `done`, and puts the file where it stays; default: under the image's id.
 
     Nothing is left when this raises: UploadBusy, ImageGone, StorageFull, layout.BadFormat, or whatever `pieces` (the
-    sender stopped), `saving` or `done` raise.
+    sender stopped), `saving`, `keep` or `done` raise.
     """
     make_folder(state_dir)
     check_room(state_dir, length)
-    part = _part(state_dir, image_id)
-    final = staged(state_dir, image_id) if to_stage else path(state_dir, image_id)
-    with held(part) as descriptor:
-        try:
-            with saving as declared:
-                os.ftruncate(descriptor, 0)
-                received = _receive(part, final, descriptor, pieces, None if to_stage else declared)
-                try:
-                    done(received)
-                except (CommitUnknown, gevent.GreenletExit):
-                    raise  # the image may be active: its bytes stay
-                except BaseException:
-                    final.unlink(missing_ok=True)
-                    raise
-        except OSError as error:
-            if atomic_file.is_full(error):
-                raise _full(state_dir, error) from None
-            raise
+    part, keep = _part(state_dir, image_id), keep or partial(renamed, path(state_dir, image_id))
+    with held(part) as descriptor, saving as declared:
+        received = fill(state_dir, descriptor, pieces)
+        if declared is not None:
+            received = replace(received, virtual_size=inspection.inspect(descriptor, declared))
+        with keep(part, received) as kept:
+            done(kept)
+
+
+@contextmanager
+def renamed(final: Path, part: Path, received: Received) -> Iterator[Received]:
+    """A `keep`, once it is given `final`."""
+    try:
+        os.rename(part, final)
+    except FileNotFoundError:
+        raise ImageGone(final.name) from None
+    try:
+        offload(atomic_file.sync_folder, final.parent)
+        yield received
+    except (CommitUnknown, gevent.GreenletExit):
+        raise  # the image may be active: its bytes stay
+    except BaseException:
+        final.unlink(missing_ok=True)
+        raise
+
+
+def fill(state_dir: Path, descriptor: int, pieces: Iterable[bytes]) -> Received:
+    """Make these the durable content of an open file. Raises StorageFull; ImageGone where it loses its name."""
+    sink = _Sink(descriptor)
+    try:
+        os.ftruncate(descriptor, 0)
+        os.lseek(descriptor, 0, os.SEEK_SET)
+        for block in _gathered(pieces):
+            offload(sink.take, block)
+        offload(os.fsync, descriptor)
+    except OSError as error:
+        if atomic_file.is_full(error):
+            raise _full(state_dir, error) from None
+        raise
+    return Received(sink.size, sink.md5.hexdigest(), sink.sha512.hexdigest())
 
 
 @contextmanager
@@ -188,6 +223,19 @@ def held(file: Path) -> Iterator[int]:
 
 
 @contextmanager
+def awaited(file: Path, watch: Callable[[], None]) -> Iterator[int]:
+    """As `held`, once it is free. `watch` ends the waiting by raising."""
+    with ExitStack() as stack:
+        while True:
+            with suppress(UploadBusy):
+                descriptor = stack.enter_context(held(file))
+                break
+            watch()
+            gevent.sleep(_LOCK_S)
+        yield descriptor
+
+
+@contextmanager
 def abandoned(state_dir: Path, image_id: str) -> Iterator[bool]:
     """Whether nobody uploads it; then nobody can while this holds, and what came of it is removed."""
     with atomic_file.locked(_part(state_dir, image_id)) as is_free:
@@ -201,20 +249,6 @@ def _is_still(part: Path, descriptor: int) -> bool:
         return os.path.samestat(os.stat(part), os.fstat(descriptor))
     except FileNotFoundError:
         return False
-
-
-def _receive(part: Path, final: Path, descriptor: int, pieces: Iterable[bytes], declared: str | None) -> Received:
-    sink = _Sink(descriptor)
-    for block in _gathered(pieces):
-        offload(sink.take, block)
-    virtual_size = None if declared is None else inspection.inspect(descriptor, declared)
-    offload(os.fsync, descriptor)
-    try:
-        os.rename(part, final)
-    except FileNotFoundError:
-        raise ImageGone(final.name) from None
-    offload(atomic_file.sync_folder, final.parent)
-    return Received(sink.size, sink.md5.hexdigest(), sink.sha512.hexdigest(), virtual_size)
 
 
 def _gathered(pieces: Iterable[bytes]) -> Iterator[bytes]:

@@ -20,6 +20,9 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.image import catalogue, storage
+from nova0.controller.image.copies import Copies
+from nova0.controller.image.stores import enabled
+from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.operations.staged import StagedOperation, new_disk_id
 from nova0.controller.quota import check as quota
 from nova0.controller.quota import images as image_quota
@@ -122,6 +125,7 @@ class Snapshot(StagedOperation):
             storage.StorageFull,
             image_quota.OverLimit,
             BadFormat,
+            ImageStoreFailed,
         ) as error:
             self.context.store.read(self._awaiting)
             raise Failed(
@@ -179,8 +183,14 @@ class Snapshot(StagedOperation):
             catalogue.activate(image_id, received)
             OperationRow.change({"uuid": self.row.uuid}, data=self.data | {"uploaded": True})
 
+        copies = Copies(self.context.store, state_dir, image_id, [enabled.default()], watch=self.raise_if_interrupted)
         with open(path, "rb") as file:
-            blocks = iter(lambda: offload(file.read, 1 << 20), b"")
             storage.receive(
-                state_dir, image_id, blocks, size, saving=saving(), done=lambda got: self.write(partial(activate, got))
+                state_dir,
+                image_id,
+                storage.blocks_of(file),
+                size,
+                saving=saving(),
+                done=lambda got: self.write(partial(activate, got)),
+                keep=copies.keep,
             )

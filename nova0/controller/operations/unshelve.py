@@ -12,7 +12,8 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.hosts import zones
-from nova0.controller.image import catalogue, storage
+from nova0.controller.image import cache, catalogue, storage
+from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.operations.move import Move
 from nova0.controller.operations.staged import new_disk_id
 from nova0.mesh.streams.files import FileOffer, Files
@@ -70,8 +71,12 @@ class Unshelve(Move):
         return "define" if step == "begin" and self.data["source"] else super().following(step)
 
     def offered(self, peer: str) -> FileOffer:
+        image = self.context.store.read(lambda: ImageRow.one("id", self.data["image_id"]))
         try:
-            return Files(self.context.bus).offer(storage.path(self.context.state_dir, self.data["image_id"]), peer=peer)
+            file = cache.file_of(self.context.state_dir, image, self.raise_if_interrupted)
+            return Files(self.context.bus).offer(file, peer=peer)
+        except (ImageStoreFailed, storage.StorageFull) as error:
+            raise Failed(f"image {self.data['image_id']}: {error}") from error
         except OSError as error:
             where = f"image {self.data['image_id']} on {self.context.bus.host}"
             raise Failed(f"{where}: {error.strerror}: put its file back from a backup") from error

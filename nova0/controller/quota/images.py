@@ -87,7 +87,7 @@ def properties(project_id: str, before: dict[str, Any], after: dict[str, Any]) -
 def bytes_more(project_id: str, size: int) -> None:
     """Whether an image of `size` bytes still fits beside what is stored. Raises OverLimit."""
     left = room(project_id)
-    if left is not None and size > left:
+    if left is not None and size > max(left, 0):
         limit = limits_of(project_id)[SIZE]
         raise _over(project_id, SIZE, limit, used_by(project_id)[SIZE], max(1, -(-size // MIB)))
 
@@ -146,7 +146,9 @@ class Uploads:
 
 
 def _used(project_id: str, *conditions: Any) -> tuple[int, int]:
-    query: Any = ImageRow.select(fn.COUNT(ImageRow.id), fn.COALESCE(fn.SUM(ImageRow.size), 0)).where(
+    """An image's bytes count once for each image store that has them."""
+    copies = fn.LENGTH(ImageRow.stores) - fn.LENGTH(fn.REPLACE(ImageRow.stores, ",", "")) + 1
+    query: Any = ImageRow.select(fn.COUNT(ImageRow.id), fn.COALESCE(fn.SUM(ImageRow.size * copies), 0)).where(
         ImageRow.owner == project_id, ImageRow.deleted_at.is_null(), *conditions
     )
     count, size = query.tuples().get()

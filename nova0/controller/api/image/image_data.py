@@ -5,17 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api.http import bodies
-from nova0.controller.api.image import views
+from nova0.controller.api.image import stores, views
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.image import catalogue, storage
+from nova0.controller.image import cache, catalogue, storage
+from nova0.controller.image.copies import Copies
 from nova0.controller.quota import images
 from nova0.disk_image.layout import BadFormat
 
@@ -42,8 +44,8 @@ def _take(request: Request, image_id: str, *, to_stage: bool) -> None:
     if length is None and not bodies.is_chunked(request.environ):
         raise ApiError(411, "Image bytes need a Content-Length, or chunked transfer.")
     try:
-        views.check_store(request)
-        _receive(request, image_id, length, to_stage)
+        with stores.unavailable():
+            _receive(request, image_id, length, to_stage)
     except BaseException:
         request.environ["nova0.unread"] = True  # the rest is not worth reading
         raise
@@ -54,17 +56,22 @@ def _receive(request: Request, image_id: str, length: int | None, to_stage: bool
         if not request.store.write(lambda: _record(image_id, received, to_stage)):
             raise storage.ImageGone
 
+    names, state_dir = stores.asked(request), request.services.state_dir
     owner = request.store.read(lambda: _awaiting(request, image_id, to_stage)).owner or ""
     uploads: images.Uploads = request.services.extras["uploads"]
+    keep: storage.Keep = partial(storage.renamed, storage.staged(state_dir, image_id))
+    if not to_stage:
+        stores.check(request, names)
+        keep = Copies(request.store, state_dir, image_id, names).keep
     try:
         storage.receive(
-            request.services.state_dir,
+            state_dir,
             image_id,
             uploads.watched(owner, request.stream(), lambda: request.store.read(lambda: images.room(owner)), length),
             length,
             saving=_saving(request, image_id, to_stage),
             done=done,
-            to_stage=to_stage,
+            keep=keep,
         )
     except images.OverLimit as error:
         raise ApiError(413, str(error)) from None
@@ -90,8 +97,9 @@ def _awaiting(request: Request, image_id: str, to_stage: bool) -> ImageRow:
 
 
 @contextmanager
-def _saving(request: Request, image_id: str, to_stage: bool) -> Iterator[str]:
-    """The image says that its bytes come, and its format stays what it is; whatever fails, it is queued again."""
+def _saving(request: Request, image_id: str, to_stage: bool) -> Iterator[str | None]:
+    """The image says that its bytes come, and its format stays what it is; whatever fails, it is queued again.
+    Bytes for the stage are not looked into: their import does that."""
 
     def begin() -> str:
         row = _awaiting(request, image_id, to_stage)
@@ -100,7 +108,7 @@ def _saving(request: Request, image_id: str, to_stage: bool) -> Iterator[str]:
 
     declared = request.store.write(begin)
     try:
-        yield declared
+        yield None if to_stage else declared
     except BaseException:
         with suppress(StoreUnavailable):  # then `catalogue.sweep` does
             request.store.write(lambda: catalogue.turn(image_id, "saving", "queued"))
@@ -132,7 +140,11 @@ def download(request: Request, image_id: str) -> Answer:
         headers.pop("Content-MD5")
         headers["Content-Range"] = f"bytes {start}-{stop - 1}/{size}"
     try:
-        blocks: Any = storage.send(request.services.state_dir, image_id, start, stop)
+        with stores.unavailable():
+            file = cache.file_of(request.services.state_dir, row)
+        blocks: Any = storage.send(request.services.state_dir, file.name, start, stop)
+    except storage.StorageFull:
+        raise ApiError(507, f"The controller has no room to fetch image {image_id} from its store.") from None
     except FileNotFoundError:
         raise ApiError(404, f"The bytes of image {image_id} are missing on this controller.") from None
     return Answer(blocks, status=206 if partial else 200, headers=headers)

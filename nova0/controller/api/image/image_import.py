@@ -1,15 +1,16 @@
-"""Import of an image, from its stage or from a URL. The answer is 202; a task tells how it goes."""
+"""Import of an image, from its stage or a URL, or into more stores. The answer is 202; a task tells how it goes."""
 
 from __future__ import annotations
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.image import views
+from nova0.controller.api.image import stores, views
 from nova0.controller.api.image.limited import limited
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.image import download, imports, storage
+from nova0.controller.image import download, imports
+from nova0.controller.image.stores import enabled
 
 URL = {"type": "string", "minLength": 1, "maxLength": download.URL_MOST}
 _FLAG = {"type": ["boolean", "null"]}
@@ -20,36 +21,52 @@ _IMPORT = v.obj(
             | dict.fromkeys(("glance_image_id", "glance_region", "glance_service_interface"), v.or_null(v.TEXT)),
             ["name"],
         ),
-        "stores": {"type": ["array", "null"], "maxItems": 16, "items": {"enum": [storage.STORE]}},
+        "stores": {"type": ["array", "null"], "maxItems": 16, "items": v.NAME},
         "all_stores": _FLAG,
         "all_stores_must_succeed": _FLAG,
     },
     ["method"],
 )
+_REMEDIES = {
+    "web-download": " Its operator names hosts for it in download_hosts.",
+    "copy-image": " It has one store to write to.",
+}
 
 
 def methods() -> list[str]:
-    return ["glance-direct", "web-download"] if download.is_offered() else ["glance-direct"]
+    offered = {"glance-direct": True, "web-download": download.is_offered(), "copy-image": len(enabled.writable()) > 1}
+    return [name for name, is_offered in offered.items() if is_offered]
 
 
 @route("POST", "/images/<image_id>/import", needs="member", success=202, body=_IMPORT)
 def start(request: Request, image_id: str) -> Answer:
-    name = request.body["method"]["name"]
+    body = request.body
+    name = body["method"]["name"]
     if name not in methods():
-        remedy = " Its operator names hosts for it in download_hosts." if name == "web-download" else ""
+        remedy = _REMEDIES.get(name, "")
         raise errors.BadRequest(f"method.name: this cloud has no {name}, only {' and '.join(methods())}.{remedy}")
-    views.check_store(request)
-    url = checked("method.uri", request.body["method"].get("uri") or "") if name == "web-download" else None
-    given = {"image_id": image_id, "import_req": request.body, "backend": [storage.STORE]}
+    names, is_copy = stores.asked(request, body), name == "copy-image"
+    url = checked("method.uri", body["method"].get("uri") or "") if name == "web-download" else None
+
+    def image() -> ImageRow:
+        return awaiting(request, image_id, "active" if is_copy else "queued" if url else "uploading")
+
+    def lacking() -> ImageRow:
+        row = image()
+        if has_it := set(names) & set(row.stored_in()):
+            raise errors.BadRequest(f"stores: image {image_id} is already in {min(has_it)}.")
+        return row
+
+    there = request.store.read(image).stored_in()
+    if body.get("all_stores"):
+        names = [one for one in names if one not in there]
+    wanted = imports.Wanted(names, body.get("all_stores_must_succeed") is not False, url, is_copy=is_copy)
+    if wanted.all_must_succeed:
+        stores.check(request, names)
+    given = {"image_id": image_id, "import_req": body, "backend": names}
     with limited():
         imports.start(
-            request.services,
-            request.context,
-            image_id,
-            lambda: awaiting(request, image_id, "queued" if url else "uploading"),
-            kind="api_image_import",
-            given=given,
-            url=url,
+            request.services, request.context, image_id, lacking, kind="api_image_import", given=given, wanted=wanted
         )
     return Answer(headers={"Content-Type": "text/plain"})  # glanceclient would decode the empty body as JSON
 
@@ -67,8 +84,10 @@ def awaiting(request: Request, image_id: str, status: str) -> ImageRow:
     """Inside a store closure: an image of that status that may be imported. ApiError 404, 403, 409."""
     row = views.own(request, image_id)
     if row.status != status:
-        needed = "queued" if status == "queued" else "staged (uploading)"
+        needed = "staged (uploading)" if status == "uploading" else status
         raise errors.Conflict(f"Image {image_id} is {row.status}; this needs one that is {needed}.")
+    if imports.is_under_way(image_id):
+        raise errors.Conflict(f"Image {image_id} is being copied: ask again when that has ended.")
     if not row.disk_format or not row.container_format:
         raise errors.Conflict("Properties disk_format, container_format must be set prior to an import.")
     return row

@@ -13,6 +13,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image import catalogue, storage
+from nova0.controller.image.stores import enabled
 from nova0.controller.quota import images
 from nova0.native import offload
 
@@ -49,7 +50,7 @@ def create(request: Request) -> Answer:
     headers = {
         "Location": f"{request.prefix}/images/{image_id}",
         "OpenStack-image-import-methods": ",".join(image_import.methods()),
-        "OpenStack-image-store-ids": storage.STORE,
+        "OpenStack-image-store-ids": ",".join(enabled.names()),
     }
     return Answer(made, headers=headers)
 

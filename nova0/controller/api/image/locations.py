@@ -1,7 +1,7 @@
 """Locations: a queued image is given a URL, and perhaps a hash that its bytes must have.
 
-The bytes are copied, as by web-download: hosts get every image from the controller, and what was looked into must not
-change afterwards.
+The bytes are fetched, hashed and looked into as by web-download. With the store http they then stay where they are,
+else they are copied.
 """
 
 from __future__ import annotations
@@ -11,11 +11,13 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.image import image_import, views
+from nova0.controller.api.image import image_import, stores, views
 from nova0.controller.api.image.limited import limited
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.image import imports, storage
+from nova0.controller.image import imports
+from nova0.controller.image.stores import enabled
+from nova0.controller.image.stores.http import HttpStore
 
 _HASH = {
     "os_hash_algo": {"enum": ["sha256", "sha384", "sha512"]},
@@ -29,6 +31,8 @@ def add(request: Request, image_id: str) -> dict[str, Any]:
     validation = request.body.get("validation_data") or {}
     digest = _digest(validation) if validation else None
     url = image_import.checked("url", request.body["url"])
+    name = HttpStore.name if HttpStore.is_enabled() else enabled.default()
+    stores.check(request, [name])
     with limited():
         imports.start(
             request.services,
@@ -37,10 +41,9 @@ def add(request: Request, image_id: str) -> dict[str, Any]:
             lambda: image_import.awaiting(request, image_id, "queued"),
             kind="location_import",
             given={"image_id": image_id, "loc_url": url, "validation_data": validation},
-            url=url,
-            digest=digest,
+            wanted=imports.Wanted([name], url=url, digest=digest),
         )
-    return {"url": url, "metadata": {"store": storage.STORE}, "validation_data": validation}
+    return {"url": url, "metadata": {"store": name}, "validation_data": validation}
 
 
 def _digest(validation: dict[str, str]) -> imports.Digest:
@@ -57,7 +60,5 @@ def _digest(validation: dict[str, str]) -> imports.Digest:
 def index(request: Request, image_id: str) -> list[dict[str, Any]]:
     """Where its bytes are now. Where they came from, its task tells."""
     row = request.store.read(lambda: views.get(request, image_id))
-    if "stores" not in views.view(row):
-        return []
-    url = storage.path(request.services.state_dir, row.id).absolute().as_uri()
-    return [{"url": url, "metadata": {"store": storage.STORE}}]
+    found = [enabled.get(request.services.state_dir, name) for name in enabled.names() if name in row.stored_in()]
+    return [{"url": one.url(row), "metadata": {"store": one.name}} for one in found]

@@ -9,7 +9,6 @@ from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.image.storage import STORE
 
 # What the service itself knows of an image; everything else at its top level is a property of the user's.
 READ_ONLY = frozenset(
@@ -24,8 +23,8 @@ BASE = READ_ONLY | frozenset(
 
 def view(row: ImageRow) -> dict[str, Any]:
     properties = {key: value for key, value in row.properties.items() if key not in BASE}
-    if row.status in ("active", "deactivated"):
-        properties["stores"] = STORE
+    if row.stored_in():
+        properties["stores"] = row.stores
     return properties | {
         "id": row.id,
         "name": row.name,
@@ -58,12 +57,6 @@ def page_links(request: Request, schema: str, marker: str | None) -> dict[str, A
     path = f"/v2{quote(request.path)}"
     links = {"schema": f"/v2/schemas/{schema}", "first": path + (f"?{urlencode(pairs)}" if pairs else "")}
     return links | ({"next": f"{path}?{urlencode([('marker', marker), *pairs])}"} if marker else {})
-
-
-def check_store(request: Request) -> None:
-    """ApiError 400 where a header asks for a store that is not there."""
-    if request.header("X-Image-Meta-Store") not in (None, "", STORE):
-        raise errors.BadRequest(f"X-Image-Meta-Store: the only store is {STORE}.")
 
 
 def length(row: ImageRow) -> int:

@@ -11,6 +11,7 @@ import os
 import shutil
 import tarfile
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path, PurePosixPath
@@ -27,15 +28,16 @@ from nova0.controller.image import storage
 
 STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
 IDENTITY = ("mesh", "secrets", "tls", "token.key", "role.json")  # what makes a machine this controller
-_WITH_BYTES = "SELECT id FROM image WHERE deleted_at IS NULL AND status IN ('active', 'deactivated') ORDER BY id"
+_WITH_BYTES = "FROM image WHERE deleted_at IS NULL AND status IN ('active', 'deactivated') ORDER BY id"
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """`made_at`: seconds since the epoch. `files`: name -> SHA-256 in hex."""
+    """`made_at`: seconds since the epoch. `files`: name -> SHA-256 in hex. `elsewhere`: as `images_elsewhere`."""
 
     made_at: Annotated[float, msgspec.Meta(ge=0, le=2**37)]
     rows: int
     files: dict[str, str]
+    elsewhere: dict[str, str] = {}
 
     @property
     def images(self) -> int:
@@ -51,6 +53,7 @@ def write(
     with closing(backends.connect(scratch / STORE, write=True)) as target:
         copied = copying.replace(source, target, progress)
         names = [*_identity(state_dir), *(f"{IMAGES}/{id}" for id in stored_images(target) if images)]
+        elsewhere = images_elsewhere(target)
     with atomic_file.writing(file) as out, tarfile.open(fileobj=out, mode="w") as archive:
         for name, path in {STORE: scratch / STORE, **{name: state_dir / name for name in names}}.items():
             progress("pack", name)
@@ -67,7 +70,7 @@ def write(
                 f"the bytes of image {min(lost)} are not in {state_dir / IMAGES}: no backup was written; put them "
                 "back, delete that image, or say --no-images"
             )
-        manifest = Manifest(made_at, copied.rows, digests)
+        manifest = Manifest(made_at, copied.rows, digests, elsewhere)
         text, entry = msgspec.json.encode(manifest), tarfile.TarInfo(MANIFEST)
         entry.size, entry.mtime = len(text), made_at
         archive.addfile(entry, io.BytesIO(text))
@@ -109,7 +112,25 @@ def is_backup(file: Path) -> bool:
 
 def stored_images(store: Connection) -> list[str]:
     """Ids of those that should have a file."""
-    return [id for (id,) in store.rows(_WITH_BYTES) if storage.names_a_file(id)]
+    return [id for id, stores in _stores_of_images(store) if storage.FILE in stores.split(",")]
+
+
+def images_elsewhere(store: Connection) -> dict[str, str]:
+    """Those whose bytes no backup has: id -> their image stores."""
+    return {id: stores for id, stores in _stores_of_images(store) if storage.FILE not in stores.split(",")}
+
+
+def left_out(elsewhere: dict[str, str]) -> list[str]:
+    """For the operator: a line for each image store."""
+    counts = sorted(Counter(elsewhere.values()).items())
+    return [f"not in the backup: the bytes of {n} image{'s' * (n > 1)} in the image store {name}" for name, n in counts]
+
+
+def _stores_of_images(store: Connection) -> list[tuple[str, str]]:
+    columns = store.execute_sql("SELECT * FROM image LIMIT 0").description
+    is_new = any(column[0] == "stores" for column in columns)  # not a store that waits for its upgrade
+    rows = store.rows(f"SELECT id, {'stores' if is_new else repr(storage.FILE)} {_WITH_BYTES}")
+    return [(id, stores) for id, stores in rows if storage.names_a_file(id)]
 
 
 def images_without_bytes(store: Connection, state_dir: Path) -> list[str]:

@@ -1,0 +1,35 @@
+"""The controller's image stores: whether they answer, and which images no backup has."""
+
+from __future__ import annotations
+
+from nova0.cli.failure import Failure
+from nova0.cli.machine import state
+from nova0.drivers.findings import OK, WARNING, Finding, Look
+
+
+def check(look: Look) -> list[Finding]:
+    from nova0.cli.store import access
+    from nova0.controller.db.store import StoreUnavailable
+    from nova0.controller.db.transfer import archive
+    from nova0.controller.db.witness import StoreRefused
+    from nova0.controller.image import storage
+    from nova0.controller.image.stores import enabled
+    from nova0.controller.image.stores.base import ImageStoreFailed
+
+    try:
+        if state.is_hosts(look.state_path):  # hosts may have the same file of options
+            return []
+        with access.snapshot(look.state_path) as store:
+            elsewhere = list(archive.images_elsewhere(store).values())
+    except (Failure, OSError, StoreRefused, StoreUnavailable):
+        elsewhere = []  # the check of the store says so
+    findings = []
+    for name in sorted({*enabled.names(), enabled.default(), *",".join(elsewhere).split(",")} - {storage.FILE, ""}):
+        count = sum(name in stores.split(",") for stores in elsewhere)
+        unsaved = f"`nova0 backup` leaves out the bytes of its images that are not also in file: {count}"
+        try:
+            enabled.get(look.state_path, name).check()
+            findings.append(Finding(f"image store {name}", OK, unsaved))
+        except ImageStoreFailed as error:
+            findings.append(Finding(f"image store {name}", WARNING, f"{error} {unsaved}", "see docs/images.md"))
+    return findings
