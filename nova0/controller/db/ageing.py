@@ -92,7 +92,7 @@ class Purge:
         return True
 
     def _images(self) -> bool:
-        ids = [row.id for row in _aged(ImageRow, self.cutoff).limit(IMAGES)]
+        ids = [row.id for row in _images(self.cutoff).limit(IMAGES)]
         self._remove(ImageMemberRow.image_id, ids)
         self._remove(ImageRow.id, ids)
         self._count("images", len(ids))
@@ -132,7 +132,7 @@ def count(cutoff: float) -> dict[str, int]:
         "faults": faults.count(),
         "migrations": MigrationRow.select().where(MigrationRow.instance_uuid.in_(uuids)).count(),
         "operations": operations.count(),
-        "images": _aged(ImageRow, cutoff).count(),
+        "images": _images(cutoff).count(),
         "flavors": _aged(FlavorRow, cutoff).count(),
     }
 
@@ -153,6 +153,15 @@ def _servers(cutoff: float, *columns: Any) -> Any:
 
 def _aged(table: Any, cutoff: float) -> Any:
     return table.select(table.id).where(table.deleted_at < cutoff)
+
+
+def _images(cutoff: float) -> Any:
+    """But not those that a server is made of. Hosts keep their bytes under their ids, which anybody could take."""
+    found = _aged(ImageRow, cutoff)
+    for column in (InstanceRow.image_id, InstanceRow.kernel_id, InstanceRow.ramdisk_id):
+        used = InstanceRow.select(column).where(InstanceRow.deleted_at.is_null(), column.is_null(False))
+        found = found.where(ImageRow.id.not_in(used))
+    return found
 
 
 def _overtaken() -> Any:

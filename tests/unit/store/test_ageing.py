@@ -303,3 +303,19 @@ def test_bytes_of_deleted_images_are_swept_and_no_id_leads_out_of_their_folder(s
     with pytest.raises(FileNotFoundError):
         storage.send(tmp_path, "../secret", 0, 1)
     assert store.read(lambda: archive.stored_images(DATABASE)) == ["kept"]
+
+
+def test_the_id_of_a_deleted_image_stays_taken_while_a_server_is_made_of_it(store):
+    """Hosts keep its bytes under that id: a stranger's image of the same id and size would boot them."""
+
+    def fill():
+        for name in ("root", "kernel", "unused"):
+            an_image(name, 100)
+        for name, days in (("lives", None), ("other", None), ("deleted", 1)):
+            a_server(name, days)
+        InstanceRow.change({"uuid": "lives"}, image_id="root", kernel_id="kernel")
+        InstanceRow.change({"uuid": "deleted"}, image_id="unused")
+
+    store.write(fill)
+    aged(store)
+    assert store.read(lambda: sorted(row.id for row in ImageRow.select())) == ["kernel", "root"]
