@@ -201,6 +201,8 @@ class _Qcow2:
             if at + 8 + length > end:
                 raise BadFormat(f"the qcow2 header is larger than its cluster: {_CONVERT}")
             at += 8 + -(-length // 8) * 8
+        if end < self._cluster:  # QEMU would read on
+            raise BadFormat(f"the qcow2 header is larger than {HEAD_BYTES} bytes: {_CONVERT}")
 
     def _check_clusters(self, l1_at: int, l1_entries: int, refcounts_at: int, refcount_clusters: int) -> None:
         for block in self._table("table of uses", refcounts_at, refcount_clusters * self._cluster):

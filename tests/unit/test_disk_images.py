@@ -211,3 +211,10 @@ def test_a_program_that_reads_an_image_is_ended_at_its_bounds(monkeypatch, tmp_p
     assert (tmp_path / "large").stat().st_size <= 4096
     monkeypatch.setattr(bounded, "MOST_MEMORY_BYTES", 64 << 20)
     assert bounded.run(["python3", "-c", "bytes(1 << 30)"]).returncode
+
+
+def test_no_extension_hides_behind_the_part_of_a_large_cluster_that_is_read():
+    size, bits = 1 << 17, 17
+    head = qcow2(cluster_bits=bits, refcounts_at=size, l1_at=2 * size, extension=1 << 32 | CLUSTER - 112)[:CLUSTER]
+    with pytest.raises(layout.BadFormat, match="header"):
+        at_once((head + struct.pack(">II", 0x23852875, 24)).ljust(3 * size, b"\0"))
