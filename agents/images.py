@@ -7,6 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import gevent
+from gevent.event import AsyncResult
+
 from nova0.controller.assembly import Controller
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow
 from nova0.controller.db.image_tables import ImageRow
@@ -25,6 +28,8 @@ from nova0.rpcapi.images import ImagesAPI
 
 OTHERS = 3  # hosts named as holders besides the controller; more make nothing faster
 TICKET_S = 60.0
+WAIT_S = 0.2  # of a call, for an image that is being fetched: calls at work are few, and its sender may be slow
+FAILED_S = 5.0  # a fetch that failed is the answer for so long, so that each host that waits learns of it
 
 
 class ImagesAgent(ImagesAPI):
@@ -34,6 +39,7 @@ class ImagesAgent(ImagesAPI):
         self.controller, self.store = controller, controller.store
         self.files = Files(controller.bus)
         self._allowed: set[tuple[str, str]] = set()
+        self._coming: dict[str, AsyncResult] = {}
 
     def stat(self, image_id: str) -> ImageRef:
         self._check(image_id)
@@ -72,13 +78,35 @@ class ImagesAgent(ImagesAPI):
     def _file(self, image_id: str) -> Iterator[Path]:
         image = self.store.read(lambda: ImageRow.one("id", image_id))
         try:
-            yield cache.file_of(self.controller.services.state_dir, image)
+            yield self._here(image)
         except (ImageStoreFailed, storage.StorageFull) as error:
             raise ImageUnusable(f"image {image_id}: {error}") from error
         except OSError as error:
             raise ImageUnusable(
                 f"image {image_id}: its file on {self.controller.bus.host}: {error.strerror}: upload it again"
             ) from error
+
+    def _here(self, image: ImageRow | None) -> Path:
+        if image is None or cache.is_here(self.controller.services.state_dir, image):
+            return cache.file_of(self.controller.services.state_dir, image)
+        coming = self._coming.get(image.id)
+        if coming is None:
+            coming = self._coming[image.id] = AsyncResult()
+            gevent.spawn(self._fetch, image, coming)
+        coming.wait(WAIT_S)
+        if not coming.ready():
+            raise ImageUnusable(f"image {image.id} is being fetched from its image store", coming=True)
+        path: Path = coming.get()
+        return path
+
+    def _fetch(self, image: ImageRow, coming: AsyncResult) -> None:
+        try:
+            coming.set(cache.file_of(self.controller.services.state_dir, image))
+        except Exception as error:  # noqa: BLE001 - raised where it is waited for
+            coming.set_exception(error)
+            gevent.sleep(FAILED_S)
+        finally:
+            del self._coming[image.id]
 
     def _check(self, image_id: str) -> None:
         host = self.controller.bus.caller().host

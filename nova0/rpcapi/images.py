@@ -24,7 +24,7 @@ class ImagesAPI(Surface):
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def holders(self, image_id: PathPart) -> ImageHolders:  # type: ignore[empty-body]
         """Who to fetch it from, and the digest that proves each block. The first time for an image it is hashed: a
-        second for each GB or so."""
+        second for each GB or so. Raises ImageUnusable, with `coming` while it is fetched from its image store."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def ticket(self, image_id: PathPart, holder: HostName) -> Ticket:  # type: ignore[empty-body]

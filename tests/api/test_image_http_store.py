@@ -2,12 +2,16 @@
 
 import gevent
 import pytest
+from gevent.event import Event
+from nova0.agents.images import ImagesAgent
 from test_image import V2, make, show
 from test_image_import import DATA, OK, ended, endless
 from test_image_import import options as options
 from test_image_import import web as web
 
 from nova0.controller.image import cache, storage
+from nova0.objects.errors import ImageUnusable
+from nova0.rpcapi.images import ImagesAPI
 from tests.faults.processes import until
 
 WHOLE = OK + b"\r\n" + DATA
@@ -76,6 +80,31 @@ def test_each_fetch_is_under_the_rules_and_other_bytes_never_pass(cloud, web, op
     refused("no public address")
     options(http_store=False)
     refused("not enabled")
+
+
+def test_a_slow_location_holds_no_call_of_a_host(cloud, web):
+    """The controller has room for so many calls, of all hosts together."""
+    image, agent, go_on = located(cloud.demo, web.url()), ImagesAgent(cloud.controller), Event()
+
+    def slowly():
+        go_on.wait(20)
+        yield OK + b"Content-Length: 100000\r\n\r\n" + DATA
+
+    web.answers[0] = slowly()
+    for file in cached(cloud.services.state_dir):
+        file.unlink()
+    agent._allowed.add(("lab9", image["id"]))
+    cloud.controller.bus.serve(agent)
+    host = cloud.net.bus("lab9")
+    host.start()
+    for _ in range(2):
+        with gevent.Timeout(10), pytest.raises(ImageUnusable) as raised:
+            host.stub(ImagesAPI).holders(image["id"])
+        assert raised.value.data["coming"]
+    go_on.set()
+    until(lambda: cached(cloud.services.state_dir), 10, "it has come")
+    assert host.stub(ImagesAPI).holders(image["id"]).size == len(DATA) and len(web.requests) == 2
+    host.stop()
 
 
 def test_many_who_ask_share_one_fetch_and_the_longest_unused_leave_the_cache(cloud, web, options, monkeypatch):

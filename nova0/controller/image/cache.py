@@ -43,16 +43,25 @@ def file_of(state_dir: Path, image: ImageRow | None, watch: Watch = lambda: None
     """Fetched where it is not here, once for all who ask. Raises ImageStoreFailed, StorageFull, FileNotFoundError."""
     if image is None or not image.stored_in():
         raise _gone()
-    names, own = image.stored_in(), storage.path(state_dir, image.id)
-    if storage.FILE in names and (len(names) == 1 or own.exists()):
-        return own
-    file = _cached(state_dir, image.id, image.sha512 or "")
-    if not _touch(file):
+    file = _place(state_dir, image)
+    if file.name != image.id and not _touch(file):
         try:
             _bring(state_dir, image, file, watch)
         except storage.ImageGone:
             raise _gone() from None
     return file
+
+
+def is_here(state_dir: Path, image: ImageRow) -> bool:
+    """Whether `file_of` has nothing to fetch; then that stays so for IN_USE_S."""
+    file = _place(state_dir, image)
+    return file.name == image.id or _touch(file)
+
+
+def _place(state_dir: Path, image: ImageRow) -> Path:
+    own, others = storage.path(state_dir, image.id), set(image.stored_in()) - {storage.FILE}
+    is_own = not others or (storage.FILE in image.stored_in() and own.exists())
+    return own if is_own else _cached(state_dir, image.id, image.sha512 or "")
 
 
 def adopt(state_dir: Path, image_id: str, sha512: str, file: Path) -> None:

@@ -217,6 +217,11 @@ class ImageCache:
         while True:
             try:
                 return self._images().holders(image.id)
+            except ImageUnusable as error:
+                if not error.data.get("coming"):  # from its image store, for as long as the controller lets it
+                    raise
+                give_up = time.monotonic() + self._idle_timeout_s
+                gevent.sleep(BETWEEN_S)
             except (Unreachable, CallTimeout, Busy) as error:
                 if time.monotonic() >= give_up:
                     raise ImageUnusable(

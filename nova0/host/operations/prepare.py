@@ -32,8 +32,9 @@ def prepare(guests: Guests, instance: Instance, networks: list[NetworkView], pro
     """See ComputeAPI.prepare. What a failed run leaves is remembered by the record and removed by delete."""
     with guests.work_on(instance.uuid, instance.generation):
         remember(guests, instance)
+        disks = _fetch_images(guests, instance, progress, from_image=True)  # a slow image takes nobody's turn
         with _turn(guests, instance):
-            _make(guests, instance, networks, progress, from_image=True)
+            _make(guests, instance, networks, progress, disks)
         return guests.info(instance.uuid)
 
 
@@ -44,7 +45,8 @@ def redefine(guests: Guests, instance: Instance, networks: list[NetworkView]) ->
         if found is not None and found.power_state not in OFF:
             guests.driver.cut_power(instance.uuid)
         remember(guests, instance)
-        _make(guests, instance, networks, lambda value: None, from_image=False)
+        disks = _fetch_images(guests, instance, lambda value: None, from_image=False)
+        _make(guests, instance, networks, lambda value: None, disks)
 
 
 def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:
@@ -54,10 +56,10 @@ def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:
 
 
 def _make(
-    guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress, *, from_image: bool
+    guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress, disks: GuestDisks
 ) -> None:
     shared = guests.disk(instance.uuid, instance.disk).parent if storage_of(instance.disk) else None
-    disks = dataclasses.replace(_fetch_images(guests, instance, progress, from_image), shared=shared)
+    disks = dataclasses.replace(disks, shared=shared)
     progress({"stage": "network", "percent": 0})
     plugging = gevent.spawn(copy_context().run, wrap_errors(Exception, _plug), guests, instance, networks)
     try:  # meanwhile: a definition needs no tap

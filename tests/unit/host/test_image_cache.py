@@ -265,6 +265,36 @@ def test_each_server_hears_its_own_progress_of_a_shared_download(lab, option):
         assert percents == sorted(set(percents)) and percents[-1] == 100
 
 
+def test_an_image_that_is_slow_to_come_keeps_no_other_server_from_being_built(lab, option):
+    """Its owner may be who sends it, from a location."""
+    option("fetch_images", True, group="fake")
+    option("max_concurrent_builds", 1)
+    asked, go_on = Event(), Event()
+    lab.images.before = lambda offset: asked.is_set() or asked.set() or go_on.wait(30)
+    lab.host()
+    slow, other = (an_instance(number, image=lab.images.add(f"i{number}", b"disk")) for number in (1, 2))
+    views = [in_piece(a_view(slow, other))]
+    preparing = gevent.spawn(lab.compute().prepare, slow, views)
+    assert asked.wait(10)
+    with gevent.Timeout(10):
+        lab.compute().prepare(other, views)
+    go_on.set()
+    preparing.get()
+
+
+def test_a_host_waits_as_long_as_the_controller_fetches_the_image(cache, images, monkeypatch):
+    holders, until = images._contents, time.monotonic() + 1.5
+
+    def later(image_id):
+        if time.monotonic() < until:
+            raise ImageUnusable("it is being fetched", coming=True)
+        return holders(image_id)
+
+    monkeypatch.setattr(images, "_contents", later)
+    monkeypatch.setattr(cache, "_idle_timeout_s", 1)
+    assert cache.fetch(images.add("i1", b"disk")).read_bytes() == b"disk"
+
+
 def test_a_delete_does_not_wait_for_the_bytes(lab, option, monkeypatch):
     monkeypatch.setattr(cache_module, "WATCH_S", 0.05)
     option("fetch_images", True, group="fake")
