@@ -204,6 +204,16 @@ def test_an_image_that_is_deleted_on_its_way_there_leaves_nothing(cloud, bucket,
     assert left_on_disk(cloud, image) == []
 
 
+def test_bytes_count_while_they_are_on_their_way_there(cloud, project, bucket):
+    project.allow(image_size_total=1)
+    bucket.left, bucket.cuts = 50_000, False
+    sending = gevent.spawn(upload, project, make(project), bytes(MIB))
+    assert bucket.stalled.wait(20)
+    more = stage(project, make(project), bytes(MIB))
+    bucket.heal()
+    assert (sending.get().status_code, more.status_code) == (204, 413)
+
+
 @pytest.mark.covers("S234")
 def test_an_object_is_imported_by_its_signed_url_and_never_with_the_clouds_keys(cloud, bucket, web, options):
     theirs, image = make(cloud.stranger), make(cloud.demo)

@@ -147,8 +147,10 @@ class _Import:
         self._image, self._task_id, self._wanted, self._lock = image, task_id, wanted, lock
         self._digest = wanted.digest
         self._deadline = time.monotonic() + CONF.image.import_timeout_s
+        is_staged = not wanted.url and not wanted.is_copy  # then it counts by its size
+        counted = nullcontext if is_staged else partial(self._uploads.held, image.owner or "")
         self._copies = Copies(
-            self._store, self._state_dir, image.id, wanted.stores, wanted.all_must_succeed, self._watch
+            self._store, self._state_dir, image.id, wanted.stores, wanted.all_must_succeed, self._watch, counted
         )
 
     def run(self, holding: ExitStack) -> None:

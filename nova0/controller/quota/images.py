@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from oslo_config import cfg
@@ -111,6 +112,15 @@ class Uploads:
         if total:
             self._under_way[project_id] = total
         return total
+
+    @contextmanager
+    def held(self, project_id: str, size: int) -> Iterator[None]:
+        """Bytes that have come count on while they go to an image store."""
+        self.add(project_id, size)
+        try:
+            yield
+        finally:
+            self.add(project_id, -size)
 
     def watched(
         self,

@@ -62,7 +62,7 @@ def _receive(request: Request, image_id: str, length: int | None, to_stage: bool
     keep: storage.Keep = partial(storage.renamed, storage.staged(state_dir, image_id))
     if not to_stage:
         stores.check(request, names)
-        keep = Copies(request.store, state_dir, image_id, names).keep
+        keep = Copies(request.store, state_dir, image_id, names, counted=partial(uploads.held, owner)).keep
     try:
         storage.receive(
             state_dir,
