@@ -58,5 +58,6 @@ def visible(context: RequestContext) -> Any:
         accepted = ImageMemberRow.select(ImageMemberRow.image_id).where(
             ImageMemberRow.member_id == context.project_id, ImageMemberRow.status == "accepted"
         )
-        query = query.where(mine | (ImageRow.visibility == "public") | ImageRow.id.in_(accepted))
+        shared = (ImageRow.visibility == "shared") & ImageRow.id.in_(accepted)
+        query = query.where(mine | (ImageRow.visibility == "public") | shared)
     return query
