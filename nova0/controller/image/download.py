@@ -17,6 +17,7 @@ from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 from urllib.parse import urljoin, urlsplit
 
+import gevent
 from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
@@ -111,12 +112,14 @@ def _not_public(host: str) -> DownloadFailed:
 
 @contextmanager
 def opened(url: str, watch: Callable[[], None]) -> Iterator[tuple[Iterator[bytes], int | None]]:
-    """The body in pieces, and its length where known. `watch` is called often, and ends it by raising.
-    Raises DownloadFailed, as the pieces do."""
+    """The body in pieces, and its length where known. `watch` is called often, never waits, and ends it by
+    raising. Raises DownloadFailed, as the pieces do."""
     target = target_of(url)
     for _ in range(MOST_REDIRECTS + 1):
         watch()
-        with closing(_connect(target)) as connected:
+        with _watching(watch):
+            connected = _connect(target)
+        with closing(connected):
             response = _get(target, _Watched(connected, watch))
             if response.status == 200:
                 _check_size(response.length or 0)
@@ -131,6 +134,22 @@ def opened(url: str, watch: Callable[[], None]) -> Iterator[tuple[Iterator[bytes
         if before.tls and not target.tls:
             raise DownloadFailed(f"{before.host} redirects from https to http")
     raise DownloadFailed(f"more than {MOST_REDIRECTS} redirects")
+
+
+@contextmanager
+def _watching(watch: Callable[[], None]) -> Iterator[None]:
+    """What `watch` raises ends a wait in here. A socket's own time-out begins again with each byte of a TLS record."""
+    waiting, timer = gevent.getcurrent(), gevent.get_hub().loop.timer(WATCH_S, WATCH_S)
+
+    def look() -> None:
+        try:
+            watch()
+        except Exception as error:  # noqa: BLE001 - raised where it is waited for
+            waiting.throw(error)
+
+    with closing(timer):
+        timer.start(look)
+        yield
 
 
 @contextmanager
@@ -167,7 +186,7 @@ class _Watched(io.RawIOBase):
     `watch` is called."""
 
     def __init__(self, connected: socket.socket, watch: Callable[[], None]) -> None:
-        connected.settimeout(WATCH_S)
+        connected.settimeout(SILENT_S)
         self._socket, self._watch = connected, watch
         self.sendall = connected.sendall
 
@@ -178,12 +197,13 @@ class _Watched(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        for _ in range(int(SILENT_S / WATCH_S)):
-            let_others()
-            self._watch()
-            with suppress(TimeoutError):
+        let_others()
+        self._watch()
+        try:
+            with _watching(self._watch):
                 return self._socket.recv_into(buffer)
-        raise TimeoutError(f"silent for {SILENT_S} s")
+        except TimeoutError:
+            raise TimeoutError(f"silent for {SILENT_S} s") from None
 
 
 def _get(target: Target, watched: Any) -> http.client.HTTPResponse:
