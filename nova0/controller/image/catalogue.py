@@ -114,7 +114,8 @@ def delete_empty(project_id: str) -> None:
 
 
 def remove_deleted(store: Store, state_dir: Path) -> None:
-    """The bytes of deleted images go."""
+    """The bytes of deleted images go, and those that nobody receives any more."""
+    storage.remove_abandoned(state_dir)
     there = offload(lambda: {file.name.partition(".")[0] for file in storage.folder(state_dir).glob("*")})
     deleted: Any = ImageRow.select(ImageRow.id).where(ImageRow.status == "deleted")
     for image_id in store.read(lambda: [id for (id,) in deleted.tuples() if id and id in there]):

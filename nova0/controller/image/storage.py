@@ -94,8 +94,8 @@ def remove(state_dir: Path, image_id: str) -> None:
 
 def remove_bytes(state_dir: Path, image_id: str) -> None:
     """Remove what an import has left of an image that stays."""
-    for left in (path(state_dir, image_id), _part(state_dir, image_id), staged(state_dir, image_id)):
-        left.unlink(missing_ok=True)
+    for place in (path, _part, staged, _lock):
+        place(state_dir, image_id).unlink(missing_ok=True)
 
 
 def staged(state_dir: Path, image_id: str) -> Path:
@@ -141,6 +141,11 @@ def _part(state_dir: Path, image_id: str) -> Path:
     return path(state_dir, f"{image_id}.part")
 
 
+def _lock(state_dir: Path, image_id: str) -> Path:
+    """Held for all of an upload: the file that came loses its name before the image's row knows of it."""
+    return path(state_dir, f"{image_id}.lock")
+
+
 def receive(
     state_dir: Path,
     image_id: str,
@@ -161,7 +166,7 @@ def receive(
     make_folder(state_dir)
     check_room(state_dir, length)
     part, keep = _part(state_dir, image_id), keep or partial(renamed, path(state_dir, image_id))
-    with held(part) as descriptor, saving as declared:
+    with held(_lock(state_dir, image_id)), held(part) as descriptor, saving as declared:
         received = fill(state_dir, descriptor, pieces)
         if declared is not None:
             received = replace(received, virtual_size=inspection.inspect(descriptor, declared))
@@ -193,6 +198,7 @@ def fill(state_dir: Path, descriptor: int, pieces: Iterable[bytes]) -> Received:
         os.ftruncate(descriptor, 0)
         os.lseek(descriptor, 0, os.SEEK_SET)
         for block in _gathered(pieces):
+            check_room(state_dir, len(block))
             offload(sink.take, block)
         offload(os.fsync, descriptor)
     except OSError as error:
@@ -238,10 +244,26 @@ def awaited(file: Path, watch: Callable[[], None]) -> Iterator[int]:
 @contextmanager
 def abandoned(state_dir: Path, image_id: str) -> Iterator[bool]:
     """Whether nobody uploads it; then nobody can while this holds, and what came of it is removed."""
-    with atomic_file.locked(_part(state_dir, image_id)) as is_free:
-        yield is_free
-        if is_free:
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(held(_lock(state_dir, image_id)))
+        except UploadBusy:
+            yield False
+        else:
             _part(state_dir, image_id).unlink(missing_ok=True)
+            yield True
+
+
+def remove_abandoned(state_dir: Path) -> None:
+    """Remove what was coming in for a process that is dead: no quota counts it."""
+    for file in offload(lambda: list(folder(state_dir).glob("*.*"))):
+        image_id, _, ending = file.name.partition(".")
+        if ending in ("part", "lock") and image_id:
+            with abandoned(state_dir, image_id):
+                pass
+        elif ending == "coming":
+            with suppress(UploadBusy), held(file):
+                pass
 
 
 def _is_still(part: Path, descriptor: int) -> bool:
