@@ -66,12 +66,12 @@ def boot(host, disk, key_path, keypair, network, source):
             return ssh(host, key_path, port, command, user=debian.USER, check=False)
 
         deadline = time.monotonic() + TIMEOUT_S
-        while "status: done" not in (status := said("cloud-init status --long")):
+        while "errors" not in (status := said("cat /run/cloud-init/result.json")):  # its own command takes a minute
             console = driver.console_log(made.uuid, 5000).decode(errors="replace")
-            assert time.monotonic() < deadline and "status: error" not in status, status + console
+            assert time.monotonic() < deadline, console
             time.sleep(2)  # polling: the guest sends no notification
         print(f"{source}: cloud-init is done after {time.monotonic() - began:.0f} s")
-        assert f"DataSource{source}" in status, status
+        assert f"DataSource{source}" in status and '"errors": []' in status, status
         assert said("hostname").strip() == made.hostname
         assert int(said("df --output=size -BM / | tail -1").strip().rstrip("M")) > 3500  # it grew with its disk
         assert said("cd /run; ls *-data-ran; sudo id -u").split() == ["user-data-ran", "vendor-data-ran", "0"]
