@@ -30,6 +30,7 @@ setup(
         "zeroconf>=0.154",
         "cryptography>=42",
         "oslo.config>=9",
+        "oslo.utils>=7.3",
         "jsonschema>=4.20",
         "google-re2>=1.1",
         "argon2-cffi>=23",

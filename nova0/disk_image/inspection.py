@@ -15,7 +15,8 @@ MOST_S = 180.0  # of the clock; its own bound of processor time comes first unle
 def inspect(file: int, declared: str) -> int | None:
     """The virtual size in bytes of the open `file`, whose format is declared; None where it is not read here.
     Raises BadFormat, in words for the person who uploads; OSError where the file could not be looked at."""
-    command = [sys.executable, "-I", "-S", layout.__file__, declared]
+    alone = () if declared in layout.INSPECTED else ("-S",)  # without installed packages it starts in half the time
+    command = [sys.executable, "-E", "-P", *alone, layout.__file__, declared]
     try:
         done = subprocess.run(command, stdin=file, capture_output=True, env={}, cwd="/", timeout=MOST_S, check=False)
     except subprocess.TimeoutExpired:

@@ -1,7 +1,8 @@
 """What the bytes of a disk image really are, read from its tables: a host trusts the format that it is given.
 
-Nothing here trusts a number of the file: each is bounded before anything is read or held because of it. It needs the
-standard library alone and is a program too (`inspection` runs it): the format as argument, the file as standard input.
+Nothing here trusts a number of the file: each is bounded before anything is read or held because of it. It is a
+program too (`inspection` runs it): the format as argument, the file as standard input. Formats that no host boots
+are left to oslo.utils' inspector; of qcow2 that reads only the header, so it is read here.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ _PACKED = (
     (257, b"ustar", "tar"),
 )
 _KNOWN_BY_MARK = {"qcow2", "vmdk", "vdi", "vhdx", "ploop", "iso"}  # a vhd of fixed size has its mark at its end alone
+INSPECTED = ("vmdk", "vdi", "vhd", "vhdx", "iso")
 _DISKS = ("raw", "qcow2")  # what hosts make guests' disks of
 _FLATTEN = "flatten it with `qemu-img convert -O qcow2` first"
 _CONVERT = "convert it with `qemu-img convert -O qcow2` first"
@@ -88,10 +90,25 @@ def look(file: int, declared: str) -> int | None:
     if found == "raw" and declared in _KNOWN_BY_MARK:
         raise BadFormat(f"the image is declared {declared} but its bytes are not")
     if declared != "raw":
-        return None
+        return _inspected(file, declared) if found in INSPECTED else None
     if name := packed(head):
         raise BadFormat(f"the image is declared raw but its bytes are packed with {name}: unpack it first")
     return _bounded(size)
+
+
+def _inspected(file: int, declared: str) -> int | None:
+    from oslo_utils.imageutils import format_inspector
+
+    inspector, at = format_inspector.ALL_FORMATS[declared](), 0
+    try:
+        while not inspector.complete and (chunk := os.pread(file, HEAD_BYTES, at)):
+            inspector.eat_chunk(chunk)
+            at += len(chunk)
+        inspector.finish()
+        inspector.safety_check()
+        return _bounded(inspector.virtual_size) or None
+    except (format_inspector.ImageFormatError, format_inspector.SafetyCheckFailed, struct.error, ValueError) as error:
+        raise BadFormat(f"the {declared} image is damaged or names other files ({error}): {_CONVERT}") from None
 
 
 def detect(head: bytes) -> str:
@@ -269,6 +286,8 @@ def _fence() -> None:
 
 
 if __name__ == "__main__":
+    if sys.argv[1] in INSPECTED:  # while it may still open files
+        __import__("oslo_utils.imageutils.format_inspector")
     _fence()
     answer: dict[str, int | str | None]
     try:

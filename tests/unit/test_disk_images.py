@@ -218,3 +218,20 @@ def test_no_extension_hides_behind_the_part_of_a_large_cluster_that_is_read():
     head = qcow2(cluster_bits=bits, refcounts_at=size, l1_at=2 * size, extension=1 << 32 | CLUSTER - 112)[:CLUSTER]
     with pytest.raises(layout.BadFormat, match="header"):
         at_once((head + struct.pack(">II", 0x23852875, 24)).ljust(3 * size, b"\0"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("declared", "for_qemu"), [("vmdk", "vmdk"), ("vdi", "vdi"), ("vhd", "vpc"), ("vhdx", "vhdx")])
+def test_formats_that_no_host_boots_are_looked_into_as_well(look, tmp_path, declared, for_qemu):
+    subprocess.run(["qemu-img", "create", "-qf", for_qemu, tmp_path / "made", "17M"], check=True)
+    made = (tmp_path / "made").read_bytes()
+    assert 17 << 20 <= look(made, declared) < 18 << 20
+    with pytest.raises(layout.BadFormat, match="damaged"):
+        look(made[:100], declared)
+
+
+@pytest.mark.slow
+def test_threat_a_vmdk_that_names_a_file_of_whoever_converts_it_is_refused(look):
+    descriptor = b'# Disk DescriptorFile\ncreateType="monolithicFlat"\nRW 1 FLAT "/etc/shadow" 0\n'
+    with pytest.raises(layout.BadFormat, match="names other files"):
+        look(descriptor, "vmdk")
