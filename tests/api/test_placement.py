@@ -309,3 +309,69 @@ def test_providers_that_are_no_host(api, monkeypatch):
     assert api.fits("resources=VCPU:1&limit=1") == ["lab1"]
     monkeypatch.setattr(candidates, "MOST_TRIED", 1)
     assert "give a limit" in api.get("/allocation_candidates?resources=VCPU:1", status=400)["detail"]
+
+
+def test_a_provider_that_is_named_twice_is_refused(api):
+    """Else one of the two amounts would be dropped, and the answer a success."""
+    job, lab1 = f"/allocations/{new()}", api.hosts["lab1"]
+    body = api.holding(lab1={"VCPU": 1})
+    body["allocations"][lab1.replace("-", "")] = {"resources": {"MEMORY_MB": 1}}
+    listed = [{"resource_provider": {"uuid": lab1}, "resources": {name: 1}} for name in ("VCPU", "MEMORY_MB")]
+    shape = api.get(api.of("lab1", "inventories"))
+    reshaped = {"inventories": {lab1: shape, lab1.replace("-", ""): shape}, "allocations": {}}
+    for refused in (
+        api("PUT", job, body, status=400),
+        api("PUT", job, {"allocations": listed}, status=400, version="1.0"),
+        api("POST", "/reshaper", reshaped, status=400),
+    ):
+        assert "named twice" in refused["detail"]
+    assert api.get(job) == {"allocations": {}}
+
+
+def test_a_consumer_is_found_by_the_spelling_with_which_it_was_written(api):
+    job = f"/allocations/{uuid.uuid4().hex.upper()}"
+    api("PUT", job, api.holding(lab1={"VCPU": 1}))
+    assert list(api.get(job)["allocations"]) == [api.hosts["lab1"]]
+    api("DELETE", job)
+    assert api.show("lab1", "usages")["VCPU"] == 0
+
+
+def test_no_spelling_of_a_servers_id_writes_its_claim(api):
+    server = api.lab.settled(api.lab.boot())["id"]
+    held = api.get(f"/allocations/{server}")
+    for spelt in (server, server.upper(), server.replace("-", "")):
+        for body in (api.holding(lab2={"VCPU": 1}), api.holding(1)):
+            api("PUT", f"/allocations/{spelt}", body, status=409)
+            api("POST", "/allocations", {spelt: body}, status=409)
+        api("DELETE", f"/allocations/{spelt}", status=409)
+    assert api.get(f"/allocations/{server}") == held and api.lab.cloud.store.write(claims.audit) == []
+
+
+@pytest.mark.once
+@pytest.mark.parametrize("side_by_side", [False, True])
+def test_extreme_inventories_of_one_host_stop_no_boot_and_no_list(api, monkeypatch, side_by_side):
+    monkeypatch.setattr(filter_scheduler, "MANY", 0 if side_by_side else 100)
+    lab, most = api.lab, 2**31 - 1
+    gpu = lab.flavor(specs={"resources:CUSTOM_GPU": "1"})
+    for ratio, fits in ((3.4e38, True), (0, False), (5e-324, False)):
+        extreme = {"total": most, "allocation_ratio": ratio}
+        api.write("lab1", "inventories", inventories=dict.fromkeys(api.show("lab1", "inventories"), extreme))
+        assert (lab.where(flavor=gpu) == "lab1") == fits
+        assert lab.where() in ("lab1", "lab2")
+        if fits:
+            for _ in range(3):
+                api("PUT", f"/allocations/{new()}", api.holding(lab1={"VCPU": most, "CUSTOM_GPU": most}))
+            assert lab.where(flavor=gpu) == "lab1"
+        assert lab.order() and lab.hypervisors() and api.fits("resources=VCPU:1")
+        assert lab.get("/nova0/v1/schedule/hosts") and lab.get("/v2.1/os-hypervisors/statistics", version="2.87")
+    assert lab.cloud.store.write(claims.audit) == []
+
+
+def test_what_is_no_amount_is_refused(api):
+    path, seen = "/placement" + api.of("lab1", "inventories/VCPU"), api.get(api.of("lab1"))["generation"]
+    for field in ("total", "reserved", "step_size", "allocation_ratio"):
+        for number in ("NaN", "Infinity", "1e999", "-1", "1e39", "9" * 400, "true", '"1"'):
+            text = f'{{"{SEEN}": {seen}, "total": 4, "{field}": {number}}}'
+            answer = api.lab.cloud.admin("PUT", path, data=text, headers={"Content-Type": "application/json"})
+            assert answer.status_code == 400, text
+    assert api.get(api.of("lab1"))["generation"] == seen

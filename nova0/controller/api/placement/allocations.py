@@ -14,12 +14,12 @@ from nova0.controller.api.placement.values import (
     REPORTED_NAME,
     SEEN,
     UPPER_NAME,
+    by_uuid,
     closed,
-    plain,
+    in_path,
     with_generation,
 )
 from nova0.controller.api.request import Request
-from nova0.controller.errors import BadRequest
 from nova0.controller.placement import allocations, providers
 from nova0.controller.placement.allocations import MOST_PROVIDERS, Consumer
 from nova0.controller.placement.names import CLASSES
@@ -62,7 +62,7 @@ _CONSUMER = closed({"consumer_uuid": v.UUID})
 @route("GET", "/allocations/<consumer_id>")
 def show(request: Request, consumer_id: str) -> dict[str, Any]:
     def look() -> dict[str, Any]:
-        consumer = allocations.of_consumer(consumer_id.lower())
+        consumer = allocations.of_consumer(in_path(consumer_id))
         if consumer is None:
             return {"allocations": {}}
         held = {
@@ -86,7 +86,8 @@ def replace(request: Request, consumer_id: str) -> None:
     v.check(_CONSUMER, {"consumer_uuid": consumer_id})
     given = request.body
     if not request.at_least("1.12"):
-        given = given | {"allocations": {one["resource_provider"]["uuid"]: one for one in given["allocations"]}}
+        listed = ((one["resource_provider"]["uuid"], one) for one in given["allocations"])
+        given = given | {"allocations": by_uuid(listed, "allocations")}
     _replace(request, {consumer_id: given})
 
 
@@ -97,7 +98,7 @@ def replace_many(request: Request) -> None:
 
 @route("DELETE", "/allocations/<consumer_id>", success=204)
 def delete(request: Request, consumer_id: str) -> None:
-    request.store.write(lambda: allocations.delete(consumer_id.lower()))
+    request.store.write(lambda: allocations.delete(in_path(consumer_id)))
 
 
 @route("GET", f"{ONE}/allocations")
@@ -116,8 +117,8 @@ def of_provider(request: Request, provider_id: str) -> dict[str, Any]:
 @route("POST", "/reshaper", since="1.30", body=_RESHAPE, success=204)
 def reshape(request: Request) -> None:
     shapes = {
-        plain(uuid): (given[SEEN], inventories.checked(request, given["inventories"]))
-        for uuid, given in request.body["inventories"].items()
+        uuid: (given[SEEN], inventories.checked(request, given["inventories"]))
+        for uuid, given in by_uuid(request.body["inventories"].items(), "inventories").items()
     }
     CLASSES.check(request.store, {name for _, wanted in shapes.values() for name in wanted}, "inventories")
     consumers = _consumers(request, request.body["allocations"])
@@ -132,20 +133,18 @@ def _replace(request: Request, given: dict[str, Any]) -> None:
 def _consumers(request: Request, given: dict[str, Any]) -> list[Consumer]:
     found = [
         Consumer(
-            uuid=plain(uuid),
+            uuid=uuid,
             project_id=one.get("project_id"),
             user_id=one.get("user_id"),
             type=one.get("consumer_type"),
             generation=one.get("consumer_generation"),
             holds={
-                plain(provider): {name: int(amount) for name, amount in held["resources"].items()}
-                for provider, held in one["allocations"].items()
+                provider: {name: int(amount) for name, amount in held["resources"].items()}
+                for provider, held in by_uuid(one["allocations"].items(), "allocations").items()
             },
         )
-        for uuid, one in given.items()
+        for uuid, one in by_uuid(given.items(), "allocations").items()
     ]
-    if len({one.uuid for one in found}) < len(found):
-        raise BadRequest("allocations: a consumer is named twice, in two spellings of its uuid.")
     CLASSES.check(request.store, {name for one in found for held in one.holds.values() for name in held}, "resources")
     return found
 

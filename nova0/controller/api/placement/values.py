@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import uuid
-from typing import Any
+from collections.abc import Iterable
+from typing import Any, TypeVar
 
 import msgspec
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
+from nova0.controller.errors import BadRequest
 from nova0.controller.placement.inventory import MOST
 from nova0.controller.placement.providers import Provider
+
+T = TypeVar("T")
 
 SEEN = "resource_provider_generation"
 GENERATION = {"type": "integer", "minimum": -(2**63), "maximum": 2**63 - 1}
@@ -27,6 +31,24 @@ def closed(properties: dict[str, Any], *optional: str) -> dict[str, Any]:
 def plain(text: str) -> str:
     """A uuid that was checked, as it is kept."""
     return str(uuid.UUID(text))
+
+
+def by_uuid(pairs: Iterable[tuple[str, T]], field: str) -> dict[str, T]:
+    """By uuids that were checked, as they are kept. Raises BadRequest for one that is there twice."""
+    found: dict[str, T] = {}
+    for text, value in pairs:
+        if plain(text) in found:
+            raise BadRequest(f"{field}: {plain(text)} is named twice.")
+        found[plain(text)] = value
+    return found
+
+
+def in_path(text: str) -> str:
+    """As it is kept, if it is a uuid in any spelling."""
+    try:
+        return plain(text)
+    except ValueError:
+        return text
 
 
 def with_generation(provider: Provider, **shown: Any) -> dict[str, Any]:
