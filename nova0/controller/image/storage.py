@@ -12,6 +12,7 @@ import hashlib
 import logging
 import os
 import shutil
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -287,7 +288,9 @@ def _gathered(pieces: Iterable[bytes]) -> Iterator[bytes]:
 
 class _Sink:
     def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
+        # One of its own: a thread that takes a block goes on when its greenlet is killed and closes the file.
+        self._descriptor = os.dup(descriptor)
+        weakref.finalize(self, os.close, self._descriptor)
         self.md5 = hashlib.md5(usedforsecurity=False)  # Glance's `checksum`; trust rests on sha512
         self.sha512 = hashlib.sha512()
         self.size = 0

@@ -6,11 +6,13 @@ monkey.patch_all()
 
 import hashlib  # noqa: E402
 import os  # noqa: E402
-from contextlib import contextmanager, nullcontext  # noqa: E402
+from contextlib import ExitStack, contextmanager, nullcontext  # noqa: E402
 
+import gevent  # noqa: E402
 import pytest  # noqa: E402
 
 from nova0.controller.image import storage  # noqa: E402
+from tests.faults.processes import until  # noqa: E402
 
 
 def receive(state_dir, pieces, saving=None, done=lambda received: None):
@@ -116,3 +118,24 @@ def test_reading_by_pieces_ends_at_the_end(tmp_path):
     blocks = storage.send(tmp_path, "image", 0, 100)
     os.unlink(storage.path(tmp_path, "image"))
     assert b"".join(blocks) == bytes(range(100)), "a download under way outlives the delete"
+
+
+def test_a_writer_that_is_ended_writes_into_nobody_elses_file(tmp_path, monkeypatch):
+    """Its thread goes on with the block it has, while the number of its descriptor is free for the next who opens."""
+    write_all, steps = storage.atomic_file.write_all, []
+
+    def slow(descriptor, block):
+        steps.append("begun")
+        until(lambda: "go on" in steps, 10, "the test goes on")
+        write_all(descriptor, block)
+        steps.append("written")
+
+    monkeypatch.setattr(storage.atomic_file, "write_all", slow)
+    writer = gevent.spawn(receive, tmp_path, [b"bytes of an image"])
+    until(lambda: steps, 10, "it writes")
+    writer.kill()
+    with ExitStack() as stack:
+        others = [stack.enter_context(open(tmp_path / f"other{number}", "wb")) for number in range(20)]
+        steps.append("go on")
+        until(lambda: "written" in steps, 10, "it has written")
+        assert not any(os.fstat(one.fileno()).st_size for one in others)
