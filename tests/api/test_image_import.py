@@ -304,3 +304,19 @@ def test_openstack_client_imports(cloud, clients, tmp_path):
     made = clients.openstack("image", "create", "--import", f"--file={tmp_path}/disk", "by-osc", "-fvalue", "-cid")
     assert ended(cloud.demo, {"id": made.strip()})["status"] == "success"
     assert "api_image_import" in clients.openstack("image", "task", "list")
+
+
+def test_what_pauses_the_controller_for_a_reset_ends_an_import(cloud, web):
+    def endless():
+        yield OK + b"\r\n"
+        while True:
+            yield b"x"
+            gevent.sleep(0.01)
+
+    image = make(cloud.demo)
+    assert begin(cloud.demo, image, web.url(endless())).status_code == 202
+    until(lambda: len(left_on_disk(cloud, image)) >= 2, 5, "its bytes come")
+    with cloud.controller.paused():
+        assert not left_on_disk(cloud, image)
+    assert web.closed.wait(5)
+    cloud.demo.delete(f"{V2}/images/{image['id']}")

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import gevent
+from gevent.pool import Group
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -43,6 +43,8 @@ declare(
     [cfg.IntOpt("imports_per_project", default=10, min=1, help="Imports that one project may have under way.")],
     group="image",
 )
+
+_running = Group()
 
 
 class ImportFailed(Exception):
@@ -111,7 +113,12 @@ def start(
     with ExitStack() as stack:
         lock = stack.enter_context(storage.held(_lock_file(services.state_dir, image_id, task_id)))
         image = services.store.write(begin)
-        gevent.spawn(_Import(services, image, task_id, wanted, lock).run, stack.pop_all())
+        _running.spawn(_Import(services, image, task_id, wanted, lock).run, stack.pop_all())
+
+
+def end_all() -> None:
+    """Those of this process end where they are, as in a crash."""
+    _running.kill()
 
 
 def tasks_of(image_id: str) -> Any:
