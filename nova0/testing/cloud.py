@@ -87,7 +87,7 @@ class EphemeralCloud:
             shutil.rmtree(self.folder, ignore_errors=True)
 
     def reset(self) -> None:
-        """Back to how it was after the start. Raises CloudError, as when the user admin was changed."""
+        """Back to how it was after the start. Raises CloudError, as when admin's password was changed."""
         self._post("reset", None)
 
     def fault(self, kind: str, **more: Any) -> None:
@@ -123,20 +123,35 @@ class EphemeralCloud:
         return facts
 
     def _post(self, what: str, body: Any) -> None:
+        path = f"/nova0/v1/testing/{what}"
+        status, text, _ = self._ask(path, body)
+        if status == 401:  # a token lasts some hours
+            self._log_in()
+            status, text, _ = self._ask(path, body)
+        if status >= 300:
+            raise CloudError(f"{what}: {status} {text}")
+
+    def _log_in(self) -> None:
+        auth = self.settings("nova0-admin")["auth"]
+        user = {"name": auth["username"], "domain": {"id": "default"}, "password": auth["password"]}
+        scope = {"project": {"name": auth["project_name"], "domain": {"id": "default"}}}
+        body = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": scope}}
+        self._token = self._ask("/identity/v3/auth/tokens", body)[2] or self._token
+
+    def _ask(self, path: str, body: Any) -> tuple[int, str, str | None]:
+        """Status, body, and the token that was given. Its header of a fault spares it those that are ordered."""
         import http.client  # it brings ssl, which a user of gevent wants to patch first
 
         connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=READY_WITHIN_S)
-        headers = {"X-Auth-Token": self._token, "Content-Type": "application/json"}
+        headers = {"X-Auth-Token": self._token, "Content-Type": "application/json", "X-Nova0-Fault": "slow=0"}
         try:
-            connection.request("POST", f"/nova0/v1/testing/{what}", json.dumps(body) if body else None, headers)
+            connection.request("POST", path, json.dumps(body) if body else None, headers)
             answer = connection.getresponse()
-            text = answer.read().decode(errors="replace")
+            return answer.status, answer.read().decode(errors="replace"), answer.getheader("X-Subject-Token")
         except (OSError, http.client.HTTPException) as error:
-            raise CloudError(f"{what}: {self.url} does not answer: {error}") from error
+            raise CloudError(f"{path.rpartition('/')[2]}: {self.url} does not answer: {error}") from error
         finally:
             connection.close()
-        if answer.status >= 300:
-            raise CloudError(f"{what}: {answer.status} {text}")
 
 
 def _in_memory() -> str | None:

@@ -149,6 +149,19 @@ print(cloud.get_server("a").status, ours.connect("nova0-admin").identity.find_us
         assert tested.built(tested.boot())["status"] == "ACTIVE"
         assert len(list(tested.cloud.folder.glob("instances/*"))) == 1
 
+    def test_it_is_reset_also_when_its_own_token_is_good_no_more(self):
+        """As after some hours."""
+        with EphemeralCloud() as cloud:
+            admin = Tested(cloud).admin
+            cloud.fault("unavailable", path="/identity/*/tokens", method="POST")
+            [user] = admin.get("/identity/v3/users?name=admin").json()["users"]
+            same = {"password": cloud.settings("nova0-admin")["auth"]["password"]}
+            assert admin.patch(f"/identity/v3/users/{user['id']}", {"user": same}).ok
+            assert admin.get(SERVERS).status_code == 401
+            cloud.reset()
+            cloud.reset()
+            assert admin.get(SERVERS).ok
+
     def test_only_an_administrator_resets_and_orders_faults(self, tested):
         assert tested.demo.post("/nova0/v1/testing/reset").status_code == 403
         assert tested.demo.post(FAULTS, {"fault": {"kind": "slow"}}).status_code == 403
