@@ -193,9 +193,8 @@ def test_what_can_be_read_in_two_ways_is_refused_and_the_connection_closes(cloud
     assert b"smuggled" not in answer
     head, _, body = answer.partition(b"\r\n\r\n")
     assert b"connection: close" in head.lower()
-    if code != 414:
-        assert json.loads(body)["error"]["code"] == code
-        assert json.loads(body)["error"]["message"]
+    assert json.loads(body)["error"]["code"] == code
+    assert json.loads(body)["error"]["message"]
 
 
 SERVED = {

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import BinaryIO
 from urllib.parse import urlsplit
 
-LINE_MOST_BYTES = 8192  # the request line
+LINE_MOST_BYTES = 8191  # the request line; from 8192 on gevent would refuse it, without saying why
 HEAD_MOST_BYTES = 32 * 1024  # all header fields together
 FIELDS_MOST = 100
 LENGTH_MOST_DIGITS = 19
@@ -73,6 +73,8 @@ def read_head(request_line: str, lines: BinaryIO) -> Head:
 
 
 def _request_line(line: str) -> Head:
+    if len(line) >= LINE_MOST_BYTES and not line.endswith("\n"):
+        raise BadRequest(414, f"The request line, with its path and query, may have {LINE_MOST_BYTES} bytes.")
     if not line.endswith("\r\n"):
         raise BadRequest(400, "The request line must end in CRLF.")
     words = line[:-2].split(" ")
