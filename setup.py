@@ -58,6 +58,8 @@ setup(
             "pytest-timeout>=2.3",
             "pytest-rerunfailures>=14",
             "hypothesis>=6",
+            "schemathesis>=4.32,<4.33",
+            "openapi-spec-validator>=0.9,<0.10",
             "atheris>=3; sys_platform == 'linux'",
             "tempest==47.0.0",
             "gunicorn>=23",

@@ -31,7 +31,10 @@ and path with other versions or actions. `query` gives the schema of ONE value e
 unknown key is a 400 ("2.1": always; in a GET from 2.102 on anyway), otherwise it is left out silently (`query_open`:
 kept, unchecked).
 `needs`: public (no token), any (a token, also unscoped), reader, member, manager, admin; service (or admin).
-`raw=True`: the body is left to `request.stream()`.
+`raw=True`: the body is left to `request.stream()`; `content_types` then says whether there is one.
+For the OpenAPI document: `also` names the statuses that it gives beside `success` and the usual errors
+(`openapi/answers.py`), `gives` the content type of a success, `takes` the schema of a body that the function
+checks itself. A function that only refuses is annotated `NoReturn`.
 '''
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ from nova0.controller.api.microversion import Version, parse
 from nova0.controller.api.validation import MOST_REPEATED
 
 ByVersion = dict[Version, Any]
+Takes = dict[str, Any] | Callable[[], dict[str, Any]]  # a schema, or what makes it when it is needed
 ROLES = ("public", "any", "reader", "member", "manager", "admin", "service")
 
 
@@ -57,6 +61,9 @@ class Route:
     path: str
     needs: str
     success: ByVersion
+    also: tuple[int, ...]
+    gives: str
+    takes: Takes | None
     body: ByVersion
     query: ByVersion
     query_strict: Version | None
@@ -88,6 +95,9 @@ def route(
     *,
     needs: str = "reader",
     success: int | dict[str, int] = 200,
+    also: tuple[int, ...] = (),
+    gives: str = "application/json",
+    takes: Takes | None = None,
     body: dict[str, Any] | None = None,
     query: dict[str, Any] | None = None,
     query_strict: str | None = None,
@@ -108,6 +118,9 @@ def route(
             path=path,
             needs=needs,
             success=_by_version(success),
+            also=also,
+            gives=gives,
+            takes=takes,
             body=_by_version(body) if body is not None else {},
             query=_query_schemas(query or {}),
             query_strict=parse(query_strict) if query_strict else None,

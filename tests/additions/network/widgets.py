@@ -63,7 +63,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"widget": listing.only_fields(request, request.store.read(lambda: view(get(request, id))))}
 
 
-@route("POST", "/widgets", needs="member", success=201)
+@route("POST", "/widgets", needs="member", success=201, takes=listing.body("widget", _CREATE, "widgets"))
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "widget", _CREATE, "widgets")
 
@@ -77,7 +77,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("widget", "widgets", made, many)
 
 
-@route("PUT", "/widgets/<id>", needs="member")
+@route("PUT", "/widgets/<id>", needs="member", takes=listing.body("widget", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "widget", _UPDATE, fixed=_CREATE)
 

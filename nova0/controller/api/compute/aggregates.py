@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NoReturn
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas.server import KEY
@@ -74,8 +74,8 @@ def set_metadata(request: Request, aggregate_id: str) -> dict[str, Any]:
     return _changed(request, aggregate_id, lambda row: aggregates.set_metadata(row, request.body["metadata"]))
 
 
-@route("POST", PATH + "/images", needs="admin", since="2.81")
-def cache_images(request: Request, aggregate_id: str) -> None:
+@route("POST", PATH + "/images", needs="admin", since="2.81", also=(501,))
+def cache_images(request: Request, aggregate_id: str) -> NoReturn:
     request.store.read(lambda: aggregates.get(aggregate_id))
     raise Unimplemented("nova0 does not cache images ahead of a boot yet.")
 

@@ -33,7 +33,13 @@ def _body(version: int) -> dict[str, Any]:
     return v.obj({"events": events}, ["events"])
 
 
-@route("POST", "/os-server-external-events", needs="service", body={f"2.{n}": _body(n) for n in _SINCE.values()})
+@route(
+    "POST",
+    "/os-server-external-events",
+    needs="service",
+    also=(207,),
+    body={f"2.{n}": _body(n) for n in _SINCE.values()},
+)
 def create(request: Request) -> Answer:
     """Each has its own code; 207 where one of them is not 200. A service speaks of the servers of all projects."""
     events, context = [], dataclasses.replace(request.context, roles=request.context.roles | {"admin"})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NoReturn
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
@@ -58,11 +58,11 @@ def show(request: Request, name: str) -> dict[str, Any]:
     return {"host": lines}
 
 
-@route("PUT", "/os-hosts/<name>", needs="admin", until="2.42", body=_SWITCH)
-@route("GET", "/os-hosts/<name>/startup", needs="admin", until="2.42")
-@route("GET", "/os-hosts/<name>/shutdown", needs="admin", until="2.42")
-@route("GET", "/os-hosts/<name>/reboot", needs="admin", until="2.42")
-def switch(request: Request, name: str) -> None:
+@route("PUT", "/os-hosts/<name>", needs="admin", until="2.42", body=_SWITCH, also=(501,))
+@route("GET", "/os-hosts/<name>/startup", needs="admin", until="2.42", also=(501,))
+@route("GET", "/os-hosts/<name>/shutdown", needs="admin", until="2.42", also=(501,))
+@route("GET", "/os-hosts/<name>/reboot", needs="admin", until="2.42", also=(501,))
+def switch(request: Request, name: str) -> NoReturn:
     if request.store.read(lambda: HostRow.get_or_none(HostRow.host == name)) is None:
         raise NotFound(f"Compute host {name} could not be found.")
     raise Unimplemented("nova0 does not switch hosts on and off; disable a host with os-services.")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NoReturn
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -64,12 +64,12 @@ def project_show(request: Request, network_id: str) -> dict[str, Any]:
     return {"network": _short(*_one(request, network_id))}
 
 
-@route("POST", "/os-networks", needs="member")
-@route("DELETE", "/os-networks/<network_id>", needs="member")
-@route("POST", "/os-networks/<network_id>/action", needs="member")
-@route("POST", "/os-tenant-networks", needs="member")
-@route("DELETE", "/os-tenant-networks/<network_id>", needs="member")
-def change(request: Request, network_id: str = "") -> None:
+@route("POST", "/os-networks", needs="member", also=(410,))
+@route("DELETE", "/os-networks/<network_id>", needs="member", also=(410,))
+@route("POST", "/os-networks/<network_id>/action", needs="member", also=(410,))
+@route("POST", "/os-tenant-networks", needs="member", also=(410,))
+@route("DELETE", "/os-tenant-networks/<network_id>", needs="member", also=(410,))
+def change(request: Request, network_id: str = "") -> NoReturn:
     raise Gone("Networks are made and changed through the network service only (/network/v2.0).")
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NoReturn
+
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import Gone
@@ -19,7 +21,7 @@ _REMOVED = {  # collection -> what took its place
 }
 
 
-def removed(request: Request, rest: str = "") -> None:
+def removed(request: Request, rest: str = "") -> NoReturn:
     """At every path of a removed collection."""
     collection = request.path.strip("/").split("/")[0]
     instead = _REMOVED.get(collection, "nothing")
@@ -31,18 +33,18 @@ def removed(request: Request, rest: str = "") -> None:
 
 for _collection in _REMOVED:
     for _method in ("GET", "POST", "PUT", "DELETE"):
-        route(_method, f"/{_collection}", needs="any")(removed)
-        route(_method, f"/{_collection}/<rest:path>", needs="any")(removed)
+        route(_method, f"/{_collection}", needs="any", also=(410,))(removed)
+        route(_method, f"/{_collection}/<rest:path>", needs="any", also=(410,))(removed)
 
 
-@route("GET", "/servers/<server_id>/os-virtual-interfaces", needs="any", until="2.43")
-def virtual_interfaces(request: Request, server_id: str) -> None:
+@route("GET", "/servers/<server_id>/os-virtual-interfaces", needs="any", until="2.43", also=(410,))
+def virtual_interfaces(request: Request, server_id: str) -> NoReturn:
     raise Gone("os-virtual-interfaces was removed from this API; see os-interface.")
 
 
-@route("GET", "/servers/<server_id>/consoles", needs="any")
-@route("POST", "/servers/<server_id>/consoles", needs="any")
-@route("GET", "/servers/<server_id>/consoles/<console_id>", needs="any")
-@route("DELETE", "/servers/<server_id>/consoles/<console_id>", needs="any")
-def consoles(request: Request, server_id: str, console_id: str = "") -> None:
+@route("GET", "/servers/<server_id>/consoles", needs="any", also=(410,))
+@route("POST", "/servers/<server_id>/consoles", needs="any", also=(410,))
+@route("GET", "/servers/<server_id>/consoles/<console_id>", needs="any", also=(410,))
+@route("DELETE", "/servers/<server_id>/consoles/<console_id>", needs="any", also=(410,))
+def consoles(request: Request, server_id: str, console_id: str = "") -> NoReturn:
     raise Gone("Consoles of this form were removed from this API; see remote-consoles.")

@@ -93,7 +93,7 @@ def reset_state(request: Request, server_id: str) -> None:
 
 
 @route(
-    "POST", PATH, action="os-getConsoleOutput", needs="member",
+    "POST", PATH, action="os-getConsoleOutput", needs="member", also=(501,),
     body=v.obj({"length": _LINES}),
 )  # fmt: skip
 def console_output(request: Request, server_id: str) -> dict[str, Any]:

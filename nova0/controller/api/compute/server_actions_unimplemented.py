@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NoReturn
 
 from nova0.controller.api.compute.server_actions import PATH
 from nova0.controller.api.request import Request
@@ -24,8 +25,8 @@ NOT_YET = {name: when for name, when in _OF_NOVA.items() if name not in kinds.se
 
 
 def _unbuilt(action: str, since: str, until: str, needs: str) -> Callable[[Request, str], None]:
-    @route("POST", PATH, action=action, needs=needs, since=since, until=until)
-    def refuse(request: Request, server_id: str) -> None:
+    @route("POST", PATH, action=action, needs=needs, since=since, until=until, also=(501,))
+    def refuse(request: Request, server_id: str) -> NoReturn:
         request.store.read(lambda: instances.get(server_id, request.context))
         raise Unimplemented(f"nova0 does not have the server action {action} yet.")
 
@@ -36,11 +37,11 @@ def _unbuilt(action: str, since: str, until: str, needs: str) -> Callable[[Reque
 globals().update({f"unbuilt_{action.replace('-', '_')}": _unbuilt(action, *when) for action, when in NOT_YET.items()})
 
 
-@route("POST", PATH, action="resetNetwork", needs="member")
-def reset_network(request: Request, server_id: str) -> None:
+@route("POST", PATH, action="resetNetwork", needs="member", also=(410,))
+def reset_network(request: Request, server_id: str) -> NoReturn:
     raise Gone("resetNetwork was for a hypervisor Nova has removed.")
 
 
 @route("POST", PATH, action="os-getRDPConsole", needs="member")
-def rdp_console(request: Request, server_id: str) -> None:
+def rdp_console(request: Request, server_id: str) -> NoReturn:
     raise BadRequest("RDP consoles are gone: Nova removed the only driver that had them.")

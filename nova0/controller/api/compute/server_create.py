@@ -22,8 +22,8 @@ ITEMS_MOST = 5000  # tags and items of metadata of all servers of one request: e
 SERVERS_MOST = 250  # of one request, in one transaction; a project's quota mostly says less
 
 
-@route("POST", "/servers", needs="member", success=202, body=schemas.CREATE)
-@route("POST", "/os-volumes_boot", needs="member", until="2.102", success=202, body=schemas.CREATE)
+@route("POST", "/servers", needs="member", success=202, body=schemas.CREATE, also=(501,))
+@route("POST", "/os-volumes_boot", needs="member", until="2.102", success=202, body=schemas.CREATE, also=(501,))
 def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
     wanted = _wanted(request)

@@ -14,7 +14,7 @@ from nova0.objects.diagnostics import Diagnostics
 _OF_DISK = {"read": "read_bytes", "read_req": "read_requests", "write": "write_bytes", "write_req": "write_requests"}
 
 
-@route("GET", "/servers/<server_id>/diagnostics", needs="admin")
+@route("GET", "/servers/<server_id>/diagnostics", needs="admin", also=(409, 501))
 def show(request: Request, server_id: str) -> dict[str, Any]:
     row, found = console.diagnostics(request.services, server_id, request.context)
     if not request.at_least("2.48"):

@@ -3,7 +3,7 @@ says that it is not there yet."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NoReturn
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -29,13 +29,13 @@ def volumes(request: Request, server_id: str) -> dict[str, Any]:
 @route("GET", "/servers/<server_id>/os-volume_attachments/<volume_id>", needs="reader")
 @route("PUT", "/servers/<server_id>/os-volume_attachments/<volume_id>", needs="member")
 @route("DELETE", "/servers/<server_id>/os-volume_attachments/<volume_id>", needs="member")
-def volume(request: Request, server_id: str, volume_id: str) -> None:
+def volume(request: Request, server_id: str, volume_id: str) -> NoReturn:
     _server(request, server_id)
     raise NotFound(f"volume_id not found: {volume_id}")
 
 
-@route("POST", "/servers/<server_id>/os-volume_attachments", needs="member")
-def attach_volume(request: Request, server_id: str) -> None:
+@route("POST", "/servers/<server_id>/os-volume_attachments", needs="member", also=(501,))
+def attach_volume(request: Request, server_id: str) -> NoReturn:
     _server(request, server_id)
     raise Unimplemented("nova0 has no block storage yet: volumes can't be attached.")
 
@@ -74,18 +74,18 @@ def shares(request: Request, server_id: str) -> dict[str, Any]:
 
 @route("GET", "/servers/<server_id>/shares/<share_id>", needs="reader", since="2.97")
 @route("DELETE", "/servers/<server_id>/shares/<share_id>", needs="member", since="2.97")
-def share(request: Request, server_id: str, share_id: str) -> None:
+def share(request: Request, server_id: str, share_id: str) -> NoReturn:
     _server(request, server_id)
     raise NotFound(f"Share {share_id} is not attached to server {server_id}.")
 
 
-@route("POST", "/servers/<server_id>/shares", needs="member", since="2.97")
-def attach_share(request: Request, server_id: str) -> None:
+@route("POST", "/servers/<server_id>/shares", needs="member", since="2.97", also=(501,))
+def attach_share(request: Request, server_id: str) -> NoReturn:
     _server(request, server_id)
     raise Unimplemented("nova0 does not attach shared file systems.")
 
 
-@route("POST", "/servers/<server_id>/remote-consoles", needs="member", since="2.6")
-def remote_console(request: Request, server_id: str) -> None:
+@route("POST", "/servers/<server_id>/remote-consoles", needs="member", since="2.6", also=(501,))
+def remote_console(request: Request, server_id: str) -> NoReturn:
     _server(request, server_id)
     raise Unimplemented("nova0 has no remote consoles yet; `openstack console log show` tells what the guest writes.")

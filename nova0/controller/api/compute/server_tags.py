@@ -40,7 +40,7 @@ def has(request: Request, server_id: str, tag: str) -> None:
         raise NotFound(f"Server {server_id} has no tag '{tag}'")
 
 
-@route("PUT", PATH + "/<tag>", needs="member", since="2.26", success=204)
+@route("PUT", PATH + "/<tag>", needs="member", since="2.26", success=204, also=(201,))
 def add(request: Request, server_id: str, tag: str) -> Answer:
     """201 when it is new, 204 when it was there."""
     v.check(TAG, tag)

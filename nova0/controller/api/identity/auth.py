@@ -160,7 +160,7 @@ def _shaped(value: dict[str, Any], shape: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-@route("POST", "/auth/tokens", needs="public", success=201, body=_AUTH, query=_NOCATALOG)
+@route("POST", "/auth/tokens", needs="public", success=201, body=_AUTH, query=_NOCATALOG, also=(501,))
 def issue(request: Request) -> Answer:
     auth = _essential(request.body["auth"])
     request.body.clear()  # the log-in may have to wait, and shall hold little

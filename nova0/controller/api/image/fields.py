@@ -33,6 +33,7 @@ CHECKS: dict[str, dict[str, Any]] = {
 }
 _SCHEMAS = {name: v.obj({name: check}) for name, check in CHECKS.items()}  # kept: validators are compiled once
 _PROPERTY = v.mapping({"type": ["string", "null"], "maxLength": 65535}, {**v.KEY, "pattern": v.PRINTABLE}, most=1)
+CREATE = _PROPERTY | {"properties": CHECKS | {"id": v.UUID}, "maxProperties": PROPERTIES_AT_ONCE + len(CHECKS) + 1}
 _COLUMNS = {"os_hidden": "hidden"}
 
 declare(

@@ -22,15 +22,19 @@ from nova0.controller.quota import images
 from nova0.disk_image.layout import BadFormat
 
 _RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
+_BYTES = "application/octet-stream"
+_REFUSALS = (408, 410, 411, 413, 415)  # of bytes that come
 
 
-@route("PUT", "/images/<image_id>/file", needs="member", success=204, raw=True)
+@route("PUT", "/images/<image_id>/file", needs="member", success=204, raw=True, also=_REFUSALS, content_types=(_BYTES,))
 def upload(request: Request, image_id: str) -> None:
     """The image is saving while bytes come and active when this answers; when it fails it is queued as before."""
     _take(request, image_id, to_stage=False)
 
 
-@route("PUT", "/images/<image_id>/stage", needs="member", success=204, raw=True)
+@route(
+    "PUT", "/images/<image_id>/stage", needs="member", success=204, raw=True, also=_REFUSALS, content_types=(_BYTES,)
+)
 def stage(request: Request, image_id: str) -> None:
     """As an upload, but the image is `uploading` after it, until it is imported."""
     _take(request, image_id, to_stage=True)
@@ -121,7 +125,7 @@ def _record(image_id: str, received: storage.Received, to_stage: bool) -> bool:
     return (catalogue.stage if to_stage else catalogue.activate)(image_id, received)
 
 
-@route("GET", "/images/<image_id>/file", needs="reader")
+@route("GET", "/images/<image_id>/file", needs="reader", also=(204, 206, 416), gives=_BYTES)
 def download(request: Request, image_id: str) -> Answer:
     row = request.store.read(lambda: views.get(request, image_id))
     if row.status == "deactivated" and not request.context.is_admin:

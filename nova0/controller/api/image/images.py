@@ -18,7 +18,7 @@ from nova0.controller.quota import images
 from nova0.native import offload
 
 
-@route("POST", "/images", needs="member", success=201)
+@route("POST", "/images", needs="member", success=201, takes=fields.CREATE)
 def create(request: Request) -> Answer:
     body = request.body
     if not isinstance(body, dict):

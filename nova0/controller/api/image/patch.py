@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
+from nova0.controller.api import validation as v
 from nova0.controller.api.image import fields, views
 from nova0.controller.api.image.limited import limited
 from nova0.controller.api.keywords import shown
@@ -20,7 +21,16 @@ _OPERATIONS = ("add", "replace", "remove")
 _MOST = 256  # changes at once: twice the properties an image may have
 
 
-@route("PATCH", "/images/<image_id>", needs="member", content_types=(_NEW, _OLD))
+def _schema() -> dict[str, Any]:
+    """For the OpenAPI document: a change in the new form or in the old one."""
+    pointer = {"anyOf": [{"enum": [f"/{name}" for name in fields.CHECKS]}, {"type": "string", "pattern": "/.+"}]}
+    new: dict[str, Any] = {"op": {"enum": list(_OPERATIONS)}, "path": pointer}
+    named = [new, *({one: pointer} for one in _OPERATIONS)]
+    forms = [v.obj(one | {"value": {}}, list(one), extra=True) for one in named]
+    return {"type": "array", "maxItems": _MOST, "items": {"anyOf": forms}}
+
+
+@route("PATCH", "/images/<image_id>", needs="member", content_types=(_NEW, _OLD), takes=_schema)
 def update(request: Request, image_id: str) -> dict[str, Any]:
     changes = _changes(request.body, old=request.content_type == _OLD)
 

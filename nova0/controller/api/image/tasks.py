@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NoReturn
 
 from nova0.controller import errors, turns
 from nova0.controller.api import paging
@@ -71,7 +71,7 @@ def show(request: Request, task_id: str) -> dict[str, Any]:
 
 
 @route("POST", "/tasks", needs="member")
-def create(request: Request) -> None:
+def create(request: Request) -> NoReturn:
     raise errors.BadRequest(
         "type: nova0 has no tasks that are made here, which OpenStack has deprecated. Create an image and import it "
         "(`openstack image import --method web-download`)."

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.api.mesh.calls import AGENT, mesh_of, raised
+from nova0.controller.api.mesh.calls import AGENT, MESH_ERRORS, mesh_of, raised
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import ApiError
@@ -22,7 +22,7 @@ def members(request: Request) -> dict[str, Any]:
     return {"agents": mesh_of(request).members()}
 
 
-@route("GET", "/surfaces", needs="admin", query=_OF_AGENT, query_strict="2.1")
+@route("GET", "/surfaces", needs="admin", query=_OF_AGENT, query_strict="2.1", also=MESH_ERRORS)
 def surfaces(request: Request) -> dict[str, Any]:
     """Methods with types, units, timeouts and callers: of one agent, or of every topic there is, listed once."""
     mesh = mesh_of(request)
@@ -30,7 +30,7 @@ def surfaces(request: Request) -> dict[str, Any]:
         return {"surfaces": mesh.surfaces(request.query.get("agent"))}
 
 
-@route("GET", "/metrics", needs="admin", query=_OF_AGENT, query_strict="2.1")
+@route("GET", "/metrics", needs="admin", query=_OF_AGENT, query_strict="2.1", also=MESH_ERRORS, gives="text/plain")
 def metrics(request: Request) -> Answer:
     """What this controller's node, or an agent's, has counted, as Prometheus reads it."""
     mesh = mesh_of(request)

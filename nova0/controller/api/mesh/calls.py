@@ -47,9 +47,10 @@ _CODES = {  # of the mesh's own errors; what the method itself raises is 422, or
     "Busy": 503,
     "CallTimeout": 504,
 }
+MESH_ERRORS = (422, *_CODES.values())
 
 
-@route("POST", "/call", needs="admin", body=_CALL)
+@route("POST", "/call", needs="admin", body=_CALL, also=MESH_ERRORS)
 def call(request: Request) -> Answer:
     """{"result": ...}. With `request_id` a repeated request runs at most once and gets the same answer, for a day."""
     wanted = request.body

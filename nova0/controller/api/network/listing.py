@@ -38,6 +38,13 @@ def query(*filters: str) -> dict[str, Any]:
 FIELDS = {"fields": TEXT}  # the query of a route that shows one
 
 
+def body(name: str, schema: dict[str, Any], plural: str | None = None) -> dict[str, Any]:
+    """For a route's `takes`: the schema of what `wanted` reads."""
+    one = v.obj({name: schema}, [name])
+    many = {"type": "array", "minItems": 1, "maxItems": BULK_MOST, "items": schema}
+    return {"anyOf": [one, v.obj({plural: many}, [plural])]} if plural else one
+
+
 def wanted(
     request: Request,
     name: str,

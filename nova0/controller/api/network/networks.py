@@ -119,7 +119,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"network": listing.only_fields(request, found)}
 
 
-@route("POST", "/networks", needs="member", success=201)
+@route("POST", "/networks", needs="member", success=201, takes=listing.body("network", _CREATE, "networks"))
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "network", _CREATE, "networks")
 
@@ -158,7 +158,7 @@ def _only_admin(request: Request, item: dict[str, Any]) -> None:
             raise errors.Forbidden(f"{key}: only an admin may set it.", "PolicyNotAuthorized")
 
 
-@route("PUT", "/networks/<id>", needs="member")
+@route("PUT", "/networks/<id>", needs="member", takes=listing.body("network", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "network", _UPDATE, fixed=_CREATE)
 

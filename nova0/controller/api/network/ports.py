@@ -167,7 +167,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"port": listing.only_fields(request, found)}
 
 
-@route("POST", "/ports", needs="member", success=201)
+@route("POST", "/ports", needs="member", success=201, takes=listing.body("port", _CREATE, "ports"))
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "port", _CREATE, "ports")
 
@@ -208,7 +208,7 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
     )
 
 
-@route("PUT", "/ports/<id>", needs="member")
+@route("PUT", "/ports/<id>", needs="member", takes=listing.body("port", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "port", _UPDATE, fixed=_CREATE)
 

@@ -86,7 +86,7 @@ def details(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota": request.store.read(closure)}
 
 
-@route("PUT", "/quotas/<project_id>", needs="admin")
+@route("PUT", "/quotas/<project_id>", needs="admin", takes=lambda: listing.body("quota", update_schema()))
 def update(request: Request, project_id: str) -> dict[str, Any]:
     """With `check_limit`, and without `force`, a limit below what is used is refused."""
     [item], _ = listing.wanted(request, "quota", update_schema())

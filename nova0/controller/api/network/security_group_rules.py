@@ -104,7 +104,13 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"security_group_rule": listing.only_fields(request, view(row))}
 
 
-@route("POST", "/security-group-rules", needs="member", success=201)
+@route(
+    "POST",
+    "/security-group-rules",
+    needs="member",
+    success=201,
+    takes=listing.body("security_group_rule", _CREATE, "security_group_rules"),
+)
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "security_group_rule", _CREATE, "security_group_rules")
 

@@ -83,7 +83,13 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"security_group": listing.only_fields(request, found)}
 
 
-@route("POST", "/security-groups", needs="member", success=201)
+@route(
+    "POST",
+    "/security-groups",
+    needs="member",
+    success=201,
+    takes=listing.body("security_group", _CREATE, "security_groups"),
+)
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "security_group", _CREATE, "security_groups")
 
@@ -105,7 +111,7 @@ def _create(request: Request, item: dict[str, Any]) -> SecurityGroupRow:
     return row
 
 
-@route("PUT", "/security-groups/<id>", needs="member")
+@route("PUT", "/security-groups/<id>", needs="member", takes=listing.body("security_group", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "security_group", _UPDATE, fixed=_CREATE)
 

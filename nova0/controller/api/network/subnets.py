@@ -99,7 +99,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"subnet": listing.only_fields(request, request.store.read(lambda: view(get(request, id))))}
 
 
-@route("POST", "/subnets", needs="member", success=201)
+@route("POST", "/subnets", needs="member", success=201, takes=listing.body("subnet", _CREATE, "subnets"))
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "subnet", _CREATE, "subnets")
     rows = request.store.write(lambda: [make(request, item) for item in items])
@@ -202,7 +202,7 @@ def _dns(servers: list[str] | None) -> list[str]:
     return servers or []
 
 
-@route("PUT", "/subnets/<id>", needs="member")
+@route("PUT", "/subnets/<id>", needs="member", takes=listing.body("subnet", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "subnet", _UPDATE, fixed=_CREATE)
 

@@ -28,7 +28,7 @@ export OS_PASSWORD
 """
 
 
-@route("GET", "/client/clouds.yaml", needs="public", query=_WHO, query_strict="2.1")
+@route("GET", "/client/clouds.yaml", needs="public", query=_WHO, query_strict="2.1", gives="text/plain")
 def clouds_yaml(request: Request) -> Answer:
     """For `user`, in `project` (default: that of its name) of `domain_id` (default: default)."""
     entry = {"auth": _auth(request), "region_name": request.services.region, "identity_api_version": "3"}
@@ -37,7 +37,7 @@ def clouds_yaml(request: Request) -> Answer:
     return _file("clouds.yaml", yaml.safe_dump({"clouds": {"nova0": entry}}, sort_keys=False, allow_unicode=True))
 
 
-@route("GET", "/client/openrc", needs="public", query=_WHO, query_strict="2.1")
+@route("GET", "/client/openrc", needs="public", query=_WHO, query_strict="2.1", gives="text/plain")
 def openrc(request: Request) -> Answer:
     """The same for a shell to source. It holds the CA, and puts that where clouds.yaml expects it."""
     values = _auth(request) | {"region_name": request.services.region, "identity_api_version": "3"}
@@ -54,7 +54,7 @@ def openrc(request: Request) -> Answer:
     return _file("openrc", "\n".join([*lines, _ASK]))
 
 
-@route("GET", "/client/ca.pem", needs="public")
+@route("GET", "/client/ca.pem", needs="public", gives="text/plain")
 def ca_pem(request: Request) -> Answer:
     """Under the name by which clouds.yaml knows it."""
     ca = _ca(request)

@@ -28,6 +28,8 @@ KEEPALIVE_S = 15.0
     "GET",
     "/events",
     needs="reader",
+    also=(410,),
+    gives="text/event-stream",
     query={"after": v.TEXT, "all_projects": v.BOOLEAN, "follow": v.BOOLEAN},
     query_strict="2.1",
 )

@@ -1,96 +1,114 @@
-"""All APIs as one OpenAPI 3.1 document, made of their routes at the newest microversion.
-
-It has what routes declare: paths, parameters, bodies of requests, the role that is needed and the status of success.
-The bodies of answers are not declared, so they are not in it.
-"""
+"""All APIs as one OpenAPI 3.1 document, made of their routes at one microversion each. docs/api.md says how far it
+goes; what it tells of answers comes from `api/openapi`."""
 
 from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Iterator
+from functools import lru_cache
 from typing import Any
+
+import msgspec
 
 from nova0 import __version__
 from nova0.controller import turns
 from nova0.controller.api import microversion
+from nova0.controller.api import validation as v
+from nova0.controller.api.http import request_ids
 from nova0.controller.api.microversion import Version
+from nova0.controller.api.openapi.answers import JSON, Answers
 from nova0.controller.api.placement import service as placement
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import Route, at, route
 from nova0.controller.api.service import Service
+from nova0.controller.errors import BadRequest
+from nova0.native import let_others
 
-_NEWEST = {"/v2.1": microversion.MAXIMUM, "/placement": placement.MAXIMUM}  # by mount
+_VERSIONED = {"/v2.1": microversion, "/placement": placement}  # by mount: what has its MINIMUM and MAXIMUM
+_VERSION = v.TEXT | {"pattern": r"[1-9]\.(0|[1-9][0-9]{0,2})"}
+_VERSION_HEADER = "OpenStack-API-Version"
 _VARIABLE = re.compile(r"<([a-z_]{1,64})(?::re:([^>]{1,255})|:path)?>")
 _OUR_FORMATS = ("name", "ip", "cidr", "mac")
-_ERRORS = {
-    "4XX": {"description": "Refused; the body says why, in its API's shape."},
-    "501": {"description": "nova0 does not have that; the body names it."},
-    "502": {"description": "A host or a guest did not answer."},
-    "503": {"description": "Not now: ask again."},
-    "507": {"description": "The controller's disk is full."},
-}
 
 
-@route("GET", "/openapi.json", needs="any")
+@route("GET", "/openapi.json", needs="any", query={"compute": _VERSION, "placement": _VERSION}, query_strict="2.1")
 def document(request: Request) -> dict[str, Any]:
-    """This document."""
+    """This document, at the microversions that are named, else at the newest."""
     paths: dict[str, dict[str, Any]] = {}
-    for path, method, operation in turns.each(_operation, list(_calls(request.services.extras["apis"]))):
-        paths.setdefault(path, {})[method] = operation
+    errors: dict[str, Any] = {}
+    for api in request.services.extras["apis"]:
+        if api.is_enabled and not api.legacy:
+            own_paths, own_errors = _described(api, _version(request, api))
+            paths |= own_paths
+            errors |= own_errors
+    token = {"type": "apiKey", "in": "header", "name": "X-Auth-Token"}
     return {
         "openapi": "3.1.0",
         "info": {"title": "nova0", "version": __version__},
         "servers": [{"url": request.services.public_url}],
-        "components": {"securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Auth-Token"}}},
+        "components": {"securitySchemes": {"token": token}, "responses": errors},
         "paths": paths,
     }
 
 
-def _calls(apis: list[Service]) -> Iterator[tuple[Service, Version, list[Route]]]:
-    """Each method and path, with its one route or those of its actions."""
-    for api in apis:
-        version = _NEWEST.get(api.mount, microversion.MINIMUM)
-        for variants in api.variants.values() if api.is_enabled and not api.legacy else ():
-            if offered := [one for one in variants if one.offered_at(version)]:
-                yield api, version, offered
+@lru_cache(16)  # all take a second
+def _described(api: Service, version: Version) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Its paths, and the errors to which they refer."""
+    paths: dict[str, dict[str, Any]] = {}
+    answers = Answers(api, version, _headers(api, version))
+    for variants in api.variants.values():
+        let_others()
+        if routes := [one for one in variants if one.offered_at(version)]:
+            path = (api.mount + _VARIABLE.sub(r"{\1}", routes[0].path)).rstrip("/") or "/"
+            operation = _operation(api, version, routes) | {"responses": answers.of(routes)}
+            paths.setdefault(path, {})[routes[0].method.lower()] = msgspec.Raw(msgspec.json.encode(operation))
+    return paths, answers.shared
 
 
-def _operation(call: tuple[Service, Version, list[Route]]) -> tuple[str, str, dict[str, Any]]:
-    api, version, routes = call
-    first = routes[0]
+def _version(request: Request, api: Service) -> Version:
+    if (known := _VERSIONED.get(api.mount)) is None:
+        return microversion.MINIMUM
+    version = microversion.parse(request.query.get(api.name) or str(known.MAXIMUM))
+    if not known.MINIMUM <= version <= known.MAXIMUM:
+        raise BadRequest(f"{api.name}: there are the microversions {known.MINIMUM} to {known.MAXIMUM}.")
+    return version
+
+
+def _headers(api: Service, version: Version) -> dict[str, Any]:
+    """Those that every success has."""
+    schemas = {name: {"type": "string"} for name, _ in request_ids.headers(api.name, "")}
+    if api.mount in _VERSIONED:
+        schemas[_VERSION_HEADER] = {"const": f"{api.name} {version}"}
+    return {name: {"required": True, "schema": schema} for name, schema in schemas.items()}
+
+
+def _operation(api: Service, version: Version, routes: list[Route]) -> dict[str, Any]:
+    """What is asked: of one route, or of the actions at one path."""
+    first, segment = routes[0], {"type": "string", "minLength": 1, "pattern": "^[^/]+$"}
     parameters = [
-        {
-            "in": "path",
-            "name": name,
-            "required": True,
-            "schema": {"enum": only.split("|")} if only else {"type": "string"},
-        }
+        {"in": "path", "name": name, "required": True, "schema": {"enum": only.split("|")} if only else segment}
         for name, only in _VARIABLE.findall(first.path)
     ]
     query = at(first.query, version)["properties"]
     parameters += [{"in": "query", "name": name, "schema": _portable(one["items"])} for name, one in query.items()]
-    if api.mount in _NEWEST:
-        header = {"const": f"{api.name} {version}"}
-        parameters.append({"in": "header", "name": "OpenStack-API-Version", "required": True, "schema": header})
+    if api.mount in _VERSIONED:
+        parameters.append({"in": "header", "name": _VERSION_HEADER} | _headers(api, version)[_VERSION_HEADER])
     made: dict[str, Any] = {
         "tags": [api.name],
         "description": "" if first.action else inspect.getdoc(first.function) or "",
         "parameters": parameters,
         "security": [] if first.needs == "public" else [{"token": []}],
         "x-roles": sorted({one.needs for one in routes}),
-        "responses": {str(at(one.success, version)): {"description": "Done, or begun."} for one in routes} | _ERRORS,
     }
+    takes = first.takes() if callable(first.takes) else first.takes
     if first.action:
-        actions = [_action(one, version) for one in routes]
-        made["requestBody"] = {"required": True, "content": {"application/json": {"schema": {"anyOf": actions}}}}
-    elif (schema := at(first.body, version)) is not None:
-        made["requestBody"] = {
-            "required": True,
-            "content": {kind: {"schema": _portable(schema)} for kind in first.content_types},
-        }
-    path = (api.mount + _VARIABLE.sub(r"{\1}", first.path)).rstrip("/") or "/"
-    return path, first.method.lower(), made
+        content = {JSON: {"schema": {"anyOf": turns.each(lambda one: _action(one, version), routes)}}}
+    elif (schema := takes or at(first.body, version)) is not None:
+        content = {kind: {"schema": _portable(schema)} for kind in first.content_types}
+    else:  # bytes, if anything
+        octets = {"schema": {"type": "string", "format": "binary"}}
+        content = {kind: octets for kind in first.content_types if kind != JSON}
+    return made | ({"requestBody": {"required": True, "content": content}} if content else {})
 
 
 def _action(one: Route, version: Version) -> dict[str, Any]:
@@ -108,7 +126,7 @@ def _portable(schema: Any) -> Any:
             found[name] = {key: _portable(one) for key, one in value.items()}
         elif name == "pattern":
             value = re.sub(r"\\p([A-Z])", r"\\p{\1}", re.sub(r"\\x\{([0-9a-f]{2})\}", r"\\x\1", value))
-            found[name] = f"^(?:{value})$"
+            found["x-pattern" if r"\p{" in value else name] = f"^(?:{value})$"  # many readers know no \p
         elif name == "missing":
             found["description"] = f"nova0 has no {value} yet."
         elif name == "format" and value in _OUR_FORMATS:

@@ -34,7 +34,7 @@ _EXPLAIN = v.obj(
 )
 
 
-@route("POST", "/schedule/explain", needs="admin", body=_EXPLAIN)
+@route("POST", "/schedule/explain", needs="admin", body=_EXPLAIN, also=(501,))
 def explain(request: Request) -> dict[str, Any]:
     """`server`: an existing one, as it would be placed today; else `flavor`, and what a boot could name."""
     wanted, services = request.body, request.services

@@ -43,7 +43,7 @@ def replace(request: Request, provider_id: str) -> dict[str, Any]:
     return _all(request.store.write(lambda: providers.set_inventories(providers.get(provider_id, seen), wanted)))
 
 
-@route("DELETE", f"{ONE}/inventories", success=204)
+@route("DELETE", f"{ONE}/inventories", success=204, also=(405,))
 def delete_all(request: Request, provider_id: str) -> None:
     if not request.at_least("1.5"):
         raise ApiError(405, "DELETE is allowed here from microversion 1.5 on.", headers={"Allow": "GET, POST, PUT"})

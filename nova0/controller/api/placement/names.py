@@ -14,7 +14,7 @@ from nova0.controller.errors import Conflict
 from nova0.controller.placement.names import CLASSES, TRAITS, Names
 
 _NAMED = closed({"name": UPPER_NAME | {"pattern": "CUSTOM_[A-Z0-9_]+"}})
-_QUERY = {"name": queries.VALUE, "associated": v.TEXT | {"pattern": "(?i)true|false"}}
+_QUERY = {"name": queries.VALUE, "associated": v.TEXT | {"pattern": "[Tt][Rr][Uu][Ee]|[Ff][Aa][Ll][Ss][Ee]"}}
 
 
 @route("GET", "/traits", since="1.6", query=_QUERY, query_strict="1.0")
@@ -37,7 +37,7 @@ def show_trait(request: Request, name: str) -> None:
     TRAITS.find(request.store, name)
 
 
-@route("PUT", "/traits/<name>", since="1.6", raw=True)
+@route("PUT", "/traits/<name>", since="1.6", raw=True, success=201, also=(204,))
 def put_trait(request: Request, name: str) -> Answer:
     return _put(request, TRAITS, name)
 
@@ -72,7 +72,7 @@ def rename_class(request: Request, name: str) -> dict[str, Any]:
     return _class(request, request.body["name"])
 
 
-@route("PUT", "/resource_classes/<name>", since="1.7", raw=True)
+@route("PUT", "/resource_classes/<name>", since="1.7", raw=True, success=201, also=(204,))
 def put_class(request: Request, name: str) -> Answer:
     return _put(request, CLASSES, name)
 
