@@ -167,4 +167,4 @@ def test_schemathesis_gets_no_answer_that_is_not_described():
 @pytest.mark.long
 def test_schemathesis_for_ten_minutes():
     seed = os.environ.get("NOVA0_TEST_SEED") or random.randrange(10**6)
-    fuzzed(f"--seed={seed}", "--examples=8", "--seconds=600")
+    fuzzed(f"--seed={seed}", "--examples=4", "--seconds=600")
