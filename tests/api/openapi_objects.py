@@ -52,6 +52,11 @@ MADE = {
     "security-groups": (OWN, "POST", N + "/security-groups", {"security_group": {"name": "$new"}}, "security_group.id"),
     "security-group-rules": (OWN, "GET", N + "/security-groups/$security-groups", None,
                              "security_group.security_group_rules.0.id"),
+    "subnetpools": (OWN, "POST", N + "/subnetpools", {"subnetpool": {"name": "$new", "prefixes": ["10.8.0.0/16"]}},
+                    "subnetpool.id"),
+    "rbac-policies": (OWN, "POST", N + "/rbac-policies", {"rbac_policy": {
+        "object_type": "network", "object_id": "$networks", "action": "access_as_shared", "target_tenant": "$new"}},
+        "rbac_policy.id"),
     "agents": (ADMIN, "GET", N + "/agents", None, "agents.0.id"),
     **{kind + "s": (ADMIN, "POST", f"{ID}/{kind}s", {kind: {"name": "$new"}}, kind + ".id")
        for kind in ("domain", "project", "user", "group", "role")},

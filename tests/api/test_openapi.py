@@ -140,7 +140,7 @@ def _replaced(_view, more) -> dict:
     return {"a": 1, **more, "b": _view(1)} | {"c": None}
 
 
-def test_of_a_function_only_what_is_certain_is_told():
+def test_of_a_function_only_what_is_certain_is_described():
     thing = {"type": "object", "required": ["id", "kind"], "properties": {"id": {}, "kind": {"type": "string"}}}
     refused, kept, made = returned(_certain, Version(2, 4))
     assert (refused, kept) == (({"type": "null"}, 404), ({}, None))

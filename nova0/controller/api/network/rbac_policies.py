@@ -61,7 +61,9 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"rbac_policy": listing.only_fields(request, request.store.read(lambda: view(get(request, id))))}
 
 
-@route("POST", "/rbac-policies", needs="member", success=201)
+@route(
+    "POST", "/rbac-policies", needs="member", success=201, takes=listing.body("rbac_policy", _CREATE, "rbac_policies")
+)
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "rbac_policy", _CREATE, "rbac_policies")
 
@@ -75,7 +77,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("rbac_policy", "rbac_policies", made, many)
 
 
-@route("PUT", "/rbac-policies/<id>", needs="member")
+@route("PUT", "/rbac-policies/<id>", needs="member", takes=listing.body("rbac_policy", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "rbac_policy", _UPDATE, fixed=_CREATE)
 

@@ -73,7 +73,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
     return {"subnetpool": listing.only_fields(request, request.store.read(lambda: view(get(request, id))))}
 
 
-@route("POST", "/subnetpools", needs="member", success=201)
+@route("POST", "/subnetpools", needs="member", success=201, takes=listing.body("subnetpool", _CREATE, "subnetpools"))
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "subnetpool", _CREATE, "subnetpools")
 
@@ -88,7 +88,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("subnetpool", "subnetpools", made, many)
 
 
-@route("PUT", "/subnetpools/<id>", needs="member")
+@route("PUT", "/subnetpools/<id>", needs="member", takes=listing.body("subnetpool", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "subnetpool", _UPDATE, fixed=_CREATE)
 
