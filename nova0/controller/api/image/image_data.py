@@ -125,7 +125,7 @@ def _record(image_id: str, received: storage.Received, to_stage: bool) -> bool:
     return (catalogue.stage if to_stage else catalogue.activate)(image_id, received)
 
 
-@route("GET", "/images/<image_id>/file", needs="reader", also=(204, 206, 416), gives=_BYTES)
+@route("GET", "/images/<image_id>/file", needs="reader", also=(204, 206, 416, 507), gives=_BYTES)
 def download(request: Request, image_id: str) -> Answer:
     row = request.store.read(lambda: views.get(request, image_id))
     if row.status == "deactivated" and not request.context.is_admin:

@@ -101,6 +101,7 @@ def _operation(api: Service, version: Version, routes: list[Route]) -> dict[str,
         "x-roles": sorted({one.needs for one in routes}),
     }
     takes = first.takes() if callable(first.takes) else first.takes
+    content: dict[str, Any]
     if first.action:
         content = {JSON: {"schema": {"anyOf": turns.each(lambda one: _action(one, version), routes)}}}
     elif (schema := takes or at(first.body, version)) is not None:
