@@ -54,7 +54,7 @@ def expiry(text: str) -> str:
     if span := re.fullmatch(r"([0-9]{1,5}) ?([smhdw])", word):
         return times.written(time.time() + int(span[1]) * _UNITS_S[span[2]])
     try:
-        if not re.match(r"2[0-9]{3}-[0-9]{2}-[0-9]{2}($|[T ])", word):
+        if not re.match(r"2[0-9]{3}-[0-9]{2}-[0-9]{2}(\Z|[T ])", word):
             raise ValueError(word)
         moment = datetime.datetime.fromisoformat(word if len(word) > len("2027-03-31") else f"{word} 23:59:59")
     except ValueError:

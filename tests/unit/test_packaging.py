@@ -19,7 +19,7 @@ REPO = Path(__file__).parents[2]
 MODULE_OF = {  # distribution -> module, where they differ
     "pyzmq": "zmq", "pyyaml": "yaml", "argon2-cffi": "argon2", "oslo.config": "oslo_config",
     "libvirt-python": "libvirt", "ruamel.yaml": "ruamel",
-    "google-re2": "re2", "openstacksdk": "openstack",
+    "google-re2": "re2", "openstacksdk": "openstack", "oslo.utils": "oslo_utils",
 }  # fmt: skip
 
 
@@ -53,8 +53,8 @@ def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
             elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
                 imported.add(node.module.partition(".")[0])
     foreign = imported - set(sys.stdlib_module_names) - {"nova0"}
-    with_others = {"greenlet", "libvirt_qemu"}  # come with gevent and libvirt-python
-    extras = ("libvirt", "large", "plot", "postgresql", "fixture")
+    with_others = {"greenlet", "libvirt_qemu", "botocore", "urllib3"}  # come with gevent, libvirt-python and boto3
+    extras = ("libvirt", "large", "plot", "postgresql", "fixture", "s3")
     assert foreign - declared(*extras) - with_others == set()
     assert declared(*extras) - foreign == set()
 

@@ -28,7 +28,6 @@ QUOTAS = {  # column -> the service, and its name there
 COLUMNS = ("user", "project", "role", "email", "password", "expires", *QUOTAS)
 _ALSO = {"username": "user", "user_name": "user", "login": "user", "e_mail": "email", "servers": "instances",
          "vcpus": "cores", "ram_mb": "ram", "expiry": "expires", "expires_at": "expires"}  # fmt: skip
-NAME = re.compile(r"\w[\w.@+-]{0,63}")  # a user's is a folder's, too
 NAME_RULE = "up to 64 letters, digits and . _ - + @, with a letter or digit first"
 
 
@@ -51,6 +50,11 @@ class ClassList:
 
     students: list[Student] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+
+
+def is_name(text: str) -> bool:
+    """By NAME_RULE, in any script. A user's is a folder's, too."""
+    return len(text) <= 64 and text[:1].isalnum() and all(one.isalnum() or one in "._-+@" for one in text)
 
 
 def read(path: Path) -> ClassList:
@@ -137,7 +141,7 @@ def _student(cells: dict[str, str], others: list[Student]) -> Student:
         quotas={name: _limit(name, given[name]) for name in QUOTAS if given[name]},
     )
     for column, name in (("user", one.user), ("project", one.project)):
-        if not NAME.fullmatch(name):
+        if not is_name(name):
             raise ValueError(f"{column} {name[:80]!r}: a name is {NAME_RULE}")
     if one.role not in ROLES:
         raise ValueError(f"role {one.role[:80]!r}: it is one of {', '.join(ROLES)}")

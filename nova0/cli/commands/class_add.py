@@ -37,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.output import Passing, say, show_json, show_table
 
     listed, name = class_list.read(args.file), args.name or args.file.stem
-    if not class_list.NAME.fullmatch(name):
+    if not class_list.is_name(name):
         raise Failure(f"{name!r} is no name for a class: give --name with {class_list.NAME_RULE}", code=2)
     students, folder = listed.students, args.out or Path(name)
     for one in students:
