@@ -302,7 +302,7 @@ def test_what_a_server_does_not_have_is_an_empty_list(cloud, server):
     check("servers", "list_live_migrations", HIGHEST, migrations)
     assert get(base + "/shares", version="2.97").json() == {"shares": []}
     assert get(base + "/topology", version="2.78").json() == {"nodes": [], "pagesize_kb": None}
-    assert cloud.demo.post(base + "/remote-consoles", {}, version="2.6").status_code == 501
+    assert cloud.demo.post(base + "/remote-consoles", {}, version="2.6").status_code == 400
 
 
 def test_host_status_follows_the_mesh_within_one_answer(cloud, compute, server):

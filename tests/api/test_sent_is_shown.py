@@ -148,6 +148,9 @@ class World:
             "/os-keypairs": {"name": unique(), "public_key": self.key},
             "/os-server-groups": {"name": unique(), "policy": "anti-affinity"},
             "/services": {"type": unique()},
+            "/policies": {"type": "text/plain", "blob": "least"},
+            "/OS-OAUTH1/consumers": {},
+            "/OS-EP-FILTER/endpoint_groups": {"name": unique(), "filters": {}},
             "/endpoints": {"service_id": self.service, "interface": "public", "url": "http://least.example"},
             "/credentials": {"user_id": self.http.user_id, "type": "cert", "blob": "least"},
             "/OS-TRUST/trusts": {"trustor_user_id": self.http.user_id, "trustee_user_id": self.http.user_id,
@@ -171,6 +174,7 @@ MADE = {  # what is made by POST and shown at its own address
     if mount in (NETWORK, COMPUTE, IDENTITY) and route.method == "POST" and "<" not in route.path
     and route.action is None and not route.path.endswith(("tokens", "limits"))  # limits are made several at once
     and route.path not in ("/os-volumes_boot", "/os-server-external-events")
+    and not route.path.startswith("/os-security-group")  # gone in the latest microversion
     and body_schema(mount, route) is not None
 }  # fmt: skip
 

@@ -17,9 +17,6 @@ _OF_NOVA = {  # action -> (first, last microversion it exists in, role it needs)
     "removeFloatingIp": ("2.1", "2.43", "member"),
     "addFixedIp": ("2.1", "2.43", "member"),
     "removeFixedIp": ("2.1", "2.43", "member"),
-    "os-getSerialConsole": ("2.1", "2.5", "member"),
-    "os-getSPICEConsole": ("2.1", "2.5", "member"),
-    "os-getVNCConsole": ("2.1", "2.5", "member"),
 }
 NOT_YET = {name: when for name, when in _OF_NOVA.items() if name not in kinds.server_actions()}
 

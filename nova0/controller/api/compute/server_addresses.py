@@ -7,6 +7,7 @@ from typing import Any
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.server_actions import wait_for
+from nova0.controller.api.compute.views import security_group
 from nova0.controller.api.compute.views.server import addresses_by_network
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -14,7 +15,7 @@ from nova0.controller.compute import instances, security_groups, server_actions
 from nova0.controller.compute.instances import Address
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.db.network_tables import PortRow
 from nova0.controller.errors import NotFound
 from nova0.controller.operations.attach_interface import ATTACH
 from nova0.controller.operations.detach_interface import DETACH
@@ -78,28 +79,10 @@ def detach(request: Request, server_id: str, port_id: str) -> None:
 
 @route("GET", "/servers/<server_id>/os-security-groups", needs="reader")
 def groups(request: Request, server_id: str) -> dict[str, Any]:
-    def closure() -> tuple[list[SecurityGroupRow], list[SecurityGroupRuleRow]]:
-        found = security_groups.of_server(instances.get(server_id, request.context))
-        ids = [group.id for group in found]
-        rules = SecurityGroupRuleRow.select().where(
-            SecurityGroupRuleRow.security_group_id.in_(ids), SecurityGroupRuleRow.direction == "ingress"
-        )
-        return found, list(rules)
+    def closure() -> list[dict[str, Any]]:
+        return security_group.views(security_groups.of_server(instances.get(server_id, request.context)))
 
-    found, rules = request.store.read(closure)
-    names = {group.id: group for group in found}
-    return {
-        "security_groups": [
-            {
-                "id": group.id,
-                "name": group.name,
-                "description": group.description,
-                "tenant_id": group.project_id,
-                "rules": [_rule(rule, names) for rule in rules if rule.security_group_id == group.id],
-            }
-            for group in found
-        ]
-    }
+    return {"security_groups": request.store.read(closure)}
 
 
 def _addresses(request: Request, server_id: str) -> list[Address]:
@@ -130,17 +113,3 @@ def _interface(request: Request, row: InstanceRow, port: PortRow, several: list[
     if request.at_least("2.70"):
         view["tag"] = row.shown_spec.tags_by_position().get(port.position)
     return view
-
-
-def _rule(rule: SecurityGroupRuleRow, names: dict[str, SecurityGroupRow]) -> dict[str, Any]:
-    remote = names.get(rule.remote_group_id or "")
-    everywhere = "::/0" if rule.ethertype == "IPv6" else "0.0.0.0/0"
-    return {
-        "id": rule.id,
-        "parent_group_id": rule.security_group_id,
-        "ip_protocol": rule.protocol,
-        "from_port": rule.port_range_min,
-        "to_port": rule.port_range_max,
-        "ip_range": {} if rule.remote_group_id else {"cidr": rule.remote_ip_prefix or everywhere},
-        "group": {"name": remote.name, "tenant_id": remote.project_id} if remote else {},
-    }

@@ -22,6 +22,7 @@ RESOURCE = Resource(
         "standard-attr-revisions": ("Resource revision numbers", "revision_number grows with each change."),
         "standard-attr-tag": ("Tag support for resources with standard attribute", "Tags."),
         "standard-attr-timestamp": ("Resource timestamps", "created_at and updated_at."),
+        "tag-creation": ("Tag creation extension", "Several tags are added by one POST."),
     },
 )
 

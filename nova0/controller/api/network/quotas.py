@@ -77,7 +77,8 @@ def details(request: Request, project_id: str) -> dict[str, Any]:
 
     def closure() -> dict[str, Any]:
         set_to = limits.of_project(project_id)
-        return {
+        none = {name: {"limit": 0, "used": 0, "reserved": 0} for name in _MISSING}  # libcloud needs them named
+        return none | {
             one.name: {"limit": set_to[one.name], "used": limits.used(project_id, one), "reserved": 0}
             for one in declared()
             if one.name in set_to

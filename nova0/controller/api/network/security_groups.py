@@ -52,7 +52,7 @@ def _rules(group_id: str) -> list[SecurityGroupRuleRow]:
 
 @route("GET", "/security-groups", needs="reader", query=listing.query("stateful", "shared"), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    _make_defaults(request)
+    make_defaults(request)
 
     def views(rows: list[SecurityGroupRow]) -> list[dict[str, Any]]:
         theirs = SecurityGroupRuleRow.security_group_id.in_([row.id for row in rows])
@@ -65,7 +65,7 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "security_groups", listing.visible(request, SecurityGroupRow), attributes, views)
 
 
-def _make_defaults(request: Request) -> None:
+def make_defaults(request: Request) -> None:
     """The default groups of the projects looked at: made when a project first looks, written only then."""
     asked = {request.context.project_id, *request.query.all("project_id"), *request.query.all("tenant_id")}
     wanted = [project_id for project_id in asked if project_id and request.context.can_see(project_id)]

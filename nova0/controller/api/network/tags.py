@@ -47,6 +47,11 @@ def replace(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": _change(request, kind, id, lambda _: request.body["tags"])}
 
 
+@route("POST", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
+def add_several(request: Request, kind: str, id: str) -> dict[str, Any]:
+    return {"tags": _change(request, kind, id, lambda tags: [*tags, *request.body["tags"]])}
+
+
 @route("DELETE", "/<kind>/<id>/tags", needs="member", success=204)
 def clear(request: Request, kind: str, id: str) -> None:
     _change(request, kind, id, lambda _: [])

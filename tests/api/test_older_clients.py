@@ -1,0 +1,57 @@
+"""What libcloud, gophercloud and novaclient ask for, and the stock client does not."""
+
+from tests.api.identity_requests import member
+
+GROUPS, RULES = "/v2.1/os-security-groups", "/v2.1/os-security-group-rules"
+
+
+def group(http, name):
+    return http.post(GROUPS, {"security_group": {"name": name, "description": ""}}).json()["security_group"]["id"]
+
+
+def test_security_groups_through_compute_are_the_network_services(cloud):
+    mine = member(cloud)
+    web, other = group(mine, "web"), group(mine, "other")
+    ssh = {"parent_group_id": web, "ip_protocol": "tcp", "from_port": "22", "to_port": 22}
+    ping = {"parent_group_id": web, "ip_protocol": "ICMP", "from_port": -1, "to_port": -1, "group_id": other}
+    made = [mine.post(RULES, {"security_group_rule": one}).json()["security_group_rule"] for one in (ssh, ping)]
+    assert [(one["from_port"], one["ip_range"], one["group"].get("name")) for one in made] == [
+        (22, {"cidr": "0.0.0.0/0"}, None),
+        (-1, {}, "other"),
+    ]
+    assert mine.put(f"{GROUPS}/{web}", {"security_group": {"name": "www"}}).json()["security_group"]["rules"] == made
+    assert (
+        mine.get(f"/network/v2.0/security-group-rules/{made[0]['id']}").json()["security_group_rule"]["port_range_max"]
+        == 22
+    )
+    assert mine.post(RULES, {"security_group_rule": ssh}).status_code == 400, "it is there"
+    listed = mine.get(f"{GROUPS}?all_tenants=1").json()["security_groups"]
+    assert [one["name"] for one in listed] == ["default", "other", "www"]
+    assert mine.get(f"{GROUPS}?offset=1&limit=1").json()["security_groups"] == listed[1:2]
+    assert mine.get(GROUPS, version="2.36").status_code == 404
+    paths = f"{RULES}/{made[0]['id']}", f"{GROUPS}/{web}", f"{GROUPS}/{listed[0]['id']}"
+    assert [cloud.demo.delete(path).status_code for path in paths] == [404, 404, 404]
+    assert [mine.delete(path).status_code for path in paths] == [202, 202, 400]
+
+
+def test_a_full_quota_of_security_groups_is_403_in_compute(cloud):
+    mine = member(cloud)
+    cloud.admin.put(f"/network/v2.0/quotas/{mine.project_id}", {"quota": {"security_group": 1}})
+    assert mine.post(GROUPS, {"security_group": {"name": "second"}}).status_code == 403
+
+
+def test_details_of_network_quotas_name_what_nobody_can_have(cloud):
+    details = cloud.demo.get(f"/network/v2.0/quotas/{cloud.demo.project_id}/details.json").json()["quota"]
+    assert details["floatingip"] == details["rbac_policy"] == {"limit": 0, "used": 0, "reserved": 0}
+
+
+def test_several_tags_are_added_to_those_that_are_there(cloud):
+    mine = member(cloud)
+    path = f"/network/v2.0/security-groups/{group(mine, 'tagged')}/tags"
+    assert [mine.post(path, {"tags": tags}).json()["tags"] for tags in (["b"], ["a", "b"])] == [["b"], ["a", "b"]]
+
+
+def test_a_console_is_unavailable_as_where_nova_has_none(cloud, compute):
+    server = compute.boot("watched")
+    answer = compute.act(server, "os-getVNCConsole", {"type": "novnc"}, version="2.5")
+    assert (answer.status_code, "no remote consoles" in answer.text) == (400, True)
