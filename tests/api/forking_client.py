@@ -1,7 +1,8 @@
 """The stock `openstack` program, imported once and forked for each command: nine tenths of a command are its imports.
 
-Run by the clients' own Python with the program's path. A line of JSON comes in for each command, [words, environment],
-and one goes out: [status, standard output, standard error].
+Run by the clients' own Python with the program's path; for another program, such as `nova`, also with a command that
+imports all of it. A line of JSON comes in for each command, [words, environment], and one goes out: [status, standard
+output, standard error].
 """
 
 import contextlib
@@ -52,9 +53,10 @@ def forked(program, words, environment):
         return status, out.read(), err.read()
 
 
-def main(program):
+def main(program, *first):
     with contextlib.redirect_stdout(io.StringIO()):
-        run(program, ["command", "list"])  # which imports all of them
+        run(program, first or ["command", "list"])  # which imports all of them
+    sys.modules.pop("novaclient.shell", None)  # it takes its arguments when it is imported
     logging.root.handlers.clear()
     gc.freeze()
     for line in sys.stdin:
@@ -62,4 +64,4 @@ def main(program):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])

@@ -1,0 +1,44 @@
+"""the acceptance tests of gophercloud 0.12.0, as Debian packs them: identity, image, compute"""
+
+import re
+
+import installs
+from results import FAILED, PASSED, SKIPPED, not_run
+
+JOURNEY = True
+PACKAGES = (
+    "golang-github-gophercloud-gophercloud-dev=0.12.0*", "golang-1.19-go", "golang-1.19-src",
+    "golang-golang-x-crypto-dev", "golang-golang-x-sys-dev", "golang-gopkg-yaml.v2-dev",
+)  # fmt: skip
+_ACCEPTANCE = "github.com/gophercloud/gophercloud/acceptance/openstack"
+_RESULT = re.compile(r"^=== RUN +(\w+)\n(.*?)^--- (PASS|FAIL|SKIP): \1 ", re.M | re.S)
+_WORDS = {"PASS": PASSED, "FAIL": FAILED, "SKIP": SKIPPED}
+_FROM_THE_INTERNET = "TestImportCreate"  # it has the cloud fetch an image from there
+
+
+def steps(cloud, choice):
+    root = installs.from_debian("gophercloud", *PACKAGES)
+    go = {
+        "GOROOT": str(root / "usr/lib/go-1.19"), "GOPATH": str(root / "usr/share/gocode"),
+        "GOCACHE": str(root / "cache"), "GO111MODULE": "off", "CGO_ENABLED": "0",
+    }  # fmt: skip
+    variables = cloud.variables() | {
+        "OS_DOMAIN_ID": "default", "OS_IMAGE_ID": cloud.images[0], "OS_FLAVOR_ID": "42", "OS_FLAVOR_ID_RESIZE": "84",
+        "OS_NETWORK_ID": cloud.network, "OS_POOL_NAME": "public", "OS_EXTGW_ID": "none", "OS_LIVE_MIGRATE": "1",
+    }  # fmt: skip
+    found = {}
+    for package in ("identity/v3", "imageservice/v2", "compute/v2"):
+        service = package.partition("/")[0]
+        program = root / f"{service}.test"
+        if not program.exists():
+            words = ("test", "-c", "-vet=off", "-tags", "acceptance", "-o", program, f"{_ACCEPTANCE}/{package}")
+            print(cloud.run(f"{go['GOROOT']}/bin/go", *words, environment=go), end="")
+        tests = [
+            name for name in cloud.run(program, "-test.list", choice.only or ".").split() if name != _FROM_THE_INTERNET
+        ]
+        found |= not_run([f"{service}.{test}" for test in tests])
+        for test in tests:  # a process each, for a panic in one ends all
+            output = cloud.run(program, "-test.v", "-test.timeout=90s", f"-test.run=^{test}$", environment=variables)
+            for _, printed, outcome in _RESULT.findall(output):
+                found[f"{service}.{test}"] = _WORDS[outcome], printed.strip().rpartition("\n")[2].split(": ", 1)[-1]
+    yield "gophercloud", found

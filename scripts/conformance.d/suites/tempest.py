@@ -1,0 +1,48 @@
+"""Tempest 47.0.0, which the environment of the tests has, in steps: T1, T2 and so on"""
+
+import re
+
+from results import DATA, FAILED, PASSED, SKIPPED, listed, not_run
+
+LADDER = sorted(path.stem for path in DATA.glob("T*.txt"))
+STEPS = [*LADDER, "sample"]  # that is what CI runs of them
+_RESULT = re.compile(
+    r"^\{\d+\} (?:(setUpClass|tearDownClass) \((\S+)\)|(\S+)).*? \.\.\. (ok|FAILED|SKIPPED):? ?(.*)$", re.M
+)
+_WORDS = {"ok": PASSED, "FAILED": FAILED, "SKIPPED": SKIPPED}
+
+
+def outcomes(ids, output):
+    """What befalls a class befalls each of its tests."""
+    found = not_run([id.partition("[")[0] for id in ids])
+    for stage, class_name, test, outcome, why in _RESULT.findall(output):
+        for name in [name for name in found if name.startswith(f"{class_name}.")] if stage else [test]:
+            found[name] = _WORDS[outcome], why or stage
+    return found
+
+
+def _tempest(cloud, *words):
+    folder = cloud.folder
+    configuration = folder / "tempest.conf"
+    if not configuration.exists():
+        aliases = ",".join(one["alias"] for one in cloud.admin.get("network", "/extensions")["extensions"])
+        template = (DATA / "tempest.conf").read_text()
+        configuration.write_text(template.format(folder=folder, images=cloud.images, aliases=aliases, **cloud.auth))
+        cloud.run("tempest", "init", folder / "tempest")
+    return cloud.run("tempest", "run", "--config-file", configuration, *words, cwd=folder / "tempest")
+
+
+def run(cloud, ids):
+    chosen = cloud.folder / "chosen.txt"
+    chosen.write_text("\n".join(ids))
+    return outcomes(ids, _tempest(cloud, "--concurrency", "2", "--load-list", chosen))
+
+
+def steps(cloud, choice):
+    if choice.unlisted:
+        every = set(re.findall(r"^tempest\.\S+$", _tempest(cloud, "--list-tests"), re.M))
+        yield "unlisted", run(cloud, choice.among(sorted(every.difference(*map(listed, STEPS)))))
+        return
+    for step in choice.steps or LADDER:
+        if ids := choice.of(step):
+            yield step, run(cloud, ids)

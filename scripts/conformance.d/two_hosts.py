@@ -1,0 +1,178 @@
+"""The cloud that a suite runs against: two fake hosts on loopback, with the accounts and images of a DevStack."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import secrets
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from nova0.cli.cloud import clouds
+from nova0.cli.cloud.cloud import Cloud
+
+BIN = Path(sys.executable).parent
+IMAGES = ("cirros-0.6.3-x86_64-disk", "cirros")  # the first is what tests look for; neither boots
+_COUNTED = {  # what a journey may not leave behind: (service, path) -> the key of the list
+    ("compute", "/servers?all_tenants=1"): "servers",
+    ("compute", "/flavors?is_public=none"): "flavors",
+    ("compute", "/os-aggregates"): "aggregates",
+    ("compute", "/os-server-groups?all_projects=1"): "server_groups",
+    ("image", "/images?visibility=all"): "images",
+    ("placement", "/resource_providers"): "resource_providers",
+    **{("network", f"/{name}"): name for name in ("networks", "subnets", "ports")},
+    **{("identity", f"/{name}"): name for name in ("domains", "projects", "users", "groups", "roles", "credentials")},
+}
+
+
+def free_port() -> str:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return str(probe.getsockname()[1])
+
+
+class Machine:
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir()
+        self.state = folder / "state"
+        ours = ("NOVA0_", "OS_", "XDG_", "PYTHONDONTWRITEBYTECODE")
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(ours)} | {
+            "HOME": str(folder), "NOVA0_STATE_PATH": str(self.state), "NOVA0_MY_IP": "127.0.0.1",
+            "NOVA0_MESH__LISTEN": "127.0.0.1", "NOVA0_MESH__MDNS": "false", "NOVA0_MESH__DOOR_PORT": free_port(),
+            "PATH": f"{BIN}:{os.environ['PATH']}", "no_proxy": "*",
+        }  # fmt: skip
+
+    def nova0(self, *words: str, check: bool = True, **how: Any) -> str:
+        done = subprocess.run(
+            ["nova0", *words], env=self.environment, capture_output=True, text=True, check=False, **how
+        )
+        if check and done.returncode:
+            sys.exit(f"conformance: nova0 {' '.join(words)}: {done.stderr}")
+        return done.stdout
+
+
+class TwoHosts:
+    """`auth`: the administrator's. `images`, `network`: ids. `log` takes all that a suite prints."""
+
+    def __init__(self, folder: Path, log: Path | None) -> None:
+        self.folder, self._log = folder, log
+        self.first, self.second = Machine(folder / "one"), Machine(folder / "two")
+        self._programs: list[subprocess.Popen[str]] = []
+
+    def start(self) -> None:
+        port = free_port()
+        self.first.nova0("up", "--fake", "--daemon", "--host", "one", "--port", port)
+        token = json.loads(self.first.nova0("token", "--json"))["token"]
+        self.second.nova0("join", "-", "--fake", "--daemon", "--host", "two", input=token)
+        entry, demo = (
+            clouds.own(self.first.state, f"http://127.0.0.1:{port}", name) for name in ("nova0-admin", "nova0")
+        )
+        self.auth, self.admin = entry["auth"], Cloud(entry)
+        self.admin.sign_in()
+        self.images = [self._image(name) for name in IMAGES]
+        self.network = self.admin.get("network", "/networks", name="private")["networks"][0]["id"]
+        self.admin.ask("PUT", "network", f"/networks/{self.network}", json={"network": {"shared": True}})
+        self._write_accounts(entry["region_name"], demo["auth"]["password"])
+
+    def stop(self) -> None:
+        """With the programs that an interrupt has left running."""
+        for process in self._programs:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
+        for machine in (self.second, self.first):
+            machine.nova0("down", check=False)
+
+    def run(self, *words: str | Path, environment: dict[str, str] | None = None, cwd: Path | None = None) -> str:
+        """What a suite's program prints, whatever its status."""
+        everything = (
+            self.first.environment | {"OS_CLIENT_CONFIG_FILE": str(self.folder / "clouds.yaml")} | (environment or {})
+        )
+        pipes = {
+            "stdin": subprocess.DEVNULL,
+            "stdout": subprocess.PIPE,
+            "stderr": subprocess.STDOUT,
+            "errors": "replace",
+        }
+        process = subprocess.Popen(words, env=everything, cwd=cwd or self.folder, start_new_session=True, **pipes)
+        self._programs.append(process)
+        lines = []
+        with open(self._log or os.devnull, "a", buffering=1) as log:
+            for line in process.stdout:
+                lines.append(line)
+                log.write(line)
+        process.communicate()
+        return "".join(lines)
+
+    def variables(self) -> dict[str, str]:
+        """The administrator, for clients that read no clouds.yaml."""
+        return {
+            "OS_AUTH_URL": self.auth["auth_url"], "OS_USERNAME": "admin", "OS_PASSWORD": self.auth["password"],
+            "OS_PROJECT_NAME": "admin", "OS_USER_DOMAIN_ID": "default", "OS_PROJECT_DOMAIN_ID": "default",
+        }  # fmt: skip
+
+    def contents(self) -> set[str]:
+        """What there is in the cloud, each as its kind and name."""
+        return {
+            f"{key} {one.get('name') or one['id']}"
+            for (service, path), key in _COUNTED.items()
+            for one in self.admin.get(service, path)[key]
+        }
+
+    def add_network(self, name: str, cidr: str) -> None:
+        """The administrator's."""
+        made = self.admin.post("network", "/networks", {"network": {"name": name}})["network"]["id"]
+        self.admin.post("network", "/subnets", {"subnet": {"network_id": made, "cidr": cidr, "ip_version": 4}})
+
+    def _image(self, name: str) -> str:
+        image = {"name": name, "disk_format": "raw", "container_format": "bare", "visibility": "public"}
+        made = self.admin.post("image", "/images", image)["id"]
+        self.admin.put_bytes(f"/images/{made}/file", bytes(4096))
+        return made
+
+    def _write_accounts(self, region: str, demo_password: str) -> None:
+        """clouds.yaml with the names that the clients' tests look for, and the second user that they need."""
+        password = secrets.token_hex(16)
+        project = self.admin.post("identity", "/projects", {"project": {"name": "alt_demo"}})["project"]["id"]
+        user = self.admin.post("identity", "/users", {"user": {"name": "alt_demo", "password": password}})["user"]["id"]
+        member = self.admin.get("identity", "/roles", name="member")["roles"][0]["id"]
+        self.admin.ask("PUT", "identity", f"/projects/{project}/users/{user}/roles/{member}")
+
+        def account(name: str, password: str, **scope: str) -> dict[str, Any]:
+            auth = {
+                "auth_url": self.auth["auth_url"],
+                "username": name,
+                "password": password,
+                "user_domain_id": "default",
+            }
+            return {
+                "auth": auth | (scope or {"project_name": name, "project_domain_id": "default"}),
+                "region_name": region,
+            }
+
+        accounts = {
+            "devstack": account("demo", demo_password),
+            "devstack-alt": account("alt_demo", password),
+            "devstack-admin": account("admin", self.auth["password"]),
+            "functional_admin": account("admin", self.auth["password"]),
+            "devstack-system-admin": account("admin", self.auth["password"], system_scope="all"),
+        }
+        functional = {"image_name": IMAGES[0], "flavor_name": "m1.tiny"}
+        (self.folder / "clouds.yaml").write_text(json.dumps({"clouds": accounts, "functional": functional}))
+
+
+@contextlib.contextmanager
+def started(log: Path | None = None) -> Iterator[TwoHosts]:
+    with tempfile.TemporaryDirectory(prefix="nova0-conformance-") as folder:
+        cloud = TwoHosts(Path(folder), log)
+        try:
+            cloud.start()
+            yield cloud
+        finally:
+            cloud.stop()

@@ -1,0 +1,96 @@
+# What people have Ansible do with a cloud. A task that is run again must change nothing.
+- hosts: localhost
+  gather_facts: false
+  ignore_errors: true  # so that every task has its result
+  collections: [openstack.cloud]
+  tasks:
+    - name: make a project
+      project: {name: play, domain: default, description: of a playbook}
+    - name: make a user
+      identity_user: {name: player, password: not-a-secret-1, domain: default, default_project: play}
+    - name: give the user a role
+      role_assignment: &role {user: player, role: member, project: play}
+    - name: give the role again
+      role_assignment: *role
+      <<: &unchanged {register: result, failed_when: result is failed or result is changed}
+    - name: make a flavor
+      compute_flavor: &flavor {name: play, ram: 64, vcpus: 1, disk: 1, is_public: false, extra_specs: {"hw:cpu_cores": 1}}
+    - name: make the flavor again
+      compute_flavor: *flavor
+      <<: *unchanged
+    - name: give the project the flavor
+      compute_flavor_access: {name: play, project: play}
+    - name: make an aggregate
+      host_aggregate: {name: play, hosts: [two], metadata: {disk: fast}}
+    - name: upload an image
+      image: &image {name: play, filename: "{{ playbook_dir }}/ansible.yml", disk_format: raw, tags: [play], properties: {os_distro: cirros}}
+    - name: upload the image again
+      image: *image
+      <<: *unchanged
+    - name: make a key pair
+      keypair: {name: play}
+    - name: make a network
+      network: {name: play}
+    - name: make a subnet
+      subnet: &subnet {name: play, network_name: play, cidr: 10.77.0.0/24, dns_nameservers: [192.0.2.53]}
+    - name: make the subnet again
+      subnet: *subnet
+      <<: *unchanged
+    - name: make a security group
+      security_group: {name: play}
+    - name: make a rule
+      security_group_rule: &rule {security_group: play, protocol: tcp, port_range_min: 22, port_range_max: 22, remote_ip_prefix: 0.0.0.0/0}
+    - name: make the rule again
+      security_group_rule: *rule
+      <<: *unchanged
+    - name: make a port
+      port: {name: play, network: play, security_groups: [play]}
+    - name: make a server group
+      server_group: {name: play, policy: anti-affinity}
+    - name: boot a server
+      server: &server
+        {name: play, image: play, flavor: m1.nano, key_name: play, network: play, security_groups: [play], auto_ip: false,
+         metadata: {role: web}, userdata: "#cloud-config\n", timeout: 60}
+    - name: boot the server again
+      server: *server
+      <<: *unchanged
+    - name: add to its metadata
+      server_metadata: {name: play, metadata: {tier: front}}
+    - name: stop it
+      server_action: {name: play, action: stop, timeout: 60}
+    - name: start it
+      server_action: {name: play, action: start, timeout: 60}
+    - name: rebuild it
+      server_action: {name: play, action: rebuild, image: cirros, timeout: 60}
+    - name: find it as it should be
+      server_info: {name: play, detailed: true}
+      register: result
+      failed_when: >-
+        result.servers[0].status != "ACTIVE" or result.servers[0].metadata != {"role": "web", "tier": "front"}
+        or not result.servers[0].addresses.play[0].addr.startswith("10.77.0.")
+    - name: find both hosts
+      compute_service_info: {binary: nova-compute}
+      register: result
+      failed_when: result.compute_services | map(attribute="host") | sort != ["one", "two"]
+    - name: delete the server
+      server: {name: play, state: absent, timeout: 60}
+    - name: delete the server group
+      server_group: &absent {name: play, state: absent}
+    - name: delete the port
+      port: *absent
+    - name: delete the security group
+      security_group: *absent
+    - name: delete the network
+      network: *absent
+    - name: delete the key pair
+      keypair: *absent
+    - name: delete the image
+      image: *absent
+    - name: delete the aggregate
+      host_aggregate: *absent
+    - name: delete the flavor
+      compute_flavor: *absent
+    - name: delete the user
+      identity_user: {name: player, state: absent}
+    - name: delete the project
+      project: *absent
