@@ -243,7 +243,7 @@ def test_a_full_disk_is_told_and_the_image_stays_queued(cloud, monkeypatch):
         ("qcow2", qcow2(snapshots=1_000_000), "snapshots"),
         ("qcow2", qcow2()[:200], "cut short"),
         ("raw", bytes(0x8001) + b"CD001" + bytes(2000), "iso"),
-        ("raw", b"", "no bytes"),
+        ("qcow2", b"", "no bytes"),
     ],
 )
 def test_bytes_that_are_not_what_was_declared_are_refused(cloud, declared, data, word):
@@ -253,6 +253,12 @@ def test_bytes_that_are_not_what_was_declared_are_refused(cloud, declared, data,
     assert word in answer.json()["error"]["message"]
     assert show(cloud.demo, image)["status"] == "queued"
     assert left_on_disk(cloud, image) == []
+
+
+def test_a_raw_image_may_be_empty(cloud):
+    image = make(cloud.demo, "empty", disk_format="raw")
+    assert upload(cloud.demo, image, b"").status_code == 204
+    assert [show(cloud.demo, image)[key] for key in ("status", "size")] == ["active", 0]
 
 
 def test_a_sound_qcow2_tells_its_virtual_size(cloud):

@@ -169,7 +169,8 @@ def receive(
     part, keep = _part(state_dir, image_id), keep or partial(renamed, path(state_dir, image_id))
     with held(_lock(state_dir, image_id)), held(part) as descriptor, saving as declared:
         received = fill(state_dir, descriptor, pieces)
-        if declared is not None:
+        is_empty = declared == "raw" and not received.size  # from a client without a file and a terminal
+        if declared is not None and not is_empty:
             received = replace(received, virtual_size=inspection.inspect(descriptor, declared))
         with keep(part, received) as kept:
             done(kept)
