@@ -375,3 +375,13 @@ def test_what_is_no_amount_is_refused(api):
             answer = api.lab.cloud.admin("PUT", path, data=text, headers={"Content-Type": "application/json"})
             assert answer.status_code == 400, text
     assert api.get(api.of("lab1"))["generation"] == seen
+
+
+def test_an_aggregate_is_shown_as_it_was_written_and_found_in_any_form(api):
+    group = uuid.uuid4()
+    api.write("lab1", "aggregates", aggregates=[group.hex])
+    assert api.show("lab1", "aggregates") == [group.hex]
+    for form in (group, group.hex):
+        assert [one["name"] for one in api.get(f"/resource_providers?member_of={form}")["resource_providers"]] == [
+            "lab1"
+        ]

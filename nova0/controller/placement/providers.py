@@ -155,10 +155,11 @@ def set_traits(provider: Provider, wanted: Collection[str]) -> Provider:
     return provider if written == provider.written.get("traits", []) else _write(provider, traits=written)
 
 
-def set_aggregates(provider: Provider, wanted: list[str], *, counts: bool) -> Provider:
-    """A host joins and leaves the host aggregates among them, by their rules. `counts`: as a generation."""
+def set_aggregates(provider: Provider, wanted: dict[str, str], *, counts: bool) -> Provider:
+    """`wanted`: each uuid, and how it was written. A host joins and leaves the host aggregates among them, by their
+    rules. `counts`: as a generation."""
     ours = {row.uuid: row for row in AggregateRow.select()} if provider.is_host else {}
-    leaves, joins = provider.own_aggregates.difference(wanted), (ours.keys() & wanted) - provider.own_aggregates
+    leaves, joins = provider.own_aggregates.difference(wanted), (ours.keys() & wanted.keys()) - provider.own_aggregates
     if len(leaves) + len(joins) > MOST_AGGREGATES_CHANGED:
         raise Conflict(f"aggregates: a host joins or leaves at most {MOST_AGGREGATES_CHANGED} host aggregates at once.")
     for uuid in sorted(leaves):
@@ -166,7 +167,8 @@ def set_aggregates(provider: Provider, wanted: list[str], *, counts: bool) -> Pr
     for uuid in sorted(joins):
         aggregates.add_host(ours[uuid], provider.name)
     others = [uuid for uuid in wanted if uuid not in ours]
-    return _write(provider, counts=counts or bool(leaves or joins), aggregates=others)
+    spelled = {uuid: wanted[uuid] for uuid in others if wanted[uuid] != uuid}
+    return _write(provider, counts=counts or bool(leaves or joins), aggregates=others, aggregates_spelled=spelled)
 
 
 def set_used(provider: Provider, *, counts: bool) -> None:

@@ -77,7 +77,7 @@ def aggregates(request: Request, provider_id: str) -> dict[str, Any]:
 def set_aggregates(request: Request, provider_id: str) -> dict[str, Any]:
     counts = request.at_least("1.19")
     given, seen = (request.body["aggregates"], request.body[SEEN]) if counts else (request.body, None)
-    wanted = list(dict.fromkeys(map(plain, given)))
+    wanted = {plain(text): text for text in given}
     after = request.store.write(
         lambda: providers.set_aggregates(providers.get(provider_id, seen), wanted, counts=counts)
     )
@@ -120,5 +120,7 @@ def _view(request: Request, provider: Provider) -> dict[str, Any]:
 
 
 def _aggregates(request: Request, provider: Provider) -> dict[str, Any]:
-    shown = {"aggregates": [*sorted(provider.own_aggregates), *provider.written.get("aggregates", ())]}
+    spelled = provider.written.get("aggregates_spelled", {})
+    others = [spelled.get(uuid, uuid) for uuid in provider.written.get("aggregates", ())]
+    shown = {"aggregates": [*sorted(provider.own_aggregates), *others]}
     return with_generation(provider, **shown) if request.at_least("1.19") else shown
