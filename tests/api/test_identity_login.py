@@ -93,7 +93,7 @@ def test_keystoneauths_plug_ins_log_in(cloud, clients):
 
 
 def test_other_ways_to_log_in_are_refused_by_name(cloud):
-    for method in ("kerberos", "mapped", "oauth1"):
+    for method in ("kerberos", "mapped", "saml2"):
         answer = ask_token(cloud, {method: {}})
         assert (answer.status_code, method in answer.text) == (501, True)
 

@@ -1,6 +1,6 @@
 """What libcloud, gophercloud and novaclient ask for, and the stock client does not."""
 
-from tests.api.identity_requests import member
+from tests.api.identity_requests import V3, ask_token, by_password, make, member
 
 GROUPS, RULES = "/v2.1/os-security-groups", "/v2.1/os-security-group-rules"
 
@@ -55,3 +55,24 @@ def test_a_console_is_unavailable_as_where_nova_has_none(cloud, compute):
     server = compute.boot("watched")
     answer = compute.act(server, "os-getVNCConsole", {"type": "novnc"}, version="2.5")
     assert (answer.status_code, "no remote consoles" in answer.text) == (400, True)
+
+
+def test_lists_of_identity_compare_types_in_part(cloud):
+    found = cloud.admin.get(f"{V3}/services?type__startswith=comp").json()["services"]
+    assert [one["type"] for one in found] == ["compute"]
+    make(cloud.admin, "credential", user_id=cloud.admin.user_id, type="certificate", blob="x")
+    found = [cloud.admin.get(f"{V3}/credentials?type__contains={part}").json()["credentials"] for part in ("tif", "zz")]
+    assert [len(one) for one in found] == [1, 0]
+
+
+def test_a_domains_role_is_given_on_another_domain_but_not_on_its_projects(cloud):
+    admin = cloud.admin
+    role = make(admin, "role", domain_id="default")
+    grant = f"domains/{make(admin, 'domain')}/users/{make(admin, 'user')}/roles/{role}"
+    assert admin.put(f"{V3}/{grant}").status_code == 204
+    assert admin.put(f"{V3}/OS-INHERIT/{grant}/inherited_to_projects").status_code == 403
+
+
+def test_a_rule_with_a_method_that_is_not_here_is_never_met(cloud):
+    user = make(cloud.admin, "user", options={"multi_factor_auth_rules": [["password", "totp"], ["password", "iris"]]})
+    assert ask_token(cloud, by_password(user)).status_code == 401

@@ -19,6 +19,7 @@ def test_a_project_with_servers_images_or_networks_is_not_deleted_and_says_what_
     member("PUT", f"/image/v2/images/{image}/file", data=b"x", headers={"Content-Type": "application/octet-stream"})
     empty = "/image/v2/images/" + member.post("/image/v2/images", {"name": "goes along"}).json()["id"]
     network = member.post("/network/v2.0/networks", {"network": {"name": "left"}}).json()["network"]["id"]
+    member.post("/network/v2.0/subnets", {"subnet": {"network_id": network, "cidr": "10.9.0.0/24", "ip_version": 4}})
     group = member.post("/network/v2.0/security-groups", {"security_group": {"name": "left"}}).json()
     refused = cloud.admin.delete(project)
     assert refused.status_code == 409
@@ -74,3 +75,23 @@ def test_a_users_keys_credentials_and_tokens_go_and_the_projects_servers_stay(cl
     assert cloud.nobody.post(f"{V3}/auth/tokens", login("leaver", "demo", PASSWORD)).status_code == 401
     assert cloud.store.read(lambda: KeypairRow.select().where(KeypairRow.user_id == member.user_id).count()) == 0
     assert cloud.demo.get(f"/v2.1/servers/{server}").json()["server"]["status"] == "ACTIVE"
+
+
+def test_limits_outlive_their_service_and_region(cloud):
+    v3 = "/identity/v3"
+    service = cloud.admin.post(f"{v3}/services", {"service": {"type": "dns"}}).json()["service"]["id"]
+    region = cloud.admin.post(f"{v3}/regions", {"region": {}}).json()["region"]["id"]
+    wanted = {"service_id": service, "region_id": region, "resource_name": "zones", "default_limit": 1}
+    [limit] = cloud.admin.post(f"{v3}/registered_limits", {"registered_limits": [wanted]}).json()["registered_limits"]
+    for path in (f"services/{service}", f"regions/{region}", f"registered_limits/{limit['id']}"):
+        assert cloud.admin.delete(f"{v3}/{path}").status_code == 204
+
+
+def test_a_network_that_is_only_a_name_goes_with_its_project(cloud):
+    mine, networks = cloud.new_user("namer", "namer", "member"), "/network/v2.0/networks"
+    empty, used = (mine.post(networks, {"network": {}}).json()["network"]["id"] for _ in range(2))
+    mine.post("/network/v2.0/subnets", {"subnet": {"network_id": used, "cidr": "10.9.0.0/24", "ip_version": 4}})
+    assert "1 networks" in cloud.admin.delete(f"/identity/v3/projects/{mine.project_id}").text
+    assert mine.get(f"{networks}/{empty}").ok and mine.delete(f"{networks}/{used}").ok
+    assert cloud.admin.delete(f"/identity/v3/projects/{mine.project_id}").status_code == 204
+    assert cloud.admin.get(f"{networks}/{empty}").status_code == 404

@@ -31,7 +31,14 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.db.network_tables import PortRow, RbacPolicyRow, SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.db.network_tables import (
+    NetworkRow,
+    PortRow,
+    RbacPolicyRow,
+    SecurityGroupRow,
+    SecurityGroupRuleRow,
+    SubnetRow,
+)
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.image import catalogue
 
@@ -70,6 +77,7 @@ def _delete(id: str, *columns: Any) -> None:
 def project(project_id: str, tables: dict[str, Any]) -> None:
     """`tables`: what else a project may own, by its name in the plural. Raises StillUsed."""
     catalogue.delete_empty(project_id)  # undone with the transaction, where the project stays
+    _delete_empty_networks(project_id)
     left = ", ".join(f"{number} {what}" for what, number in holds(project_id, tables).items() if number)
     if left:
         raise StillUsed(f"Project {project_id} still has {left}: delete them first (`openstack project cleanup`).")
@@ -92,6 +100,13 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
     grants(project_id)
     UserRow.update(default_project_id=None).where(UserRow.default_project_id == project_id).execute()
     ProjectRow.delete().where(ProjectRow.id == project_id).execute()
+
+
+def _delete_empty_networks(project_id: str) -> None:
+    """Those without subnets and ports: they are a name and no more."""
+    for row in NetworkRow.where("project_id = ?", project_id):
+        if not any(table.where("network_id = ? LIMIT 1", row.id) for table in (SubnetRow, PortRow)):
+            _delete(row.id, RbacPolicyRow.object_id, NetworkRow.id)
 
 
 def holds(project_id: str, tables: dict[str, Any]) -> dict[str, int]:

@@ -16,7 +16,7 @@ from nova0.controller.api.identity.rows import missing, saved, taken
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.api.versions.identity import document
-from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, LimitRow, RegionRow
+from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
 from nova0.controller.identity import assignments
 from nova0.controller.identity import catalog as service_catalog
 
@@ -126,12 +126,10 @@ def update_service(request: Request, id: str) -> dict[str, Any]:
 
 @route("DELETE", "/services/<id>", needs="admin", success=204)
 def delete_service(request: Request, id: str) -> None:
-    """With its endpoints."""
+    """With its endpoints. Its limits stay until they are deleted, as in Keystone."""
 
     def closure() -> None:
         _added(request, "service", id).delete_instance()
-        if LimitRow.where("service_id = ? LIMIT 1", id):
-            raise errors.Forbidden(f"The service {id} has registered limits: delete them first.")
         EndpointRow.delete().where(EndpointRow.service_id == id).execute()
 
     request.store.write(closure)
@@ -211,13 +209,12 @@ def update_region(request: Request, id: str) -> dict[str, Any]:
 
 @route("DELETE", "/regions/<id>", needs="admin", success=204)
 def delete_region(request: Request, id: str) -> None:
-    """With the regions in it."""
+    """With the regions in it. Their limits stay, as a service's do."""
 
     def closure() -> None:
         ids = _within(_added(request, "region", id).id)
-        for table, what in ((EndpointRow, "endpoints"), (LimitRow, "limits")):
-            if table.select().where(table.region_id.in_(ids)).exists():
-                raise errors.Forbidden(f"The region {id}, or one in it, has {what}: delete them first.")
+        if EndpointRow.select().where(EndpointRow.region_id.in_(ids)).exists():
+            raise errors.Forbidden(f"The region {id}, or one in it, has endpoints: delete them first.")
         RegionRow.delete().where(RegionRow.id.in_(ids)).execute()
 
     request.store.write(closure)

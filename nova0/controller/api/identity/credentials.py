@@ -15,7 +15,7 @@ from nova0.controller import errors, turns
 from nova0.controller.api import authentication
 from nova0.controller.api import validation as v
 from nova0.controller.api.identity import access, attributes, auth, projects, users
-from nova0.controller.api.identity.listing import REFERENCE, collection, filters
+from nova0.controller.api.identity.listing import REFERENCE, collection, filters, matching
 from nova0.controller.api.identity.rows import missing, room_for_one, saved
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
@@ -118,12 +118,11 @@ def create(request: Request) -> dict[str, Any]:
 
 @route("GET", "/credentials", needs="any", query=filters("user_id", "type"))
 def index(request: Request) -> dict[str, Any]:
-    asked = {key: request.query.get(key) for key in request.query}
+    asked = {key: request.query.get(key) for key in ("user_id", "type") if key in request.query}
     if not _is_admin(request):
         _may(request, "list_credentials", asked.setdefault("user_id", request.context.user_id))
-    return collection(
-        request, "credentials", list(turns.each(lambda row: _view(request, row), _listed(request, **asked)))
-    )
+    views = list(turns.each(lambda row: _view(request, row), _listed(request, **asked)))
+    return collection(request, "credentials", matching(request, views))
 
 
 @route("GET", "/credentials/<id>", needs="any")

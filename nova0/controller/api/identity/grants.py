@@ -63,7 +63,8 @@ def _asked(request: Request, action: str, needs: str, ids: dict[str, str]) -> di
         missing("role", role_id)
     if target is None and target_type in TABLES:
         missing(target_type, target_id)
-    if role and role.domain_id not in ("", domain_id):
+    on_projects = target_type != "domain" or inherited  # on another domain itself Keystone gives it
+    if role and role.domain_id not in ("", domain_id) and on_projects:
         raise errors.Forbidden(f"The role {role.name} is of the domain {role.domain_id}, and is given only there.")
     where = {"target_type": target_type, "target_id": target_id, "inherited": inherited}
     return where | {"actor_type": actor_type, "actor_id": actor_id} | ({"role_id": role_id} if role_id else {})

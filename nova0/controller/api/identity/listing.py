@@ -28,8 +28,8 @@ _COMPARE: dict[str, Callable[[str, str], bool]] = {
 
 
 def filters(*names: str) -> dict[str, Any]:
-    """A route's `query`: these names, and `name__contains` and the like."""
-    ops = {f"name__{op}": TEXT for op in _COMPARE if op} if "name" in names else {}
+    """A route's `query`: these names, and for `name` and `type` also `name__contains` and the like."""
+    ops = {f"{name}__{op}": TEXT for name in ("name", "type") for op in _COMPARE if op and name in names}
     return {name: TEXT for name in names} | ops
 
 

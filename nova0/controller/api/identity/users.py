@@ -26,7 +26,7 @@ from nova0.controller.identity import login, passwords, removal
 from nova0.controller.identity.tokens import void_all
 
 _SWITCH = {"type": ["boolean", "null"]}
-_METHODS = {"type": "array", "maxItems": 16, "items": {"enum": list(login.METHODS)}}
+_METHODS = {"type": "array", "maxItems": 16, "items": v.NAME | {"maxLength": 64}}
 _OPTIONS = v.obj(
     {
         "ignore_change_password_upon_first_use": _SWITCH,
@@ -158,6 +158,10 @@ def _saved(request: Request, row: UserRow, wanted: dict[str, Any], hashed: str |
     access.may_set_expiry(request, "user", row, wanted)
     if wanted.get("password_expires_at") not in (None, expiry(row.password_expires_at)):
         raise errors.BadRequest("user.password_expires_at: it follows from the option password_expires_days.")
+    rules = [rule for rule in wanted.get("options", {}).get("multi_factor_auth_rules") or [] if rule]
+    if rules and not any(set(rule) <= set(login.METHODS) for rule in rules):
+        known = ", ".join(login.METHODS)
+        raise errors.BadRequest(f"user.options.multi_factor_auth_rules: none can be met; the methods are {known}.")
     for key in ("description", "email", "default_project_id", "name", "enabled"):
         if key in wanted:
             setattr(row, key, wanted[key])
