@@ -168,9 +168,12 @@ class TwoHosts:
 
 
 @contextlib.contextmanager
-def started(log: Path | None = None) -> Iterator[TwoHosts]:
+def started(options: dict[str, str], log: Path | None) -> Iterator[TwoHosts]:
+    """`options`: of both machines, as variables of the environment."""
     with tempfile.TemporaryDirectory(prefix="nova0-conformance-") as folder:
         cloud = TwoHosts(Path(folder), log)
+        for machine in (cloud.first, cloud.second):
+            machine.environment |= options
         try:
             cloud.start()
             yield cloud

@@ -13,7 +13,17 @@ PACKAGES = (
 _ACCEPTANCE = "github.com/gophercloud/gophercloud/acceptance/openstack"
 _RESULT = re.compile(r"^=== RUN +(\w+)\n(.*?)^--- (PASS|FAIL|SKIP): \1 ", re.M | re.S)
 _WORDS = {"PASS": PASSED, "FAIL": FAILED, "SKIP": SKIPPED}
-_FROM_THE_INTERNET = "TestImportCreate"  # it has the cloud fetch an image from there
+_FROM_THE_INTERNET = ("TestImageStage", "TestCreateImport")
+
+
+def _why(printed):
+    """The line of its failure, else the last."""
+    lines = re.sub(r"\x1b\[[0-9;]*m", "", printed).splitlines() or [""]
+    return next((line for line in lines if "Failure in" in line), lines[-1]).split(": ", 1)[-1]
+
+
+def options(choice):
+    return {"NOVA0_FAKE__SHUTDOWN_S": "3"}  # a test must see its server reboot, and looks each second
 
 
 def steps(cloud, choice):
@@ -24,7 +34,7 @@ def steps(cloud, choice):
     }  # fmt: skip
     variables = cloud.variables() | {
         "OS_DOMAIN_ID": "default", "OS_IMAGE_ID": cloud.images[0], "OS_FLAVOR_ID": "42", "OS_FLAVOR_ID_RESIZE": "84",
-        "OS_NETWORK_ID": cloud.network, "OS_POOL_NAME": "public", "OS_EXTGW_ID": "none", "OS_LIVE_MIGRATE": "1",
+        "OS_NETWORK_ID": cloud.network, "OS_POOL_NAME": "public", "OS_EXTGW_ID": "none", "OS_BRANCH": "master",
     }  # fmt: skip
     found = {}
     for package in ("identity/v3", "imageservice/v2", "compute/v2"):
@@ -33,12 +43,13 @@ def steps(cloud, choice):
         if not program.exists():
             words = ("test", "-c", "-vet=off", "-tags", "acceptance", "-o", program, f"{_ACCEPTANCE}/{package}")
             print(cloud.run(f"{go['GOROOT']}/bin/go", *words, environment=go), end="")
-        tests = [
-            name for name in cloud.run(program, "-test.list", choice.only or ".").split() if name != _FROM_THE_INTERNET
-        ]
+        tests = cloud.run(program, "-test.list", choice.only or ".").split()
         found |= not_run([f"{service}.{test}" for test in tests])
         for test in tests:  # a process each, for a panic in one ends all
+            if test in _FROM_THE_INTERNET:
+                found[f"{service}.{test}"] = SKIPPED, "it fetches an image from the internet"
+                continue
             output = cloud.run(program, "-test.v", "-test.timeout=90s", f"-test.run=^{test}$", environment=variables)
             for _, printed, outcome in _RESULT.findall(output):
-                found[f"{service}.{test}"] = _WORDS[outcome], printed.strip().rpartition("\n")[2].split(": ", 1)[-1]
+                found[f"{service}.{test}"] = _WORDS[outcome], _why(printed)
     yield "gophercloud", found

@@ -44,7 +44,7 @@
       security_group_rule: *rule
       <<: *unchanged
     - name: make a port
-      port: {name: play, network: play, security_groups: [play]}
+      openstack.cloud.port: {name: play, network: play, security_groups: [play]}
     - name: make a server group
       server_group: {name: play, policy: anti-affinity}
     - name: boot a server
@@ -77,7 +77,7 @@
     - name: delete the server group
       server_group: &absent {name: play, state: absent}
     - name: delete the port
-      port: *absent
+      openstack.cloud.port: *absent
     - name: delete the security group
       security_group: *absent
     - name: delete the network
