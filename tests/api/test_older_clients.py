@@ -76,3 +76,14 @@ def test_a_domains_role_is_given_on_another_domain_but_not_on_its_projects(cloud
 def test_a_rule_with_a_method_that_is_not_here_is_never_met(cloud):
     user = make(cloud.admin, "user", options={"multi_factor_auth_rules": [["password", "totp"], ["password", "iris"]]})
     assert ask_token(cloud, by_password(user)).status_code == 401
+
+
+def test_without_audits_no_host_is_late_with_one(cloud, compute):
+    log = cloud.admin.get("/v2.1/os-instance_usage_audit_log").json()["instance_usage_audit_logs"]
+    assert (log["hosts_not_run"], log["overall_status"]) == ([], "ALL hosts done. 0 errors.")
+
+
+def test_a_text_that_is_too_long_is_refused_in_novas_words(cloud):
+    text = "x" * 256
+    answer = cloud.demo.post(GROUPS, {"security_group": {"name": "long", "description": text}})
+    assert answer.json()["badRequest"]["message"].endswith(f"description. Value: {text}. '{text}' is too long")

@@ -191,6 +191,8 @@ def message(error: Any, *, query: bool = False, brief: bool = False) -> str:
         what = f"{keywords.shown(error.instance)} is not a {error.validator_value!r}"
         if error.validator_value in _MEANT:
             what += f": {_MEANT[error.validator_value]}"
+    elif brief and error.validator == "maxLength" and error.validator_value == TEXT["maxLength"]:
+        what = f"{error.instance[:400]!r} is too long"  # Nova's words to the letter, which novaclient's tests compare
     value = error.instance if isinstance(error.instance, str) else keywords.shown(error.instance)
     return f"Invalid input for {where}. Value: {_shortened(value)}. {_shortened(what)}"
 

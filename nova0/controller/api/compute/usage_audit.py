@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 from typing import Any
 
+from nova0.config import CONF
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -33,6 +34,8 @@ def _log(request: Request, period: tuple[float, float]) -> dict[str, Any]:
     begin, end = (f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%d %H:%M:%S}" for at in period)
     hosts = request.store.read(lambda: [row.host for row in HostRow.select(HostRow.host).order_by(HostRow.host)])
     audit = next((one for one in request.store.read(usage.audits) if one["end"] == period[1]), {})
+    if not audit and not CONF.instance_usage_audit:
+        hosts = []  # none is to run
     counts, not_run, done = audit.get("hosts", {}), [] if audit else hosts, len(hosts) if audit.get("done") else 0
     entry = {"state": "DONE" if done else "RUNNING", "errors": 0, "message": "Audited by the controller."}
     return {
@@ -45,6 +48,6 @@ def _log(request: Request, period: tuple[float, float]) -> dict[str, Any]:
         "hosts_not_run": not_run,
         "total_instances": sum(counts.values()),
         "total_errors": 0,
-        "overall_status": f"{'ALL' if done else f'0 of {len(hosts)}'} hosts done. 0 errors.",
+        "overall_status": f"{'ALL' if done == len(hosts) else f'0 of {len(hosts)}'} hosts done. 0 errors.",
         "log": {host: entry | {"instances": counts.get(host, 0)} for host in hosts if audit},
     }
