@@ -29,6 +29,7 @@ def test_security_groups_through_compute_are_the_network_services(cloud):
     assert [one["name"] for one in listed] == ["default", "other", "www"]
     assert mine.get(f"{GROUPS}?offset=1&limit=1").json()["security_groups"] == listed[1:2]
     assert mine.get(GROUPS, version="2.36").status_code == 404
+    assert mine.delete(f"{GROUPS}/").status_code == 404, "an empty id"
     paths = f"{RULES}/{made[0]['id']}", f"{GROUPS}/{web}", f"{GROUPS}/{listed[0]['id']}"
     assert [cloud.demo.delete(path).status_code for path in paths] == [404, 404, 404]
     assert [mine.delete(path).status_code for path in paths] == [202, 202, 400]

@@ -103,7 +103,7 @@ class Service:
         path = "/" + environ["PATH_INFO"].strip("/")
         environ["nova0.path"] = (self.mount + path).rstrip("/")
         in_place_of_id = path.endswith("/os-simple-tenant-usage") or (self.name == "image" and path != "/")
-        in_place_of_id |= path.endswith("/images") and environ["REQUEST_METHOD"] == "DELETE"
+        in_place_of_id |= path.endswith(("/images", "/os-security-groups")) and environ["REQUEST_METHOD"] == "DELETE"
         if in_place_of_id and environ["PATH_INFO"].endswith("/"):
             return  # an empty id, which is no project's and no image's
         first, _, rest = path[1:].partition("/")

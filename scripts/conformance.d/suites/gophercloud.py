@@ -23,7 +23,8 @@ def _why(printed):
 
 
 def options(choice):
-    return {"NOVA0_FAKE__SHUTDOWN_S": "3"}  # a test must see its server reboot, and looks each second
+    """Its tests look each second, and must see a server reboot; one takes a boot to end in a later second."""
+    return {"NOVA0_FAKE__SHUTDOWN_S": "2", "NOVA0_FAKE__DELAYS": "start:1"}
 
 
 def steps(cloud, choice):

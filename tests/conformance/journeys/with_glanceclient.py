@@ -8,9 +8,11 @@ import time
 import unittest
 from pathlib import Path
 
+_, TERMINAL = os.openpty()  # it would take any other standard input for an image
+
 
 def glance(command):
-    done = subprocess.run(["glance", *command.split()], capture_output=True, text=True, check=False)
+    done = subprocess.run(["glance", *command.split()], stdin=TERMINAL, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"glance {command}: {done.stderr.strip()}"
     return done.stdout
 
