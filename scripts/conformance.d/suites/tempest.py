@@ -1,6 +1,7 @@
 """Tempest 47.0.0, which the environment of the tests has, in steps: T1, T2 and so on"""
 
 import re
+import sys
 
 from results import DATA, FAILED, PASSED, SKIPPED, listed, not_run
 
@@ -10,6 +11,17 @@ _RESULT = re.compile(
     r"^\{\d+\} (?:(setUpClass|tearDownClass) \((\S+)\)|(\S+)).*? \.\.\. (ok|FAILED|SKIPPED):? ?(.*)$", re.M
 )
 _WORDS = {"ok": PASSED, "FAILED": FAILED, "SKIPPED": SKIPPED}
+
+
+def options(choice):
+    """For T4 a real S3 server, which ends with this program. Without Ceph's packages its tests are skipped."""
+    if choice.unlisted or "T4" not in (choice.steps or LADDER):
+        return {}
+    sys.path.insert(0, str(DATA.parents[1]))
+    from tests import ceph
+
+    found = ceph.Gateway(ceph.Cluster()).image_options("images") if ceph.is_installed() else {}
+    return {f"NOVA0_IMAGE__{name.upper()}": value for name, value in found.items()}
 
 
 def outcomes(ids, output):
