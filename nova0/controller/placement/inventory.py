@@ -17,6 +17,7 @@ class Written(TypedDict, total=False):
     inventories: dict[str, dict[str, Any]]  # class -> fields of Inventory
     traits: list[str]
     aggregates: list[str]  # uuids
+    aggregates_spelled: dict[str, str]  # those that were written in another form than ours -> that
 
 
 class Inventory(msgspec.Struct, frozen=True, kw_only=True, gc=False):
