@@ -17,9 +17,9 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.identity.attempts import Attempt, Turns
 from nova0.native import Aside, offload
 
-# RFC 9106's second choice is 64 MiB and 3 passes; a controller that fits a small box takes a third of it.
-_HASHER = argon2.PasswordHasher(time_cost=3, memory_cost=19456, parallelism=1)
-_NOBODY = "$argon2id$v=19$m=19456,t=3,p=1$BnDrB6U6wZOOqpQm7Vwbyg$EsPiDLR1RhRoMQ1FEXbCvJM8+kW5x4G4Fo8LgrRMXvQ"
+# What OWASP recommends for 19 MiB. RFC 9106's second choice, 64 MiB and 3 passes, is too much for a small box.
+_HASHER = argon2.PasswordHasher(time_cost=2, memory_cost=19456, parallelism=1)
+_NOBODY = "$argon2id$v=19$m=19456,t=2,p=1$rk9lVJC/TXXCICJuQRW4eQ$8ZdWHiSvzTQTvBjdvfQ0eouAah/mCSEXW/5Yee7i9Os"
 MOST_LENGTH = 4096
 AT_ONCE = 2  # each hash takes its memory and a processor: many log-ins together wait rather than swell
 _TURNS = Turns(AT_ONCE)
