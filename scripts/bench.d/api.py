@@ -27,7 +27,7 @@ from statistics import median
 import gevent
 from cloud import ROOT, Cloud, cloud
 from specification import measured, write_block
-from store import Figures, timed_ms
+from store import Figures, processor_s, timed_ms
 
 sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
 
@@ -92,8 +92,10 @@ def reads(folder: Path) -> Figures:
             if workers == 1:
                 yield "a fixed answer (the version document), a second", "", fixed
                 body = login("demo", "demo", (made.state / "secrets/demo.password").read_text().strip())
-                per_core = rate(made, "POST", "/identity/v3/auth/tokens", body) / min(2, os.cpu_count())
-                yield "tokens by password, a second and core", "≥ 25", per_core
+                began, spent_s = time.monotonic(), processor_s(made.pid("controller"))
+                tokens = rate(made, "POST", "/identity/v3/auth/tokens", body) * (time.monotonic() - began)
+                per_core = tokens / (processor_s(made.pid("controller")) - spent_s)
+                yield "tokens by password, a second of processor time", "≥ 25", per_core
                 body["auth"]["identity"] = {"methods": ["token"], "token": {"id": made.session.headers["X-Auth-Token"]}}
                 yield "tokens by token, a second", "≥ 500", rate(made, "POST", "/identity/v3/auth/tokens", body)
 

@@ -89,3 +89,19 @@ def test_two_hundred_slow_requests_wait_side_by_side(cloud, compute, monkeypatch
     assert {one.get().json()["output"] for one in asked} == {"at last"}
     for client in clients:
         client.session.close()
+
+
+def test_a_server_that_was_shown_is_shown_anew_when_only_what_is_beside_it_changes(cloud, compute):
+    network, admin = "/network/v2.0", cloud.admin
+    group = cloud.demo.post(f"{network}/security-groups", {"security_group": {"name": "a"}}).json()["security_group"]
+    uuid = compute.boot("polled", networks=[{"uuid": compute.network_id}], security_groups=[{"name": "a"}])
+    host = {"host": "lab1", "binary": "nova-compute"}
+    for word, change in (
+        ("moved", lambda: admin.put(f"{network}/networks/{compute.network_id}", {"network": {"name": "moved"}})),
+        ("other", lambda: admin.put(f"{network}/security-groups/{group['id']}", {"security_group": {"name": "other"}})),
+        ("MAINTENANCE", lambda: admin.put("/v2.1/os-services/disable", host)),
+    ):  # fmt: skip
+        assert word not in admin.get(f"{SERVERS}/{uuid}", version="2.16").text and change().ok
+        assert word in admin.get(f"{SERVERS}/{uuid}", version="2.16").text
+    assert "host_status" not in cloud.demo.get(f"{SERVERS}/{uuid}", version="2.16").text
+    admin.put("/v2.1/os-services/enable", host)

@@ -13,10 +13,11 @@ from typing import Any
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
-from nova0.controller.db.network_tables import FixedAddressRow, PortRow, SecurityGroupRow
+from nova0.controller.db.network_tables import FixedAddressRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import NotFound
 
+_GROUP_NAMES = "SELECT id, name FROM security_group WHERE id IN "
 _ADDRESSES = """
     SELECT device_id, port.id, port.status, port.network_id, network.name, mac_address, ip_address, subnet_id,
     security_groups FROM port JOIN network ON network.id = port.network_id JOIN fixed_address ON port_id = port.id
@@ -100,10 +101,7 @@ def group_names(ids: Iterable[str]) -> dict[str, str]:
     wanted = list(set(ids))
     if not wanted:
         return {}
-    query: Any = SecurityGroupRow.select(SecurityGroupRow.id, SecurityGroupRow.name).where(
-        SecurityGroupRow.id.in_(wanted)
-    )
-    return dict(query.tuples())
+    return dict(DATABASE.rows(_GROUP_NAMES + placeholders(len(wanted)), wanted))
 
 
 def faults_of(servers: Iterable[str]) -> dict[str, FaultRow]:

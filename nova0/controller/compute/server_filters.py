@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import re2
-from peewee import Expression
+from peewee import SQL, Expression
 
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import InstanceRow as I
@@ -50,6 +50,9 @@ SORT_COLUMNS: dict[str, Any] = {
     "vm_state": I.vm_state,
 }
 ADMIN_SORT_COLUMNS = {"host", "node"}
+_LIVING = "deleted_at IS NULL AND vm_state != 'soft-delete'"
+LIVING = SQL(_LIVING)
+_USUAL = f"project_id = ? AND {_LIVING} ORDER BY created_at DESC, uuid DESC LIMIT ?"
 TRIED = 2000  # servers on which a regular expression is tried in one transaction
 _PATTERN_MOST = 255
 _PATTERN_MEMORY_BYTES = 256 * 1024  # of the automaton: a pattern that needs more is refused
@@ -78,7 +81,7 @@ class Search:
     name and sort keys. Raises BadRequest: bad pattern."""
 
     def __init__(self, asked: Asked, *, brief: bool) -> None:
-        self._asked, self._brief = asked, brief
+        self._asked = asked
         self._order = Order([(SORT_COLUMNS[key], way) for key, way in asked.sort], I.uuid)
         self._scope = TRUE if asked.in_project is None else I.project_id == asked.in_project
         self._where = [self._scope, *asked.where]
@@ -93,6 +96,9 @@ class Search:
                 searched.append(column)
         self._searched = [column.name for column in searched]
         self._few = list({column.name: column for column in (I.name, *searched, *self._order.columns)}.values())
+        self._names = tuple(column.name for column in self._few) if brief else ()
+        unfiltered = len(self._where) == 2 and self._where[1] is LIVING and not self._patterns
+        self._is_usual = unfiltered and asked.in_project is not None and asked.sort == Asked().sort
 
     def piece(self, position: Position | None, most: int) -> tuple[list[Any], Position | None]:
         """Up to `most` servers after `position` (None: after the marker, which need not pass the filters any more), and
@@ -100,6 +106,9 @@ class Search:
         order = self._order
         if position is None and self._asked.marker:
             position = order.position(I.select().where(self._scope), self._asked.marker)
+        if position is None and most and self._is_usual:  # written out: peewee takes a quarter of such a request
+            rows = I.where(_USUAL, self._asked.in_project, most + 1, names=self._names)
+            return rows[:most], [rows[most - 1].created_at, rows[most - 1].uuid] if len(rows) > most else None
         if not self._patterns:
             return order.piece(I.select(I.id).where(all_of(self._where)), position, most, self._rows)
         named, position = order.piece(I.select(*self._few).where(all_of(self._where)).namedtuples(), position, TRIED)
@@ -109,7 +118,7 @@ class Search:
         return list(self._rows(order.after(I.select(I.id).where(I.uuid.in_(uuids[:most])), None))), position
 
     def _rows(self, selected: Any) -> Iterator[I]:
-        return I.rows_of(selected, tuple(column.name for column in self._few) if self._brief else ())
+        return I.rows_of(selected, self._names)
 
     def _matching(self, rows: list[Any]) -> list[str]:
         for name in self._searched:

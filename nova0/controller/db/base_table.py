@@ -34,11 +34,11 @@ class Table(peewee.Model):
         return found[0] if found else None
 
     @classmethod
-    def where(cls, condition: str, *values: Any) -> list[Self]:
-        """Whole rows by what follows WHERE in SQL, with `?` for each value: for what every request asks. `condition`
-        is our own text, never a client's."""
-        columns, table, *_ = _select(cls, ())
-        return list(cls._rows(DATABASE.execute_sql(f"SELECT {columns} FROM {table} WHERE {condition}", values), ()))  # noqa: S608
+    def where(cls, condition: str, *values: Any, names: tuple[str, ...] = ()) -> list[Self]:
+        """Rows by what follows WHERE in SQL, with `?` for each value: for what every request asks. `condition`
+        is our own text, never a client's. They are whole, or have the fields in `names`."""
+        columns, table, *_ = _select(cls, names)
+        return list(cls._rows(DATABASE.execute_sql(f"SELECT {columns} FROM {table} WHERE {condition}", values), names))  # noqa: S608
 
     @classmethod
     def rows_of(cls, selected: Any, names: tuple[str, ...] = ()) -> Iterator[Self]:
@@ -52,9 +52,10 @@ class Table(peewee.Model):
         for values in found:
             data = dict(zip(names, values, strict=True))
             for name, convert in converted:
-                data[name] = convert(data[name])
+                if data[name] is not None:
+                    data[name] = convert(data[name])
             row = cls.__new__(cls)
-            row.__dict__.update(__data__=data, _dirty=set(), __rel__={})  # all that peewee's __init__ does
+            row.__dict__ = {"__data__": data, "_dirty": set(), "__rel__": {}}  # all that peewee's __init__ does
             yield row
 
     @classmethod

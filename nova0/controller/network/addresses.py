@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network
 from socket import inet_aton
-from typing import Any
 
 import peewee
 
 from nova0.controller import errors
 from nova0.controller.db.network_tables import FixedAddressRow, SubnetRow
+from nova0.controller.db.sql.connection import DATABASE
 
 Pool = dict[str, str]  # {"start", "end"}
 Used = dict[str, set[int]]  # subnet id -> its addresses in use: read once where one transaction takes several
@@ -79,8 +79,8 @@ def check_pools(cidr: IPv4Network, gateway: str | None, pools: list[Pool]) -> No
 
 
 def used(subnet: SubnetRow) -> set[int]:
-    query: Any = FixedAddressRow.select(FixedAddressRow.ip_address).where(FixedAddressRow.subnet_id == subnet.id)
-    return {int.from_bytes(inet_aton(address)) for (address,) in query.tuples()}  # there may be ten thousand
+    found = DATABASE.rows("SELECT ip_address FROM fixed_address WHERE subnet_id = ?", (subnet.id,))
+    return {int.from_bytes(inet_aton(address)) for (address,) in found}  # there may be ten thousand
 
 
 def _ranges(subnet: SubnetRow) -> Iterator[tuple[int, int]]:

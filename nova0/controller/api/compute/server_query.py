@@ -6,13 +6,13 @@ from collections.abc import Callable
 from typing import Annotated, Any
 
 import msgspec
-from peewee import SQL, fn
+from peewee import fn
 
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
-from nova0.controller.compute.server_filters import ADMIN_SORT_COLUMNS, SORT_COLUMNS, Asked
+from nova0.controller.compute.server_filters import ADMIN_SORT_COLUMNS, LIVING, SORT_COLUMNS, Asked
 from nova0.controller.db.compute_tables import InstanceRow as I
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.errors import BadRequest, Forbidden
@@ -56,7 +56,7 @@ _NOT_SORTED_BY = {  # taken, and left out, before 2.75
     "disable_terminate", "ephemeral_gb", "ephemeral_key_uuid", "id", "key_data", "launched_on", "locked", "memory_mb",
     "os_type", "reservation_id", "root_gb", "shutdown_terminate", "user_data", "vcpus", "vm_mode",
 }  # fmt: skip
-_LIVING = SQL(f"deleted_at IS NULL AND vm_state != '{VmState.SOFT_DELETED}'")  # written out: nearly every list has it
+_changed_at = fn.COALESCE(I.updated_at, I.created_at)
 _NEWEST_FIRST = [("created_at", "desc"), ("uuid", "desc")]
 _NUMBERS = {name: SORT_COLUMNS[name] for name in ("launch_index", "power_state", "progress")}
 _TIMES = {name: SORT_COLUMNS[name] for name in ("created_at", "updated_at", "launched_at", "terminated_at")}
@@ -108,7 +108,7 @@ def read(request: Request) -> Asked | None:
     asked.name = given.get("name") or (given.get("display_name") if admin else None)
     asked.ip, asked.ip6 = given.get("ip"), query.get("ip6") if admin or request.at_least("2.5") else None
     conditions += [I.tags.tag_filter(name, tags) for name in TAG_FILTERS if (tags := _tags(given, name))]
-    if metadata := _metadata(given.get("metadata") or "{}"):
+    if given.get("metadata") and (metadata := _metadata(given["metadata"])):
         conditions.append(I.metadata.has_items(metadata))
     return asked
 
@@ -162,14 +162,13 @@ def _deleted(request: Request, given: dict[str, str]) -> bool | None:
 def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bool:
     """Adds what status and times ask; False: nothing can match."""
     query = request.query
-    changed = fn.COALESCE(I.updated_at, I.created_at)
     since = _time("changes-since", text) if (text := query.get("changes-since")) else None
     if since is not None:
-        conditions.append(changed >= since)
+        conditions.append(_changed_at >= since)
     if text := query.get("changes-before"):
         if since is not None and since > _time("changes-before", text):
             raise BadRequest("The value of changes-since must be less than or equal to changes-before.")
-        conditions.append(changed < _time("changes-before", text, times.until))
+        conditions.append(_changed_at < _time("changes-before", text, times.until))
     several = list(dict.fromkeys(status.upper() for status in query.all("status") if status))
     if several:
         unknown = [status for status in several if status not in _STATES]
@@ -204,11 +203,10 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
         if either is None:
             return False
         conditions.append(either)
-    soft = I.vm_state == VmState.SOFT_DELETED
     if deleted:
-        conditions.append(I.deleted_at.is_null(False) | soft)
+        conditions.append(I.deleted_at.is_null(False) | (I.vm_state == VmState.SOFT_DELETED))
     elif deleted is not None:
-        conditions += [I.deleted_at.is_null()] if "SOFT_DELETED" in several else [_LIVING]
+        conditions += [I.deleted_at.is_null()] if "SOFT_DELETED" in several else [LIVING]
     return True
 
 

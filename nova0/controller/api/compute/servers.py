@@ -30,13 +30,13 @@ PIECE = 250  # servers read from the store and shown at once
 @route("GET", "/servers", needs="reader", query=schemas.QUERY, query_strict="2.75")
 def brief_list(request: Request) -> dict[str, Any]:
     """Id, name and links."""
-    return _page(request, lambda rows: None, lambda row, known: views.brief(request, row), brief=True)
+    return _page(request, lambda rows: None, lambda row, known: views.brief_text(request, row), brief=True)
 
 
 @route("GET", "/servers/detail", needs="reader", query=schemas.QUERY, query_strict="2.75")
 def full_list(request: Request) -> dict[str, Any]:
     """Everything."""
-    return _page(request, lambda rows: views.gather(request, rows), lambda row, known: views.full(request, row, known))
+    return _page(request, lambda rows: views.gather(request, rows), partial(views.full_text, request))
 
 
 @route("GET", "/servers/<server_id>", needs="reader")
@@ -50,7 +50,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
     row, known, began = request.store.read(closure)
     if request.services.extras["long_poll"].wait(row.uuid, began):
         row, known, _ = request.store.read(closure)
-    return {"server": msgspec.Raw(msgspec.json.encode(views.full(request, row, known, one=True)))}
+    return {"server": views.full_text(request, row, known, one=True)}
 
 
 @route("PUT", "/servers/<server_id>", needs="member", body=schemas.UPDATE)
@@ -114,7 +114,7 @@ def _check_pin(row: InstanceRow, zone: str) -> None:
 def _page(
     request: Request,
     gather: Callable[[list[InstanceRow]], Any],
-    view: Callable[[InstanceRow, Any], dict[str, Any]],
+    view: Callable[[InstanceRow, Any], msgspec.Raw],
     *,
     brief: bool = False,
 ) -> dict[str, Any]:
@@ -130,7 +130,7 @@ def _page(
         return rows, gather(rows), position
 
     def encoded(known: Any, row: InstanceRow) -> tuple[str, msgspec.Raw]:
-        return row.uuid, msgspec.Raw(msgspec.json.encode(view(row, known)))
+        return row.uuid, view(row, known)
 
     shown: dict[str, msgspec.Raw] = {}
     position = None

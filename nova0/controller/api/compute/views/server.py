@@ -1,16 +1,19 @@
 """A server as a client sees it, by microversion and by who asks.
 
 `gather` runs in a transaction and reads all that belongs to the rows in a few queries for the whole
-page; `brief`, `full` and `updated` then only arrange.
+page; the views then only arrange.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
+from collections import OrderedDict
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
+
+import msgspec
 
 from nova0.controller.api.compute.views.links import bookmark, pair
 from nova0.controller.api.compute.views.times import micro, seconds_z
@@ -28,13 +31,15 @@ from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import VmState
 
 _WITH_PROGRESS = {"ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"}
+KEPT_MOST, KEPT_BYTES = 1000, 4096  # texts, and of one
+_texts: OrderedDict[tuple[str, int], msgspec.Raw] = OrderedDict()
 _HOSTS = "SELECT host, forced_down, disabled FROM host WHERE host IN "
 _IMAGE_PROPERTY = re.compile(r"[a-zA-Z0-9_:. ]{1,255}")
 
 
 @dataclass(kw_only=True)
 class Gathered:
-    """Everything beside the rows that their views need."""
+    """Everything beside the rows that their views need. What is added here is added to `about`, too."""
 
     addresses: dict[str, list[Address]] = field(default_factory=dict)
     group_names: dict[str, str] = field(default_factory=dict)
@@ -44,6 +49,17 @@ class Gathered:
     hosts: dict[str, str] = field(default_factory=dict)  # -> what an operator has said of it: DOWN, MAINTENANCE or ""
     server_groups: dict[str, list[str]] = field(default_factory=dict)
     evicted: dict[str, tuple[str, float]] = field(default_factory=dict)
+
+    def about(self, request: Request, row: InstanceRow) -> tuple[Any, ...]:
+        """All that the view of this server is made of."""
+        uuid, host = row.uuid, row.host or ""
+        addresses, fault = self.addresses.get(uuid, ()), self.faults.get(uuid)
+        return (
+            row.__data__, bool(row.metadata), bool(row.tags),  # what can't be read is empty, and true
+            addresses, [self.group_names.get(group) for address in addresses for group in address.security_groups],
+            fault and fault.__data__, self.zones.get(host, self.default_zone), self.server_groups.get(uuid),
+            self.hosts and host_status(request, host, self.hosts), self.evicted.get(host),
+        )  # fmt: skip
 
 
 def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> Gathered:
@@ -76,8 +92,24 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
     )
 
 
-def brief(request: Request, row: InstanceRow) -> dict[str, Any]:
-    return {"id": row.uuid, "name": row.name, "links": pair(request, "servers", row.uuid)}
+def brief_text(request: Request, row: InstanceRow) -> msgspec.Raw:
+    uuid = row.uuid
+    return msgspec.Raw(msgspec.json.encode({"id": uuid, "name": row.name, "links": pair(request, "servers", uuid)}))
+
+
+def full_text(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> msgspec.Raw:
+    """`full` as JSON. Clients poll, and a view takes five times as long as seeing that nothing of it has changed."""
+    asked = tuple(request.version), request.context.is_admin, request.prefix, one
+    key = row.uuid, hash(msgspec.msgpack.encode((asked, known.about(request, row))))
+    text = _texts.get(key)
+    if text is None:
+        encoded = msgspec.json.encode(full(request, row, known, one=one))
+        text = msgspec.Raw(encoded)
+        if len(encoded) <= KEPT_BYTES:
+            _texts[key] = text
+            if len(_texts) > KEPT_MOST:
+                _texts.popitem(last=False)
+    return text
 
 
 def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> dict[str, Any]:
