@@ -100,7 +100,7 @@ def brief_text(request: Request, row: InstanceRow) -> msgspec.Raw:
 def full_text(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> msgspec.Raw:
     """`full` as JSON. Clients poll, and a view takes five times as long as seeing that nothing of it has changed."""
     asked = tuple(request.version), request.context.is_admin, request.prefix, one
-    key = row.uuid, hash(msgspec.msgpack.encode((asked, known.about(request, row))))
+    key = row.uuid, hash(msgspec.json.encode((asked, known.about(request, row))))
     text = _texts.get(key)
     if text is None:
         encoded = msgspec.json.encode(full(request, row, known, one=one))
