@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
         with adding_images.ending_by_signals(), importing.copied(found) as copy:
             source = adding_images.Source(place=str(copy), name=args.name, properties=found.properties)
             image = adding_images.add(cloud, source, public=False, progress=progress)
-        vars(args).update(image=image["id"], flavor=flavor["id"], key=None, user_data=None, host=None)
+        vars(args).update(image=image["id"], flavor=flavor["id"], key=None, user_data=None, host=None, expires=None)
         try:
             server = launching.built(cloud, launching.create(cloud, args)[0], progress, timeout_s=3600)
         except Failure as failure:
