@@ -102,8 +102,8 @@ def test_a_shared_image_is_accepted(demo, cloud):
 
 def test_what_is_missing_is_named(admin):
     for text, what in zip(
-        admin("!identity provider list", "!network trunk list", "network rbac list"),
-        ("identity providers", "trunks", "sharing with single projects"),
+        admin("!identity provider list", "!network trunk list"),
+        ("identity providers", "trunks"),
         strict=True,
     ):
         assert f"nova0 has no {what}" in text

@@ -17,8 +17,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "os-console-auth-tokens": "remote consoles",
         "os-floating-ip-pools": _FLOATING,
         "os-floating-ips": _FLOATING,
-        "os-security-group-rules": "security groups at this address; the network service has them",
-        "os-security-groups": "security groups at this address; the network service has them",
         "os-snapshots": "block storage",
         "os-volumes": "block storage",
     },
@@ -64,9 +62,8 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
 }  # fmt: skip
 _GONE_AFTER = {  # compute's addresses of what other services have: OpenStack ended them itself
     name: Version(2, 35)
-    for name in ("os-baremetal-nodes", "os-floating-ip-pools", "os-floating-ips", "os-security-group-rules",
-                 "os-security-groups", "os-snapshots", "os-volumes")
-}  # fmt: skip
+    for name in ("os-baremetal-nodes", "os-floating-ip-pools", "os-floating-ips", "os-snapshots", "os-volumes")
+}
 # Where OpenStack itself has parts that may be absent, clients take 404 for that and go on.
 _CODES = {"network": 404, "image": 404}
 
