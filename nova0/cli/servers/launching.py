@@ -129,6 +129,9 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
     for network in networks:
         if network["name"] == seed.NETWORK and network.get("project_id") in (cloud.project_id, None):
             return [{"uuid": network["id"]}]
+    own = [network for network in networks if network.get("project_id") == cloud.project_id]
+    if len(only := own or networks) == 1 and (own or not only[0].get("shared")):
+        return [{"uuid": only[0]["id"]}]
     if len(networks) <= 1:  # the cloud takes that unless a stranger shares it, or makes one
         return "auto"
     have = ", ".join(network["name"] for network in networks)
