@@ -62,8 +62,11 @@ def crashed(cloud, process, name, point, fails=""):
         process.start(crash_at=point)
         until(lambda: len(cloud.up()) == 2, "both hosts are up", pause_s=0.03)
         asking = gevent.spawn(case.ask, client, server)
-        until(process.died, f"a crash at {point}")
-        process.start()
+        try:
+            until(process.died, lambda: f"a crash at {point}: {client.sql('SELECT kind, error FROM operation')[-2:]}")
+        finally:  # else it would crash in the next test
+            process.end()
+            process.start()
         asking.get()
         until(lambda: len(cloud.up()) + len(client.fenced) == 2, "both hosts are back", pause_s=0.03)
         checker.settle(client)

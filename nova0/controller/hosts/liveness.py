@@ -32,13 +32,17 @@ class HostLiveness:
         return set(self._alive)
 
     def all(self) -> list[HostStatus]:
-        """One entry per host that was ever known, the best of its compute nodes."""
+        """One entry per host that was ever known, the best of its compute nodes. Who is shown as up here is
+        `alive` from then on: a client that has seen it come may boot on it at once."""
         best: dict[str, Member] = {}
         for member in self._bus.members():
             if ComputeAPI.topic in member.topics:
                 known = best.get(member.host)
                 if known is None or _rank(member) < _rank(known):
                     best[member.host] = member
+        if come := {host for host, member in best.items() if member.status in _HEARD} - self._alive:
+            self._alive |= come
+            self.changes += 1
         return [_status(member) for member in best.values()]
 
     def status_of(self, host: str) -> HostStatus:
