@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
+from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing, networks, subnet_pools, subnets
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
@@ -18,12 +19,14 @@ RESOURCE = Resource(
     title="Auto-allocated topology",
     extensions={"auto-allocated-topology": ("Auto Allocated Topology Services", "A network for who has none.")},
 )
+_PROJECT = v.obj({"project_id": listing.DESCRIBED["name"]})
 CIDR = "10.79.0.0/24"  # where there is no default pool: networks may have the same range
 
 
 @route("GET", "/auto-allocated-topology/<project_id>", needs="member", query=listing.FIELDS)
 def get_or_make(request: Request, project_id: str) -> dict[str, Any]:
     """With fields=dry-run nothing is made."""
+    v.check(_PROJECT, {"project_id": project_id})
     listing.owner(request, {"project_id": project_id})
     if request.query.all("fields") == ["dry-run"]:
         return {"auto_allocated_topology": {"id": "dry-run=pass", "project_id": project_id, "tenant_id": project_id}}
