@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import posix
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -137,7 +138,7 @@ def sync_folder(folder: Path) -> None:
     try:
         os.fsync(descriptor)
     finally:
-        os.close(descriptor)
+        posix.close(descriptor)  # gevent's os.close defers that of a folder, by a table that threads confuse
 
 
 def is_full(error: BaseException) -> bool:

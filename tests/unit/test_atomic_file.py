@@ -231,3 +231,14 @@ print((folder / "kept").read_bytes(), sorted(p.name for p in folder.iterdir()))
         cwd=ROOT,
     )
     assert "No space left on device" in done.stdout and done.stdout.endswith("b'old' ['kept']\n"), done.stderr
+
+
+def test_a_folder_is_closed_at_once_also_under_gevents_patches(tmp_path):
+    """Else its number is in gevent's table for a while, and a thread that gets the same fails to close its own."""
+    program = (
+        "from gevent import monkey; monkey.patch_all()\n"
+        "import gevent, os, pathlib; from nova0 import atomic_file\n"
+        "gevent.sleep(0); before = os.listdir('/proc/self/fd'); atomic_file.sync_folder(pathlib.Path('.'))\n"
+        "assert os.listdir('/proc/self/fd') == before"
+    )
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True)
