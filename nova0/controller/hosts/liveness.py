@@ -9,7 +9,7 @@ from nova0.mesh.bus import Bus, Member, Status
 from nova0.rpcapi.compute import ComputeAPI
 
 LOOK_S = 0.5  # between two looks at all members
-_HEARD = (Status.UP, Status.SUSPECT)
+_ALIVE = (Status.UP, Status.SUSPECT)
 
 
 class HostLiveness:
@@ -28,7 +28,7 @@ class HostLiveness:
         a second, and what changed in between."""
         if time.monotonic() - self._looked_at >= LOOK_S:
             self._looked_at = time.monotonic()
-            self._alive = {m.host for m in self._bus.members() if ComputeAPI.topic in m.topics and m.status in _HEARD}
+            self._alive = {m.host for m in self._bus.members() if ComputeAPI.topic in m.topics and m.status in _ALIVE}
         return set(self._alive)
 
     def all(self) -> list[HostStatus]:
@@ -40,7 +40,7 @@ class HostLiveness:
                 known = best.get(member.host)
                 if known is None or _rank(member) < _rank(known):
                     best[member.host] = member
-        if come := {host for host, member in best.items() if member.status in _HEARD} - self._alive:
+        if come := {host for host, member in best.items() if member.status in _ALIVE} - self._alive:
             self._alive |= come
             self.changes += 1
         return [_status(member) for member in best.values()]
@@ -72,7 +72,7 @@ class HostLiveness:
     def _changed(self, member: Member, before: Status) -> None:
         self.changes += 1
         if ComputeAPI.topic in member.topics:
-            if member.status in _HEARD:
+            if member.status in _ALIVE:
                 self._alive.add(member.host)
             else:
                 self._alive.discard(member.host)
