@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import posix
 import stat
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -95,7 +96,7 @@ def close_socket(path: Path) -> bool:
         os.chmod(f"/proc/self/fd/{descriptor}", FILE)
         return True
     finally:
-        os.close(descriptor)
+        posix.close(descriptor)
 
 
 @contextlib.contextmanager
@@ -105,7 +106,7 @@ def opened(path: Path, flags: int, at: int | None = None) -> Iterator[int]:
     try:
         yield descriptor
     finally:
-        os.close(descriptor)
+        posix.close(descriptor)
 
 
 def _is_a_file(descriptor: int) -> bool:
