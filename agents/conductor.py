@@ -34,7 +34,7 @@ from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
 from nova0.objects.fields import checked
 from nova0.objects.host import GuestInfo, HostState, LocalAction, SelfFence, UnassignedGuest
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, NetworkPieces
+from nova0.objects.network import NetworkPiece, NetworkPieces, RouterViews
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
@@ -168,6 +168,10 @@ class ConductorAgent(ConductorAPI):
     def networks_after(self, after: str) -> NetworkPieces:
         host = self._host()
         return self.store.read(lambda: networks.pieces_for(host, after, _fit))
+
+    def routers_after(self, after: str | None) -> RouterViews:
+        self._host()
+        return RouterViews(routers=())
 
     def host_leaves(self) -> list[str]:
         host = self._host()

@@ -25,6 +25,9 @@ class NetworkAgent(NetworkAPI):
         if applied is not None and applied < revision:
             self.networks.refresh_soon()
 
+    def router_changed(self, router_id: str, candidates: tuple[str, ...]) -> None:
+        self.networks.refresh_soon()
+
     def apply(self, view: NetworkView) -> None:
         self.networks.apply(view)
 

@@ -23,6 +23,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 _CONTROL = r"\x00-\x1f\x7f"  # what the API refuses in names; what else a terminal or XML minds is minded there
 _UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _OCTET = r"(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 _V4 = rf"{_OCTET}(?:\.{_OCTET}){{3}}"
 
 
@@ -78,6 +79,11 @@ Cidr = Annotated[
     str, Meta(pattern=_whole(rf"{_V4}/(?:3[0-2]|[12]?[0-9])|{_V6}/(?:12[0-8]|1[01][0-9]|[1-9]?[0-9])"), max_length=49)
 ]
 Cidr4 = Annotated[str, Meta(pattern=_whole(rf"{_V4}/(?:3[0-2]|[12]?[0-9])"), max_length=18)]
+Cidr6 = Annotated[str, Meta(pattern=_whole(rf"{_V6}/(?:12[0-8]|1[01][0-9]|[1-9]?[0-9])"), max_length=49)]
+DnsName = Annotated[str, Meta(pattern=_whole(rf"{_LABEL}(?:\.{_LABEL})*"), max_length=253)]
+# of an option of DHCP, as dnsmasq names or numbers it; its value holds nothing that ends or quotes a line there
+OptionName = Annotated[str, Meta(pattern=r"\A[a-z0-9][a-z0-9-]*\Z", max_length=64)]
+OptionValue = Annotated[str, Meta(pattern=r"\A[ !$-\[\]-~]*\Z", max_length=255)]
 Remote = Annotated[
     str,
     Meta(

@@ -10,6 +10,7 @@ from msgspec import Meta
 
 from nova0.objects.fields import (
     AddressOrNone,
+    Cidr4,
     Count,
     Described,
     DiskId,
@@ -111,6 +112,7 @@ class HostState(msgspec.Struct, kw_only=True):
     numa: Annotated[list[Annotated[dict[Word, Size], Meta(max_length=16)]], Meta(max_length=MOST)] = []
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
+    ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
     cpu_info: Described = {}
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from ipaddress import IPv4Address, IPv4Network
+from typing import Literal
 
 import msgspec
 
 from nova0.objects.fields import (
     Address,
     AddressOrNone,
+    Cidr,
     Cidr4,
+    Cidr6,
+    Count,
     Direction,
+    DnsName,
     Ethertype,
     Generation,
     GuestName,
@@ -20,7 +25,10 @@ from nova0.objects.fields import (
     Mac,
     Mtu,
     Name,
+    OptionName,
+    OptionValue,
     PageMark,
+    PortNumber,
     PrefixLength,
     PrefixLength6,
     Remote,
@@ -41,6 +49,7 @@ class Rule(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     port_max: RuleNumber | None = None  # for icmp: code
     remotes: tuple[Remote, ...] = ()  # CIDRs or addresses; empty with any_remote False matches nothing
     any_remote: bool = True
+    remote_id: Uuid | None = None  # the security group or address group whose members `remotes` are
 
 
 class HostRoute(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -69,6 +78,23 @@ class Subnet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.gateway is not None and IPv4Address(self.gateway) not in self.range
 
 
+class Subnet6(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """An IPv6 range of a network. `mode`: how its guests learn their addresses; None where the cloud says nothing of
+    it on the link."""
+
+    cidr: Cidr6
+    gateway: Ipv6 | None
+    mode: Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"] | None = None
+    dns: tuple[Ipv6, ...] = ()
+
+
+class Route(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A static route; both are of one family."""
+
+    destination: Cidr
+    nexthop: Address
+
+
 class FixedIpv4(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="version", tag=4):
     """An IPv4 address of a port, and what its subnet says of it."""
 
@@ -80,12 +106,35 @@ class FixedIpv4(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="
 
 
 class FixedIpv6(msgspec.Struct, frozen=True, kw_only=True, gc=False, tag_field="version", tag=6):
-    """The same of IPv6. No host carries one yet: what has one is refused."""
+    """The same of IPv6."""
 
     ip: Ipv6
     prefix_length: PrefixLength6
     gateway: Ipv6 | None = None
     dns: tuple[Ipv6, ...] = ()
+    routes: tuple[Route, ...] = ()
+    mode: Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"] | None = None
+
+
+class AddressPair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """An address or a range that a port may use beside its own, and which other ports may use as well."""
+
+    mac: Mac
+    address: Remote
+
+
+class DhcpOption(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    name: OptionName
+    value: OptionValue
+    version: Literal[4, 6] = 4
+
+
+class BandwidthLimit(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """`direction` is as the guest sees it."""
+
+    direction: Direction
+    kbps: Count  # kilobits a second, at least 1
+    burst_kb: Count = 0  # kilobits; 0: the host chooses
 
 
 def tap_name(port_id: str) -> str:
@@ -106,6 +155,10 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     port_security: bool = True  # False: no anti-spoofing, no rules
     rules: tuple[Rule, ...] = ()
     hostname: GuestName = ""
+    stateful: bool = True  # False: answers need rules of their own
+    pairs: tuple[AddressPair, ...] = ()
+    dhcp_options: tuple[DhcpOption, ...] = ()
+    limits: tuple[BandwidthLimit, ...] = ()  # at most one each way
 
     @property
     def tap(self) -> str:
@@ -115,6 +168,11 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def ipv4(self) -> tuple[str, ...]:
         """Its IPv4 addresses."""
         return tuple(one.ip for one in self.addresses if isinstance(one, FixedIpv4))
+
+    @property
+    def ipv6(self) -> tuple[str, ...]:
+        """Its IPv6 addresses, without the link-local one."""
+        return tuple(one.ip for one in self.addresses if isinstance(one, FixedIpv6))
 
     @property
     def ip(self) -> str:
@@ -129,11 +187,24 @@ class Neighbour(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     addresses: tuple[Address, ...]
     host: HostName
     tunnel_address: AddressOrNone  # where its host takes VXLAN; "" while unknown
+    names: tuple[DnsName, ...] = ()  # whole, without the last dot; its addresses resolve to the first
+    port_security: bool = True
+    pairs: tuple[AddressPair, ...] = ()
 
     @property
     def ipv4(self) -> tuple[str, ...]:
         """Its IPv4 addresses."""
         return tuple(one for one in self.addresses if ":" not in one)
+
+
+class RouterPort(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A router's interface on a network. It has the same MAC and addresses on every host."""
+
+    id: Uuid
+    router_id: Uuid
+    network_id: Uuid
+    mac: Mac
+    addresses: tuple[Cidr, ...]  # each with the length of its subnet's prefix
 
 
 class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -149,6 +220,10 @@ class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     mtu: Mtu
     ports: tuple[Port, ...] = ()  # those on the host this view is for
     neighbours: tuple[Neighbour, ...] = ()
+    subnets6: tuple[Subnet6, ...] = ()
+    domain: DnsName | None = None  # in which its guests look for short names
+    router_ports: tuple[RouterPort, ...] = ()
+    routing_hosts: tuple[Address, ...] = ()  # tunnel addresses of all hosts that run its routers
 
     @property
     def gateways(self) -> tuple[str, ...]:
@@ -196,6 +271,67 @@ class NetworkPieces(msgspec.Struct, frozen=True, kw_only=True):
 
     pieces: tuple[NetworkPiece, ...]
     after: PageMark
+
+
+class Candidate(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A host that may hold a router's external address."""
+
+    host: HostName
+    tunnel_address: AddressOrNone
+
+
+class ExternalGateway(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A router's way out. Where no host is on its external network (not `on_link`), its only candidate keeps that
+    network to itself, and lets it out under the host's own address."""
+
+    address: Ipv4
+    ranges: tuple[Cidr4, ...]  # of the external network
+    nexthop: Ipv4 | None  # the gateway of the subnet that `address` is of
+    snat: bool = True
+    on_link: bool = True
+    candidates: tuple[Candidate, ...] = ()  # the preferred first
+
+
+class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """An external address that stands for a fixed one. `host`: the guest's, where that is on the external network;
+    None: whichever holds the router's address. `generation` grows whenever `host` or `fixed` changes."""
+
+    address: Ipv4
+    fixed: Ipv4
+    host: HostName | None = None
+    generation: Generation = 0
+
+
+class PortForwarding(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A port of an external address that leads to a guest's; translated where the router's address is held."""
+
+    address: Ipv4
+    protocol: Literal["tcp", "udp"]
+    port: PortNumber
+    fixed: Ipv4
+    fixed_port: PortNumber
+
+
+class RouterView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """All a host must know to run one router; it carries the networks of all its `ports`, too. `generation` grows
+    whenever its gateway's address or candidates change."""
+
+    id: Uuid
+    name: Name
+    generation: Generation
+    vni: Vni  # of the link between its hosts; no network has it
+    ports: tuple[RouterPort, ...] = ()
+    routes: tuple[Route, ...] = ()
+    gateway: ExternalGateway | None = None
+    floating: tuple[FloatingAddress, ...] = ()
+    forwardings: tuple[PortForwarding, ...] = ()
+
+
+class RouterViews(msgspec.Struct, frozen=True, kw_only=True):
+    """A page of the routers that a host must run, by id. `after`: what to ask the next page with; None at the end."""
+
+    routers: tuple[RouterView, ...]
+    after: Uuid | None = None
 
 
 def kept_view(text: bytes) -> NetworkView:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, NORMAL, Surface, call, cast
-from nova0.objects.fields import Generation, Ipv4, Line, PathPart, PortNumber, Uuid
+from nova0.objects.fields import Generation, HostName, Ipv4, Line, PathPart, PortNumber, Uuid
 from nova0.objects.network import NetworkView
 
 
@@ -18,6 +18,10 @@ class NetworkAPI(Surface):
     def changed(self, network_id: Uuid, revision: Generation) -> None:
         """Something of this network changed: whoever carries it with a lower revision asks
         `ConductorAPI.networks_after` again."""
+
+    @cast(allow=CONTROLLER)
+    def router_changed(self, router_id: Uuid, candidates: tuple[HostName, ...]) -> None:
+        """Something of this router changed: whoever runs it, or may hold its external address, asks again."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def apply(self, view: NetworkView) -> None:
