@@ -26,7 +26,8 @@ class NetworkAgent(NetworkAPI):
             self.networks.refresh_soon()
 
     def router_changed(self, router_id: str, candidates: tuple[str, ...]) -> None:
-        self.networks.refresh_soon()
+        if self.networks.host in candidates or router_id in self.networks.driver.routers():
+            self.networks.refresh_soon()
 
     def apply(self, view: NetworkView) -> None:
         self.networks.apply(view)

@@ -67,7 +67,7 @@ install_packages() {
 
 # What a host of real guests needs. A libvirtd that is there already is used as it is.
 host_packages() {
-    printf '%s ' qemu-utils dnsmasq-base nftables iproute2 mount util-linux openssh-client libvirt0
+    printf '%s ' qemu-utils dnsmasq-base nftables conntrack iproute2 mount util-linux openssh-client libvirt0
     case $(dpkg --print-architecture) in
         arm64) printf '%s ' qemu-system-arm qemu-efi-aarch64 ;;
         *) printf '%s ' qemu-system-x86 ;;

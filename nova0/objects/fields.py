@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Annotated, Any, TypeVar
 
@@ -156,6 +157,11 @@ def checked(value: T) -> T:
     constructing a record checks nothing."""
     found: T = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=type(value))
     return found
+
+
+def ipv4_of(texts: Iterable[str]) -> frozenset[str]:
+    """Those that are IPv4 addresses."""
+    return frozenset(text for text in set(texts) if re.fullmatch(_V4, text))
 
 
 def reachable(address: str, from_address: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Literal
 
 import msgspec
@@ -37,6 +37,8 @@ from nova0.objects.fields import (
     Vni,
     Word,
 )
+
+METADATA, METADATA6 = "169.254.169.254", "fe80::a9fe:a9fe"  # where guests ask
 
 
 class Rule(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -87,6 +89,16 @@ class Subnet6(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     mode: Literal["slaac", "dhcpv6-stateless", "dhcpv6-stateful"] | None = None
     dns: tuple[Ipv6, ...] = ()
 
+    @property
+    def range(self) -> IPv6Network:
+        return IPv6Network(self.cidr, strict=False)
+
+    @property
+    def served_from(self) -> str:
+        """The address of the range that the cloud's own services have: the gateway's, or else the first."""
+        inside = self.gateway is not None and IPv6Address(self.gateway) in self.range
+        return str(IPv6Address(self.gateway) if inside else self.range[0])
+
 
 class Route(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A static route; both are of one family."""
@@ -135,6 +147,12 @@ class BandwidthLimit(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     direction: Direction
     kbps: Count  # kilobits a second, at least 1
     burst_kb: Count = 0  # kilobits; 0: the host chooses
+
+
+def link_local(mac: str) -> str:
+    """The IPv6 address that a card with this MAC gives itself (RFC 4291, appendix A)."""
+    own = bytes.fromhex(mac.replace(":", ""))
+    return str(IPv6Address(b"\xfe\x80" + bytes(6) + bytes([own[0] ^ 2]) + own[1:3] + b"\xff\xfe" + own[3:]))
 
 
 def tap_name(port_id: str) -> str:
@@ -206,6 +224,19 @@ class RouterPort(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     mac: Mac
     addresses: tuple[Cidr, ...]  # each with the length of its subnet's prefix
 
+    @property
+    def ips(self) -> list[str]:
+        return [one.partition("/")[0] for one in self.addresses]
+
+    @property
+    def door(self) -> str:
+        """The bridge's port towards the router's namespace; `leg` is its other end."""
+        return "n0r" + self.id.replace("-", "")[:11]
+
+    @property
+    def leg(self) -> str:
+        return "n0l" + self.id.replace("-", "")[:11]
+
 
 class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """All a host must know to carry one network. `revision` grows with every change in the store;
@@ -229,6 +260,20 @@ class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def gateways(self) -> tuple[str, ...]:
         """The addresses that its subnets' gateways have, each once."""
         return tuple(dict.fromkeys(subnet.gateway for subnet in self.subnets if subnet.gateway))
+
+    @property
+    def routed(self) -> dict[str, str]:
+        """Range of a subnet whose gateway is a router -> that router's MAC."""
+        macs = {ip: port.mac for port in self.router_ports for ip in port.ips}
+        subnets: tuple[Subnet | Subnet6, ...] = (*self.subnets, *self.subnets6)
+        return {subnet.cidr: macs[subnet.gateway] for subnet in subnets if subnet.gateway in macs}
+
+    @property
+    def moving(self) -> list[str]:
+        """The addresses and ranges that guests may take from each other without the store knowing."""
+        if not all(one.port_security for one in self.neighbours):
+            return ["0.0.0.0/0", "::/0"]
+        return [pair.address for one in self.neighbours for pair in one.pairs]
 
     @property
     def bridge(self) -> str:
@@ -325,6 +370,17 @@ class RouterView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     gateway: ExternalGateway | None = None
     floating: tuple[FloatingAddress, ...] = ()
     forwardings: tuple[PortForwarding, ...] = ()
+
+    @property
+    def uplink(self) -> str:
+        """The host's end of the pair through which it reaches its external network."""
+        return "n0u" + self.id.replace("-", "")[:11]
+
+    @property
+    def external(self) -> list[str]:
+        """All its addresses on that network."""
+        translated = [*(one.address for one in self.floating), *(one.address for one in self.forwardings)]
+        return list(dict.fromkeys([self.gateway.address, *translated])) if self.gateway else []
 
 
 class RouterViews(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,8 +4,10 @@ tap."""
 from __future__ import annotations
 
 import subprocess
+import sys
 import time
 import uuid
+from ipaddress import ip_address
 from pathlib import Path
 
 import msgspec
@@ -14,12 +16,14 @@ import nova0.host.image.tiny as tiny
 from nova0.host.network import links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.linux import LinuxNetworkDriver
-from nova0.objects.network import FixedIpv4, Neighbour, NetworkView, Port, Rule, Subnet
+from nova0.objects.network import FixedIpv4, FixedIpv6, Neighbour, NetworkView, Port, Rule, Subnet, Subnet6, link_local
 from tests.vm.hosts import Host, run
 
 CLUSTER = "c1a5e2f0aaaa"
 DHCP_SCRIPT = Path(tiny.__file__).parent / "guest" / "dhcp.sh"
 EGRESS = Rule(direction="egress")
+EGRESS6 = Rule(direction="egress", ethertype="IPv6")
+PING6 = Rule(direction="ingress", ethertype="IPv6", protocol="icmpv6")
 EMPTY = {"taps": [], "bridges": [], "leases": [], "rules": []}
 PING = Rule(direction="ingress", protocol="icmp")
 
@@ -33,8 +37,14 @@ def tcp(port: int, *remotes: str) -> Rule:
 class Network:
     """What the store would know of one network, and the view each host gets of it."""
 
-    def __init__(self, number: int = 50, mtu: int = 1400, first: str = "", length: int = 24, **more: object) -> None:
-        """`first`: the first three parts of its addresses, where they are not 192.168.`number`."""
+    def __init__(
+        self, number: int = 50, mtu: int = 1400, first: str = "", length: int = 24, six: str = "", **more: object
+    ) -> None:
+        """`first`: the first three parts of its addresses, where they are not 192.168.`number`. `six`: the mode of an
+        IPv6 subnet beside that, fd00:`number`::/64."""
+        self.prefix, self.six = f"fd00:{number}:", six
+        if six:
+            more["subnets6"] = (Subnet6(cidr=f"{self.prefix}:/64", gateway=f"{self.prefix}:1", mode=six),)
         self.id, self.number, self.mtu, self.more = str(uuid.uuid4()), number, mtu, more
         self.revision, self.ports = 0, {}
         self.prepared: dict[str, Host] = {}  # port -> a second host that builds it
@@ -45,18 +55,22 @@ class Network:
         self, host: Host, last: int, *rules: Rule, instance_uuid: str = "", others: tuple[int, ...] = (), **more: object
     ) -> Port:
         """`others`: the ends of more addresses that it has."""
+        mac = f"fa:16:3e:{self.number:02x}:00:{last:02x}"
+        own = f"{self.prefix}:{last}" if self.six == "dhcpv6-stateful" else f"{self.prefix}0:0{link_local(mac)[5:]}"
+        six = (FixedIpv6(ip=str(ip_address(own)), prefix_length=64),) if self.six else ()
         made = Port(
             id=str(uuid.uuid4()),
             network_id=self.id,
             network_name=f"net{self.number}",
             instance_uuid=instance_uuid or str(uuid.uuid4()),
-            mac=f"fa:16:3e:{self.number:02x}:00:{last:02x}",
+            mac=mac,
             addresses=tuple(
                 FixedIpv4(ip=f"{self.first}.{one}", prefix_length=self.length, gateway=self.gateway)
                 for one in (last, *others)
-            ),
+            )
+            + six,
             mtu=self.mtu,
-            rules=(EGRESS, *rules),
+            rules=(EGRESS, *rules, *[EGRESS6][: len(six)]),
             hostname=f"g{last}",
             **more,
         )
@@ -76,7 +90,15 @@ class Network:
             mtu=self.mtu,
             ports=tuple(port for at, port in self.ports.values() if host in (at, self.prepared.get(port.id))),
             neighbours=tuple(
-                Neighbour(mac=port.mac, addresses=port.ipv4, host=at.name, tunnel_address=at.address)
+                Neighbour(
+                    mac=port.mac,
+                    addresses=port.ipv4 + port.ipv6,
+                    host=at.name,
+                    tunnel_address=at.address,
+                    names=(f"{port.hostname}.lab.nova0.internal",),
+                    port_security=port.port_security,
+                    pairs=port.pairs,
+                )
                 for at, port in self.ports.values()
             ),
         )
@@ -90,6 +112,14 @@ def network_driver(host: Host, **more: str) -> LinuxNetworkDriver:
     return made
 
 
+def python(namespace: str, code: str, *words: str) -> subprocess.Popen:
+    """A program that has said its first line, by which it tells that it is ready."""
+    command = ["ip", "netns", "exec", namespace, sys.executable, "-S", "-u", "-c", code, *words]
+    child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    child.first = child.stdout.readline().strip()
+    return child
+
+
 class StandIn:
     """A namespace in a guest's place: its device eth0 is the other end of the port's tap."""
 
@@ -100,6 +130,13 @@ class StandIn:
         host.run("ip", "link", "add", port.tap, "type", "veth", "peer", "eth0", "netns", self.namespace)
         host.run("ip", "link", "set", port.tap, "alias", links.alias(CLUSTER, "port", port.id))
         run("ip", "-n", self.namespace, "link", "set", "lo", "up")
+        if port.ipv6:
+            self.run(
+                "sysctl",
+                "-qw",
+                "net.ipv6.conf.eth0.disable_ipv6=0",
+                "net.ipv6.conf.eth0.router_solicitation_interval=1",
+            )
         run("ip", "-n", self.namespace, "link", "set", "eth0", "address", port.mac, "mtu", str(port.mtu), "up")
         with host.inside():
             network_driver.plug(port)
@@ -110,7 +147,7 @@ class StandIn:
     def dhcp(self) -> bool:
         """Ask as the tiny guest does, with its own script."""
         script = self.host.state_dir / "dhcp.sh"
-        script.write_bytes(DHCP_SCRIPT.read_bytes())
+        script.write_text(DHCP_SCRIPT.read_text().replace("/etc/resolv.conf", "/dev/null"))  # that is the machine's
         script.chmod(0o755)
         done = subprocess.run(
             (
@@ -162,6 +199,9 @@ class StandIn:
         child.stdout.readline()
         return child
 
+    def python(self, code: str, *words: str) -> subprocess.Popen:
+        return python(self.namespace, code, *words)
+
     def close(self) -> None:
         for pid in run("ip", "netns", "pids", self.namespace, check=False).split():
             subprocess.run(["kill", "-9", pid], check=False)
@@ -203,6 +243,7 @@ class NetworkDrivers:
             guest.close()
         for host, its in self.network_drivers.items():
             with host.inside():
+                its.route([])
                 for network in self.networks:
                     its.forget(network.id)
                 assert its.inventory() == EMPTY

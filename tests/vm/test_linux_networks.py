@@ -7,7 +7,7 @@ import subprocess
 import msgspec
 import pytest
 
-from nova0.host.network import nft
+from nova0.host.network.firewall import nft
 from nova0.host.network.linux import LinuxNetworkDriver
 from nova0.objects.errors import NetworkError
 from nova0.objects.network import HostRoute, Rule, Subnet

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from nova0.host.compute.addresses import Addresses
-from nova0.host.network import nft
+from nova0.host.network.firewall import nft
 from nova0.objects.network import FixedIpv4
 from tests.slowness import slowness
 from tests.vm.networks import CLUSTER, PING
@@ -43,8 +43,8 @@ ON_THE_HOST = {  # what is broken -> how; {names} are those of the network
     "no forwarding": "sysctl -qw net.ipv4.ip_forward=0",
     "all rules flushed": "nft flush ruleset",
     "one table deleted": "nft delete table bridge {table}",
-    "one chain flushed": "nft flush chain ip {table} forward",
-    "one element deleted": "nft delete element ip {table} bridges '{{ \"{bridge}\" }}'",
+    "one chain flushed": "nft flush chain inet {table} forward",
+    "one element deleted": "nft delete element inet {table} bridges '{{ \"{bridge}\" }}'",
 }
 INSIDE = {
     "leg deleted": "ip link del {leg}",
@@ -58,7 +58,7 @@ INSIDE = {
     "a route that leads astray": "ip route add 10.77.0.0/24 via 192.168.30.99",
     "gateway that does not forward": "sysctl -qw net.ipv4.ip_forward=0",
     "gateway's rules flushed": "nft flush ruleset",
-    "one chain of the gateway flushed": "nft flush chain ip nova0 forward",
+    "one chain of the gateway flushed": "nft flush chain inet nova0 forward",
 }
 
 

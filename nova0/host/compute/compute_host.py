@@ -21,7 +21,7 @@ from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.compute.upkeep import Upkeep
 from nova0.host.disk import ownership
 from nova0.host.guests.guests import Guests
-from nova0.host.guests.networks import Networks, fetch_views
+from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
 from nova0.host.guests.records import Records
 from nova0.host.image.cache import ImageCache
 from nova0.host.metadata import vendor_data
@@ -109,6 +109,7 @@ class ComputeHost:
             fetch=lambda: fetch_views(self.conductor()),
             in_use=lambda: self.guests.networks_in_use(),
             metadata=metadata,
+            fetch_routers=lambda: fetch_routers(self.conductor()),
         )
         self.guests = Guests(
             host=self.host,
@@ -134,6 +135,7 @@ class ComputeHost:
             address=s.address,
             tunnel_address=s.tunnel_address,
             notes=self.notes,
+            ranges=network_driver.ranges,
             shared=self.guests.shared,
             troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles(),
             need_fencing=self.self_fence.need_fencing,

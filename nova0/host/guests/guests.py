@@ -31,6 +31,7 @@ from nova0.objects.errors import InstanceNotFound, Stale
 from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
 from nova0.objects.instance import Instance, storage_of
+from nova0.objects.network import link_local
 from nova0.objects.states import PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 
@@ -227,8 +228,9 @@ class Guests:
     def instance_at(self, network_id: str, address: str) -> Instance | None:
         """The instance with that address on that network, for the metadata service."""
         for record in self.records.all():
-            if any(port.network_id == network_id and address in port.ipv4 for port in record.instance.ports):
-                return record.instance
+            for port in record.instance.ports:
+                if port.network_id == network_id and address in (*port.ipv4, *port.ipv6, link_local(port.mac)):
+                    return record.instance
         return None
 
     def networks_in_use(self) -> set[str]:

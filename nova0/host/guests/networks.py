@@ -20,12 +20,13 @@ from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.objects.errors import NetworkError
 from nova0.objects.host import Trouble
-from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
+from nova0.objects.network import NetworkPiece, NetworkView, Port, RouterView, whole
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
 RETRY_S = (1.0, 30.0)  # first and longest pause between attempts that fail
 TOGETHER_S = 0.2  # changes of members that come so close become one
+ELECT_S = 0.1
 BANNER_S = 5.0  # a guest's port may take so long to accept and say its first line
 
 
@@ -49,9 +50,23 @@ def fetch_views(conductor: ConductorAPI) -> list[NetworkView]:
         raise NetworkError(f"the controller's list of networks: {error}") from error
 
 
+def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
+    """All that this host must run. Raises as `fetch_views`."""
+    routers: list[RouterView] = []
+    after: str | None = None
+    while True:
+        page = conductor.routers_after(after)
+        routers += page.routers
+        if page.after is None:
+            return routers
+        if page.after <= (after or ""):
+            raise NetworkError("the controller's list of routers has no end: see its log")
+        after = page.after
+
+
 class Networks:
-    """`fetch` asks the controller for the whole desired state; `in_use` tells the networks that instances
-    here need, whatever an older answer of the store says; `metadata` is None where no devices exist."""
+    """`fetch` and `fetch_routers` ask the controller for the whole desired state; `in_use` tells the networks that
+    instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist."""
 
     def __init__(
         self,
@@ -60,7 +75,10 @@ class Networks:
         fetch: Callable[[], list[NetworkView]],
         in_use: Callable[[], set[str]],
         metadata: MetadataServer | None,
+        fetch_routers: Callable[[], list[RouterView]] = list,
     ) -> None:
+        self._fetch_routers, self._electing = fetch_routers, Event()
+        self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
         self._lock = RLock()  # the driver sees one request at a time
         self._asked = Event()
@@ -80,10 +98,11 @@ class Networks:
                 LOG.debug("%s: no metadata yet: %s", self.host, error)
         self._keeper = gevent.spawn(self._keep)
         self._shielder = gevent.spawn(self._shield_on)
+        self._elector = gevent.spawn(self._elect)
 
     def close(self) -> None:
         """Guests keep their networks; only the metadata service ends with this process."""
-        for greenlet in (self._keeper, self._shielder):
+        for greenlet in (self._keeper, self._shielder, self._elector):
             if greenlet is not None:
                 greenlet.kill()
         if self.metadata is not None:
@@ -94,6 +113,7 @@ class Networks:
         """Mend what others broke of the networks here. Raises NetworkError."""
         with self._lock, self._disk("looking after networks"):
             self.driver.tend()
+            self._electing.set()
             for network_id in self.driver.carried():
                 with suppress(NetworkError):  # broken, which the driver has logged
                     self._serve(network_id)
@@ -110,7 +130,12 @@ class Networks:
         return self.driver.carried()
 
     def apply(self, view: NetworkView) -> None:
-        """Raises NetworkError."""
+        """Raises NetworkError. Its routers are asked for, unless they run here."""
+        self._apply(view)
+        if {port.router_id for port in view.router_ports} - self.driver.routers().keys():
+            self.refresh_soon()
+
+    def _apply(self, view: NetworkView) -> None:
         with self._lock, self._disk(f"network {view.name or view.id}"):
             self.driver.apply(view)
             self._serve(view.id)
@@ -138,9 +163,12 @@ class Networks:
             self.driver.unplug(port_id)
 
     def forget_unused(self, network_ids: set[str]) -> None:
-        """Stop carrying those of them that no instance here needs."""
+        """Stop carrying those of them that no instance or router here needs."""
         with self._lock, self._disk("networks that nobody uses"):
-            for network_id in network_ids - self._in_use():
+            routed = {port.network_id for router in self.driver.routers().values() for port in router.ports}
+            if network_ids & routed:
+                self.refresh_soon()  # maybe its routers are needed no more
+            for network_id in network_ids - self._in_use() - routed:
                 self.driver.forget(network_id)
                 if self.metadata is not None:
                     self.metadata.stop(network_id)
@@ -152,17 +180,24 @@ class Networks:
     def refresh(self) -> None:
         """Fetch the desired state and make it so. Raises the mesh's errors when the controller does not
         answer (nothing is changed then), NetworkError after trying all when some network failed."""
-        views = self._fetch()
+        views, routers = self._fetch(), self._fetch_routers()
         failed: list[str] = []
         for view in views:
             try:
-                self.apply(view)
+                self._apply(view)
             except NetworkError as error:
                 failed.append(error.message)
             except Exception as error:  # one network never keeps the others waiting
                 LOG.exception("%s: network %s", self.host, view.id)
                 failed.append(f"{self.host}: network {view.name}: {type(error).__name__}: {error}")
-        self.forget_unused(set(self.driver.carried()) - {view.id for view in views})
+        try:
+            with self._lock, self._disk("routers"):
+                self.driver.route(routers)
+        except NetworkError as error:
+            failed.append(error.message)
+        self._electing.set()
+        routed = {port.network_id for router in routers for port in router.ports}
+        self.forget_unused(set(self.driver.carried()) - {view.id for view in views} - routed)
         if failed:
             raise NetworkError("; ".join(failed))
 
@@ -215,6 +250,19 @@ class Networks:
                 LOG.error("%s: keeping guests from the cluster's machines: %s; tried again", self.host, error)
                 gevent.sleep(RETRY_S[0])
                 self._members_changed.set()
+
+    def _elect(self) -> None:
+        """Without this class's lock: an address must not wait for a boot."""
+        while True:
+            self._electing.clear()
+            try:
+                if self.driver.elect():
+                    gevent.sleep(ELECT_S)
+                else:
+                    self._electing.wait()
+            except Exception:  # it outlives every failure
+                LOG.exception("%s: settling who answers for external addresses", self.host)
+                gevent.sleep(RETRY_S[0])
 
     def _serve(self, network_id: str) -> None:
         if self.metadata is not None:

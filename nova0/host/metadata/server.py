@@ -1,4 +1,4 @@
-"""The metadata service at 169.254.169.254: one listener for each network, in that network's namespace.
+"""The metadata service at 169.254.169.254 and fe80::a9fe:a9fe: a listener in each network's namespace.
 
 Who asks is known by network and source address (anti-spoofing holds it true). Answers come from this
 host's own records, so they go on while the controller is down. No devices may enter.
@@ -35,7 +35,7 @@ class Place(Protocol):
 
     identity: int
 
-    def socket(self) -> socket.socket: ...
+    def socket(self, family: int = ...) -> socket.socket: ...
 
 
 class MetadataServer:
@@ -54,7 +54,7 @@ class MetadataServer:
         known = self._listeners.get(network_id)
         identity = place.identity if place is not None else 0
         if known is not None and known.place == identity:
-            return known.address
+            return self._address, known.address[1]
         refused_before = self.refused.get(network_id)
         self.stop(network_id)  # a namespace that was made again is another one
         try:
@@ -77,7 +77,7 @@ class MetadataServer:
         server.place = identity
         server.start()
         self._listeners[network_id] = server
-        return listener.getsockname()
+        return self._address, listener.getsockname()[1]
 
     def stop(self, network_id: str) -> None:
         self.refused.pop(network_id, None)
@@ -90,10 +90,16 @@ class MetadataServer:
             self.stop(network_id)
 
     def _listener(self, place: Place | None) -> socket.socket:
-        listener = place.socket() if place is not None else socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        """In a namespace at every address, of both families where the kernel has them: its rules say which are
+        reached."""
+        both = place is not None and os.path.exists("/proc/net/if_inet6")
+        family = socket.AF_INET6 if both else socket.AF_INET
+        listener = place.socket(family) if place is not None else socket.socket(family, socket.SOCK_STREAM)
         try:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            listener.bind((self._address, self._port))
+            if both:
+                listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+            listener.bind(("::" if both else self._address, self._port))
             listener.listen(128)
         except OSError:
             listener.close()
@@ -102,7 +108,7 @@ class MetadataServer:
 
     def _application(self, network_id: str) -> Callable[..., Iterable[bytes]]:
         def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-            instance = self._lookup(network_id, environ["REMOTE_ADDR"])
+            instance = self._lookup(network_id, environ["REMOTE_ADDR"].removeprefix("::ffff:").partition("%")[0])
             if instance and environ["REQUEST_METHOD"] == "POST" and environ["PATH_INFO"].strip("/") in PASSWORD:
                 status, kind, body = self._posted(instance, environ["wsgi.input"].read(MOST_PASSWORD + 1))
             else:

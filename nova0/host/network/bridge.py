@@ -5,15 +5,20 @@ They only carry frames: the host has no address on them. What has one is in gate
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from nova0.host.network import links
-from nova0.host.network.nft import VXLAN_PORT
+from nova0.host.network.firewall.packets import VXLAN_PORT
+from nova0.host.network.namespace import settle
 from nova0.objects.fields import reachable
-from nova0.objects.network import Neighbour, NetworkView, Port
+from nova0.objects.network import Neighbour, NetworkView, Port, link_local
 
+LOG = logging.getLogger(__name__)
 # nf_call_iptables: what is bridged here, and only here, passes the stateful rules
-BRIDGE = {"stp_state": 0, "forward_delay": 0, "mcast_snooping": 0, "nf_call_iptables": 1}
+BRIDGE = {"stp_state": 0, "forward_delay": 0, "mcast_snooping": 0, "nf_call_iptables": 1, "nf_call_ip6tables": 1}
 
 
 class Bridges:
@@ -26,8 +31,10 @@ class Bridges:
 
     def build(self, view: NetworkView, seen: links.Seen) -> None:
         """Bridge, tunnel, entries for what is elsewhere; taps that are there are put on it."""
-        for program, lines in self.lacks(view, seen):
+        for program, lines in [("ip", []), *self.lacks(view, seen)]:
             links.change(self.host, f"building network {view.name}", program, lines)
+            if view.subnets6:  # else the tunnel takes no entries for IPv6; it has no address by that
+                settle({f"ipv6/conf/{view.vxlan}/disable_ipv6": 0})
 
     def lacks(self, view: NetworkView, seen: links.Seen) -> list[tuple[str, list[str]]]:
         """What a program of iproute2 is to do so that the network's devices are as the view says; nothing where they
@@ -49,6 +56,7 @@ class Bridges:
         name, seen = view.vxlan, seen if known is not None else links.Seen()
         before = (seen.sent.get(name, {}), seen.answered.get(name, {}))
         batches = [("ip", lines), *self._entries(view, before, seen.bridged.get(name, set()), self._far(view))]
+        batches.append(("bridge", links.flooding(name, seen.flooded.get(name, set()), self._peers(view))))
         return [(program, lines) for program, lines in batches if lines]
 
     def plug(self, port: Port, bridge: str) -> None:
@@ -65,12 +73,35 @@ class Bridges:
         links.change(self.host, f"plug {port.tap}", "ip", lines)
 
     def unplug(self, port_ids: set[str]) -> None:
-        gone = [
-            d.name for d in links.devices(self.host, self.cluster_id).values() if d.kind == "port" and d.id in port_ids
-        ]
+        known = links.devices(self.host, self.cluster_id).values()
+        gone = [d.name for d in known if d.kind in ("port", "limit") and d.id in port_ids]
         links.change_where_possible(
             self.host, "ip", [*(f"link del dev {name}" for name in gone), *self._hairpins_off(port_ids)]
         )
+
+    def unplug_others(self, view: NetworkView) -> None:
+        """Taps on its bridge whose port the view does not know."""
+        wanted = {port.id for port in view.ports}
+        known = links.devices(self.host, self.cluster_id).values()
+        gone = {d.id for d in known if d.kind == "port" and d.master == view.bridge and d.id not in wanted}
+        if gone:
+            self.unplug(gone)
+
+    def rename_back(self, views: Iterable[NetworkView], seen: links.Seen) -> bool:
+        """Devices that somebody gave another name have theirs again; whether there were any."""
+        names: dict[tuple[str, str], str] = {}
+        for view in views:
+            names |= {("port", port.id): port.tap for port in view.ports}
+            names |= {("network", view.id): view.bridge, ("tunnel", view.id): view.vxlan}
+            names |= {("door", view.id): view.door, ("uplink", view.id): view.uplink}
+        lines = []
+        for device in seen.devices.values():
+            name = names.get((device.kind, device.id), device.name)
+            if name not in (device.name, *seen.names):
+                lines += [f"link set dev {device.name} down", f"link set dev {device.name} name {name}"]
+                LOG.warning("%s: %s was renamed to %s; it has its name again", self.host, name, device.name)
+        links.change_where_possible(self.host, "ip", lines)
+        return bool(lines)
 
     def is_redirected(self, port: Port) -> bool:
         return bool(self._moved.get(port.network_id)) or port.id in self._passing_on
@@ -99,7 +130,11 @@ class Bridges:
         self._moved.pop(network_id, None)
         known = links.devices(self.host, self.cluster_id)
         bridges = {d.name for d in known.values() if d.kind == "network" and d.id == network_id}
-        own = [d for d in known.values() if d.kind in ("tunnel", "door", "uplink") and d.id == network_id]
+        own = [
+            d
+            for d in known.values()
+            if d.kind in ("tunnel", "door", "uplink", "router", "limit") and d.id == network_id
+        ]
         gone = sorted({d.name for d in known.values() if d.master in bridges} | {d.name for d in own})
         links.change_where_possible(self.host, "ip", [f"link del dev {name}" for name in [*gone, *sorted(bridges)]])
 
@@ -123,15 +158,17 @@ class Bridges:
     def _tunnel(self, view: NetworkView, known: links.Device | None) -> list[str]:
         name, lines = view.vxlan, []
         if known is None:
-            # no learning, no default destination: only what the store knows is sent; proxy answers ARP from it
+            # no learning: where frames go is what the store knows; proxy answers ARP and solicitations from it
             ends = f"local {self.tunnel_address} dstport {VXLAN_PORT}"
             lines.append(f"link add name {name} type vxlan id {view.vni} {ends} nolearning proxy ttl 64")
             lines.append(f'link set dev {name} alias "{links.alias(self.cluster_id, "tunnel", view.id)}"')
             lines.append(f"link set dev {name} addrgenmode none")
         lines += links.brought(known, name, mtu=view.mtu, master=view.bridge)
-        quiet = {"learning": False, "flood": False, "mcast_flood": False}
-        if known is None or known.master != view.bridge or links.differing(quiet, known.as_port):
-            lines.append(f"link set dev {name} type bridge_slave learning off flood off mcast_flood off")
+        learns = _has_other_macs(view)
+        how = {"learning": learns, "flood": False, "mcast_flood": True}
+        if known is None or known.master != view.bridge or links.differing(how, known.as_port):
+            lines.append(f"link set dev {name} type bridge_slave learning {'on' if learns else 'off'}")
+            lines.append(f"link set dev {name} type bridge_slave flood off mcast_flood on")
         return lines
 
     def update(self, old: NetworkView, new: NetworkView) -> None:
@@ -139,7 +176,8 @@ class Bridges:
         process where nothing is to do, since this is on the way of every boot."""
         if self.tunnel_address:
             before, after = self._far(old), self._far(new)
-            for program, lines in self._entries(new, before, set(before[0]), after):
+            flooding = ("bridge", links.flooding(new.vxlan, self._peers(old), self._peers(new)))
+            for program, lines in [*self._entries(new, before, set(before[0]), after), flooding]:
                 links.change(self.host, f"updating network {new.name}", program, lines)
 
     def applied(self, view: NetworkView) -> None:
@@ -164,7 +202,15 @@ class Bridges:
             and n.tunnel_address not in ("", self.tunnel_address)
             and reachable(n.tunnel_address, self.tunnel_address)  # else the whole batch would be refused
         ]
-        return {n.mac.lower(): n.tunnel_address for n in far}, {ip: n.mac.lower() for n in far for ip in n.ipv4}
+        macs = {ip: n.mac.lower() for n in far for ip in (n.addresses if view.subnets6 else n.ipv4)}
+        if view.subnets6:
+            macs |= {link_local(n.mac): n.mac.lower() for n in far}
+        return {n.mac.lower(): n.tunnel_address for n in far}, macs
+
+    def _peers(self, view: NetworkView) -> set[str]:
+        """The hosts that get a copy of each broadcast and multicast."""
+        ends = {n.tunnel_address for n in view.neighbours if n.host != self.host} | set(view.routing_hosts)
+        return {end for end in ends if end != self.tunnel_address and reachable(end, self.tunnel_address)}
 
     def _entries(
         self,
@@ -194,8 +240,14 @@ class Bridges:
 
 def same_network(one: NetworkView, other: NetworkView) -> bool:
     """Whether only revision, ports and neighbours differ."""
-    blank = {"revision": 0, "ports": (), "neighbours": ()}
-    return replace(one, **blank) == replace(other, **blank)
+    blank = {"revision": 0, "ports": (), "neighbours": (), "routing_hosts": ()}
+    return replace(one, **blank) == replace(other, **blank) and _has_other_macs(one) == _has_other_macs(other)
+
+
+def _has_other_macs(view: NetworkView) -> bool:
+    """Whether a guest may use a MAC that is not its port's. The bridge then learns which are beyond the tunnel, and
+    their frames go to all its peers."""
+    return any(not n.port_security or any(pair.mac != n.mac for pair in n.pairs) for n in view.neighbours)
 
 
 def _own_mac(view: NetworkView) -> str:

@@ -1,6 +1,6 @@
-"""A DHCP server per network for this host's own guests: dnsmasq, given each MAC and its address.
+"""DHCP, router advertisements and DNS of a network for this host's own guests: dnsmasq, given MACs, addresses, names.
 
-It runs in the network's namespace and keeps it while nova0's processes are gone, so a network without DHCP has
+It runs in the network's namespace and keeps it while nova0's processes are gone, so a router has
 one too, which serves nobody. It is found again by its configuration file. It never guesses: a MAC that is not
 listed gets no answer.
 """
@@ -13,19 +13,21 @@ import re
 import shutil
 import signal
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
 from nova0 import atomic_file, programs
 from nova0.host.network.links import entering
-from nova0.host.network.nft import METADATA
 from nova0.host.network.requirements import PATH
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
-from nova0.objects.network import NetworkView, Port, Subnet
+from nova0.objects.network import METADATA, NetworkView, Port, Subnet, Subnet6
 
 LEASE_TIME = "24h"
+LEASE_TIME6 = "10m"  # a lease is of a client's identifier: a guest that was rebuilt has another, and waits so long
+ADVERTISED_S = 60  # between router advertisements that nobody asked for
 _DEFAULT = "0.0.0.0/0"
 STOP_S = 5.0
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -52,25 +54,35 @@ class Dhcp:
         self.host, self.directory = host, directory.absolute()
         self._config, self._hosts = self.directory / "dnsmasq.conf", self.directory / "dhcp-hosts"
         self._leases, self._pid = self.directory / "leases", self.directory / "dnsmasq.pid"
+        self._options, self._names = self.directory / "dhcp-options", self.directory / "names"
 
-    def serve(self, view: NetworkView, place: Place) -> None:
-        """Serve exactly the view's ports there. A changed host list is re-read (SIGHUP); a changed configuration,
-        another device, or a lease of a guest that is gone, needs a new process. Raises NetworkError with
-        dnsmasq's words."""
+    def serve(self, view: NetworkView, place: Place, routed_to: Iterable[NetworkView] = ()) -> None:
+        """Serve exactly the view's ports there, and the names of its own and of `routed_to`. Changed lists are re-read
+        (SIGHUP); a changed configuration, another device, or a lease of a guest that is gone, needs a new process.
+        Raises NetworkError with dnsmasq's words."""
+        config = _config(view, self, place)
+        lists = {self._hosts: _hosts(view), self._options: _options(view), self._names: _names([view, *routed_to])}
+        served = {port.mac.lower() for _, port in _served(view)} | {ip for port in view.ports for ip in port.ipv6}
+        self._run(place, config, lists, self._stale_leases(served))
+
+    def keep(self, place: Place) -> None:
+        """Run there and serve nothing. Raises NetworkError."""
+        self._run(place, _written([*_basics(self, place), "port=0"]), {}, set())
+
+    def _run(self, place: Place, config: str, lists: dict[Path, str], stale: set[str]) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
         self.directory.chmod(0o755)
-        config, hosts = _config(view, self, place), _hosts(view)
+        changed = [path for path, text in lists.items() if _text(path) != text]
+        for path in changed:
+            atomic_file.write(path, lists[path], 0o644, sync=False)
         running = self.pid()
-        stale = self._stale_leases({port.mac.lower() for _, port in _served(view)})
         if running is not None and not stale and _text(self._config) == config:
-            if _text(self._hosts) != hosts:
-                atomic_file.write(self._hosts, hosts, 0o644, sync=False)
+            if changed:
                 os.kill(running, signal.SIGHUP)
             return
         self.end()
         self._drop_leases(stale)
         atomic_file.write(self._config, config, 0o644, sync=False)
-        atomic_file.write(self._hosts, hosts, 0o644, sync=False)
         self._start(place.path)
 
     def serves(self, place: Place) -> bool:
@@ -123,7 +135,7 @@ class Dhcp:
     def stop(self) -> None:
         """Stop the process and forget all it knew."""
         self.end()
-        for path in (self._config, self._hosts, self._leases, self._pid):
+        for path in (self._config, self._hosts, self._options, self._names, self._leases, self._pid):
             path.unlink(missing_ok=True)
 
     def macs(self) -> list[str]:
@@ -132,16 +144,17 @@ class Dhcp:
         return sorted(listed | set(self._leased()))
 
     def _leased(self) -> dict[str, str]:
-        """MAC -> its line."""
-        lines = (_text(self._leases) or "").splitlines()
-        return {line.split()[1].lower(): line for line in lines if len(line.split()) >= 4}
+        """MAC, or IPv6 address -> its line."""
+        leases = [(line.split(), line) for line in (_text(self._leases) or "").splitlines()]
+        return {words[2 if ":" in words[2] else 1].lower(): line for words, line in leases if len(words) >= 4}
 
     def _stale_leases(self, macs: set[str]) -> set[str]:
         return set(self._leased()) - macs
 
     def _drop_leases(self, macs: set[str]) -> None:
         if macs:
-            kept = [line for mac, line in self._leased().items() if mac not in macs]
+            gone = {line for mac, line in self._leased().items() if mac in macs}
+            kept = [line for line in (_text(self._leases) or "").splitlines() if line not in gone]
             atomic_file.write(self._leases, "".join(f"{line}\n" for line in kept), 0o644)
 
     def _start(self, inside: str) -> None:
@@ -171,11 +184,33 @@ def _served(view: NetworkView) -> list[tuple[str, Port]]:
 
 
 def _hosts(view: NetworkView) -> str:
+    first = {port.id: ip for ip, port in _served(view)}
+    stateful = [subnet.range for subnet in view.subnets6 if subnet.mode == "dhcpv6-stateful"]
     lines = []
-    for ip, port in sorted(_served(view), key=lambda served: served[0]):
-        name = f",{port.hostname}" if _is_name(port.hostname) else ""
-        lines.append(f"{port.mac.lower()},{ip}{name},{LEASE_TIME}")
+    for port in sorted(view.ports, key=lambda port: port.id):
+        words = [first[port.id]] if port.id in first else []
+        words += [f"[{ip}]" for ip in port.ipv6 if any(IPv6Address(ip) in one for one in stateful)]
+        if words or (view.subnets6 and port.dhcp_options):
+            tag = [f"set:{port.tap}"] if port.dhcp_options else []
+            name = [port.hostname] if _is_name(port.hostname) else []
+            lines.append(",".join([port.mac.lower(), *tag, *words, *name]))
     return _written(lines)
+
+
+def _options(view: NetworkView) -> str:
+    """A port's own options. dnsmasq leaves out a line of this file that it does not understand."""
+    lines = []
+    for port in view.ports:
+        for option in port.dhcp_options:
+            own = option.name in ("server-ip-address", "255") and option.version == 4  # dnsmasq's for siaddr
+            kind = "option6:" if option.version == 6 else "" if option.name.isdigit() or own else "option:"
+            lines.append(f"tag:{port.tap},{kind}{'255' if own else option.name},{option.value}")
+    return _written(lines)
+
+
+def _names(views: list[NetworkView]) -> str:
+    named = (one for view in views for one in view.neighbours if one.names)
+    return _written([f"{ip} {' '.join(one.names)}" for one in named for ip in one.addresses])
 
 
 def _is_name(text: str) -> bool:
@@ -191,30 +226,48 @@ def _written(lines: list[str]) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
+def _basics(dhcp: Dhcp, place: Place) -> list[str]:
+    return [place.mark, f"user={dhcp.user()}", f"pid-file={dhcp._pid}", "log-facility=/dev/null"]
+
+
 def _config(view: NetworkView, dhcp: Dhcp, place: Place) -> str:
-    lines = [
-        place.mark,
-        f"interface={view.leg}",
-        "except-interface=lo",
-        "bind-dynamic",
-        "port=0",  # DHCP only: guests are given real DNS servers
-        f"user={dhcp.user()}",
-        f"pid-file={dhcp._pid}",
-        "log-facility=/dev/null",
-    ]
-    if served := [subnet for subnet in view.subnets if subnet.dhcp]:
+    lines = [*_basics(dhcp, place), f"interface={view.leg}", "except-interface=lo", "bind-dynamic"]
+    lines += ["no-hosts", "no-resolv", f"addn-hosts={dhcp._names}", "local=/nova0.internal/"]
+    lines += [f"local=/{view.domain}/"] if view.domain and view.domain.endswith(".internal") else []
+    lines += [f"server={server}" for server in resolvers()] if view.gateways else []
+    served = [subnet for subnet in view.subnets if subnet.dhcp]
+    served6 = [subnet for subnet in view.subnets6 if subnet.mode]
+    if served or served6:
         lines += [
             "no-ping",
             "dhcp-authoritative",
             "dhcp-ignore-clid",  # a guest is known by its MAC, which is checked; an identifier it could make up
+            "dhcp-ignore-names",
             f"dhcp-leasefile={dhcp._leases}",
             f"dhcp-hostsfile={dhcp._hosts}",
-            f"dhcp-lease-max={max(16, sum(subnet.range.num_addresses for subnet in served))}",
+            f"dhcp-optsfile={dhcp._options}",
+            f"dhcp-lease-max={min(sum(subnet.range.num_addresses for subnet in served), 1 << 24) + 1000}",
             f"dhcp-option=option:mtu,{view.mtu}",
         ]
+        lines += [f"dhcp-option=option:domain-name,{view.domain}"] if view.domain else []
     for number, subnet in enumerate(served):
         lines += _range(view, subnet, f"subnet{number}")
-    return _written(lines)
+    return _written(lines + (_ranges6(view, served6) if served6 else []))
+
+
+def _ranges6(view: NetworkView, subnets: list[Subnet6]) -> list[str]:
+    """It advertises itself as a router only where there is one behind it."""
+    lifetime = 30 * ADVERTISED_S if any(subnet.cidr in view.routed for subnet in subnets) else 0
+    servers = dict.fromkeys(server for subnet in subnets for server in subnet.dns or [subnet.served_from])
+    modes = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless", "dhcpv6-stateful": "static"}
+    lines = ["enable-ra", f"ra-param={view.leg},mtu:{view.mtu},{ADVERTISED_S},{lifetime}"]
+    lines += [f"dhcp-option=option6:dns-server,{','.join(f'[{server}]' for server in servers)}"]
+    lines += [f"dhcp-option=option6:domain-search,{view.domain}"] if view.domain else []
+    for subnet in subnets:
+        lease = LEASE_TIME6 if subnet.mode == "dhcpv6-stateful" else LEASE_TIME
+        if subnet.range.prefixlen >= 64:  # dnsmasq serves no wider one
+            lines.append(f"dhcp-range={subnet.range[0]},{modes[subnet.mode or '']},{subnet.range.prefixlen},{lease}")
+    return lines
 
 
 def _range(view: NetworkView, subnet: Subnet, tag: str) -> list[str]:
@@ -229,7 +282,7 @@ def _range(view: NetworkView, subnet: Subnet, tag: str) -> list[str]:
     router = next((via for to, via in routes if to == _DEFAULT), None)
     if subnet.gateway and not router:
         routes.append((_DEFAULT, router := subnet.gateway))
-    servers = list(subnet.dns) or (resolvers() if subnet.gateway else [])
+    servers = list(subnet.dns) or ([subnet.gateway] if subnet.gateway else [])
     lines = [
         f"dhcp-range=set:{tag},{net.network_address},static,{net.netmask},{LEASE_TIME}",
         f"dhcp-option=tag:{tag},option:classless-static-route,{','.join(f'{to},{via}' for to, via in routes)}",
@@ -243,7 +296,7 @@ def _range(view: NetworkView, subnet: Subnet, tag: str) -> list[str]:
 
 
 def resolvers() -> list[str]:
-    """This machine's own DNS servers, as far as guests can reach them (IPv4, not loopback)."""
+    """This machine's own DNS servers, as far as a network's namespace can reach them (IPv4, not loopback)."""
     for place in (Path("/run/systemd/resolve/resolv.conf"), Path("/etc/resolv.conf")):
         words = [line.split() for line in (_text(place) or "").splitlines() if line.startswith("nameserver ")]
         found = [line[1] for line in words if len(line) > 1 and ":" not in line[1] and not line[1].startswith("127.")]

@@ -2,9 +2,8 @@
 
 Inside are the gateway's address in each subnet (the same on every host), 169.254.169.254, DHCP, the metadata service,
 routes and connection tracking of their own, so two networks may have the same range, or the host's. Out goes
-what is new from the guests, under the address of the uplink pair; nothing new comes in.
-
-A router between networks will be the same with more legs; its floating addresses are DNAT inside.
+what is new from the guests, under the address of the uplink pair; nothing new comes in. What of a subnet with a
+router is not for these services never arrives here: the bridge hands it to the router.
 """
 
 from __future__ import annotations
@@ -15,22 +14,29 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from nova0 import atomic_file
-from nova0.host.network import links, nft
-from nova0.host.network.namespace import Namespace
+from nova0.host.network import links
+from nova0.host.network.dnsmasq import Dhcp
+from nova0.host.network.firewall import namespaces, nft
+from nova0.host.network.kernel_events import KernelEvents
+from nova0.host.network.namespace import Namespace, settle
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import NetworkView
+from nova0.objects.network import METADATA, METADATA6, NetworkView, link_local
 
-METADATA = nft.METADATA
 UPLINKS = ipaddress.ip_network("169.254.0.0/17")  # nobody's guests may have it, and no neighbour routes it
 MOST = UPLINKS.num_addresses // 2 - 1
-SETTINGS = (  # of the namespace
-    ("ipv4/ip_forward", "1"),
-    ("ipv4/conf/all/arp_ignore", "1"),  # a guest asks for the leg's addresses, not for the uplink's
-    ("ipv4/conf/all/send_redirects", "0"),
-    ("ipv4/conf/default/send_redirects", "0"),
-    ("ipv6/conf/all/disable_ipv6", "1"),
-    ("ipv6/conf/default/disable_ipv6", "1"),
-)
+SETTINGS = {  # of the namespace of a network or a router
+    "ipv4/ip_forward": 1,
+    "ipv4/conf/all/arp_ignore": 1,  # a guest asks for the leg's addresses, not for the uplink's
+    "ipv4/conf/all/promote_secondaries": 1,
+    "ipv4/conf/all/send_redirects": 0,
+    "ipv4/conf/default/send_redirects": 0,
+    "ipv6/conf/default/addr_gen_mode": 1,  # none by itself
+    "ipv6/conf/all/forwarding": 1,  # else its guests take it for no router
+}
+
+
+def settings(ipv6: bool) -> dict[str, int]:
+    return SETTINGS | {f"ipv6/conf/{which}/disable_ipv6": int(not ipv6) for which in ("all", "default")}
 
 
 @dataclass(frozen=True)
@@ -48,6 +54,56 @@ class Pair:
         return str(UPLINKS[2 * self.number + 1])
 
 
+class Namespaces:
+    """Those of networks, or of routers, that this process holds, by id; and the kernel's events in each."""
+
+    def __init__(self, host: str, directory: Path) -> None:
+        self.host, self.directory = host, directory
+        self.held: dict[str, Namespace] = {}
+        self.events: dict[str, KernelEvents] = {}
+        self._seen: dict[str, links.Seen] = {}
+
+    def find(self, id_: str) -> Namespace | None:
+        """As held by this process, or kept by an earlier one's dnsmasq."""
+        if id_ not in self.held:
+            pid = Dhcp(self.host, self.directory / id_).pid()
+            if pid is not None and (found := Namespace.of_process(pid)):
+                self._hold(id_, found)
+        return self.held.get(id_)
+
+    def make(self, id_: str) -> Namespace:
+        """Raises OSError."""
+        return self._hold(id_, Namespace.made())
+
+    def changed(self) -> tuple[set[str], set[str]]:
+        """Those whose rules, and those whose devices, changed since this was asked last."""
+        ruled = {id_ for id_, events in self.events.items() if events.rules()}
+        moved = {id_ for id_, events in self.events.items() if events.devices()}
+        self._seen = {id_: seen for id_, seen in self._seen.items() if id_ not in moved}
+        return ruled, moved
+
+    def look(self, id_: str) -> links.Seen:
+        """What is in one that is held; the kernel is asked again after `changed` has named it."""
+        if id_ not in self._seen:
+            self._seen[id_] = links.look_inside(self.host, self.held[id_].path)
+        return self._seen[id_]
+
+    def let_go(self, id_: str) -> None:
+        self._seen.pop(id_, None)
+        for held in (self.events.pop(id_, None), self.held.pop(id_, None)):
+            if held is not None:
+                held.close()
+
+    def close(self) -> None:
+        for id_ in list(self.held):
+            self.let_go(id_)
+
+    def _hold(self, id_: str, namespace: Namespace) -> Namespace:
+        self.events[id_] = KernelEvents(nft.NAMESPACE_TABLE, namespace)
+        self.held[id_] = namespace
+        return namespace
+
+
 class Gateways:
     """`nat`: whether guests reach the world at all. Numbers are kept in `directory`/<network id>/number."""
 
@@ -57,10 +113,6 @@ class Gateways:
 
     def has_uplink(self, view: NetworkView) -> bool:
         return self.nat and bool(view.gateways)
-
-    def devices(self, view: NetworkView) -> set[str]:
-        """The host's ends of what a view needs."""
-        return {view.door, view.uplink} if self.has_uplink(view) else {view.door}
 
     def number(self, network_id: str) -> int:
         """The network's number on this host: of its uplink's addresses and its zone of connection tracking. The
@@ -96,12 +148,12 @@ class Gateways:
         outer, inner = self.lacks(view, seen, links.look_inside(self.host, inside), inside)
         links.change(self.host, step, "ip", outer)
         links.change(self.host, step, "ip", inner, inside=inside)
-        nft.load(self.host, nft.gateway_rules(view), inside=inside)
+        nft.load(self.host, nft.whole(nft.NAMESPACE_TABLE, namespaces.of_gateway(view)), inside=inside)
 
     def settle(self, view: NetworkView, namespace: Namespace) -> bool:
         """Make the namespace's settings what they must be; whether some were not."""
         try:
-            return namespace.run(_set)
+            return namespace.run(lambda: settle(settings(bool(view.subnets6))))
         except OSError as error:
             raise NetworkError(f"{self.host}: building the gateway of {view.name}: {error}") from error
 
@@ -119,6 +171,9 @@ class Gateways:
             else:
                 routes[links.Route(str(subnet.range), "", view.leg)] = f" scope link src {subnet.gateway or METADATA}"
                 addresses |= {f"{subnet.gateway}/32": ""} if subnet.gateway else {}
+        if view.subnets6:
+            addresses |= {f"{METADATA6}/64": "", f"{link_local(view.gateway_mac)}/64": ""}
+            addresses |= {f"{one.served_from}/{one.range.prefixlen}": "" for one in view.subnets6}
         inner = links.brought(there.devices.get("lo"), "lo")
         inner += links.brought(leg, view.leg, mtu=view.mtu, mac=view.gateway_mac.lower())
         inner += _reached(leg, view.leg, there, addresses, routes)
@@ -137,19 +192,7 @@ class Gateways:
     def _pair(
         self, name: str, kind: str, network_id: str, other: str, seen: links.Seen, there: links.Seen, inside: str
     ) -> tuple[list[str], links.Device | None]:
-        """Its end inside; where the pair does not lead there, None and the lines that make it."""
-        known, end = seen.devices.get(name), there.devices.get(other)
-        if known is not None and end is not None and known.peer == end.index:
-            return [], end
-        if known is None:
-            seen.check_free(self.host, name)
-        lines = [f"link del dev {name}"] if known is not None else []  # it leads into a namespace that is gone
-        lines += [
-            f"link add name {name} type veth peer name {other} netns {inside}",
-            f'link set dev {name} alias "{links.alias(self.cluster_id, kind, network_id)}"',
-            f"link set dev {name} addrgenmode none",
-        ]
-        return lines, None
+        return links.paired(self.host, name, links.alias(self.cluster_id, kind, network_id), other, seen, there, inside)
 
     def _taken(self) -> set[int]:
         """Numbers whose addresses this host uses for something: they have an address or a route of their own."""
@@ -171,17 +214,6 @@ def _number(path: Path) -> int | None:
     return number if 0 < number < MOST else None
 
 
-def _set() -> bool:
-    changed = False
-    for name, value in SETTINGS:
-        with contextlib.suppress(FileNotFoundError), open(f"/proc/sys/net/{name}", "r+") as file:
-            if file.read().strip() != value:
-                file.seek(0)
-                file.write(value)
-                changed = True
-    return changed
-
-
 def _reached(
     known: links.Device | None,
     name: str,
@@ -194,13 +226,10 @@ def _reached(
     ways = {route for route in seen.routes if route.device == name} if known is not None else set()
     for address in here & set(addresses):  # whose routes the kernel made
         own = ipaddress.ip_interface(address)
-        if own.network.prefixlen < 32:
+        if own.version == 4 and own.network.prefixlen < 32:
             routes = {links.Route(str(own.network), "", name): f" scope link src {own.ip}", **routes}
     lines = [f"route del {route.to} dev {name}" for route in sorted(ways - set(routes))]
-    lines += [f"addr del {address} dev {name}" for address in sorted(here - set(addresses))]
-    lines += [
-        f"addr add {address}{how} dev {name}" for address, how in sorted(addresses.items()) if address not in here
-    ]
+    lines += links.addressed(known, name, addresses)
     for route, how in routes.items():
         if route not in ways:
             via = f" via {route.via}" if route.via else ""

@@ -14,7 +14,8 @@ from collections.abc import Iterator
 from nova0.host.network.namespace import Namespace
 
 _ROUTE, _NETFILTER = 0, 12  # protocols of netlink
-_DEVICES, _SETTINGS = (1, 3, 5, 7), 24  # groups: links, neighbours, addresses, routes; settings of IPv4
+_DEVICES, _SETTINGS = (1, 3, 5, 7, 8), 24  # groups: links, neighbours, addresses, routes, their rules; settings of IPv4
+_IPV6 = (9, 11)  # addresses and routes
 _RULES = (7,)
 _LINKS, _NEIGHBOURS = (16, 17), (28, 29)  # kinds of messages: new, gone
 _ENTERED = 0xC0  # states of a neighbour that somebody entered, which is not learned
@@ -32,7 +33,9 @@ class KernelEvents:
         self._table, self._whole = table.encode() + b"\0", place is not None
 
         def listen() -> tuple[_socket.socket, _socket.socket]:
-            groups = (*_DEVICES, _SETTINGS) if self._whole else _DEVICES  # on the host each new device has settings
+            groups = (
+                (*_DEVICES, *_IPV6, _SETTINGS) if self._whole else _DEVICES
+            )  # on the host these change all the time
             return _listener(_ROUTE, groups), _listener(_NETFILTER, _RULES)
 
         self._devices, self._rules = place.run(listen) if place is not None else listen()

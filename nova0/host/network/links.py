@@ -16,11 +16,14 @@ from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
 
+EVERY_OTHER = "00:00:00:00:00:00"  # in the entries of a tunnel: for each MAC that has none
+
 
 @dataclass(frozen=True, kw_only=True)
 class Device:
-    """A device as found. kind: network (a bridge), tunnel, port (a tap), door and uplink (ends of pairs into a
-    network's namespace, whose other end has the index `peer` there); "" for what bears no name of this cluster."""
+    """A device as found. kind: network (a bridge), tunnel, port (a tap), limit (shapes what a port sends);
+    door, router and uplink (ends of pairs into a namespace, whose other end has the index `peer` there); "" for what
+    bears no name of this cluster."""
 
     name: str
     kind: str = ""
@@ -32,7 +35,7 @@ class Device:
     up: bool = False
     carrier: bool = False  # something holds its other end: of a tap, a running guest
     peer: int = 0
-    addresses: frozenset[str] = frozenset()  # IPv4, with their length
+    addresses: frozenset[str] = frozenset()  # with their length
     settings: dict[str, Any] = field(default_factory=dict)  # of its kind, as iproute2 names them
     as_port: dict[str, Any] = field(default_factory=dict)  # the same, of a bridge's port
 
@@ -40,7 +43,8 @@ class Device:
 @dataclass(frozen=True)
 class Seen:
     """What there is, in the kernel's words. `devices`: on the host this cluster's, by name; `sent`, `bridged` and
-    `answered` are what each tunnel knows: MAC -> address of its host, MACs, address -> MAC."""
+    `answered` are what each tunnel knows: MAC -> address of its host, MACs, address -> MAC. `flooded`: the
+    hosts to which each sends broadcast and multicast."""
 
     devices: dict[str, Device] = field(default_factory=dict)
     names: frozenset[str] = frozenset()  # also of others' devices
@@ -48,6 +52,8 @@ class Seen:
     sent: dict[str, dict[str, str]] = field(default_factory=dict)
     bridged: dict[str, set[str]] = field(default_factory=dict)
     answered: dict[str, dict[str, str]] = field(default_factory=dict)
+    flooded: dict[str, set[str]] = field(default_factory=dict)
+    others: tuple[Device, ...] = ()  # on the host: the machine's own that have addresses
 
     def check_free(self, host: str, name: str) -> None:
         """Raises NetworkError where a device that is to be made is there already: then it is another's."""
@@ -75,13 +81,16 @@ def look(host: str, cluster_id: str, *, uplinks: str = "", tunnels: bool = False
     also what those know."""
     links = _addressed(host)
     there = routes(host, "root", uplinks) if uplinks else frozenset()
-    seen = Seen(_ours(links, cluster_id), frozenset(link["ifname"] for link in links), there)
+    own = tuple(_device(link) for link in links if link.get("addr_info") and not link["ifname"].startswith("n0"))
+    seen = Seen(_ours(links, cluster_id), frozenset(link["ifname"] for link in links), there, others=own)
     for entry in ask(host, "bridge", "-j", "fdb", "show") if tunnels else []:
-        if "self" in entry.get("flags", []) and "dst" in entry:
+        if entry["mac"] == EVERY_OTHER and "dst" in entry:
+            seen.flooded.setdefault(entry["ifname"], set()).add(entry["dst"])
+        elif "self" in entry.get("flags", []) and "dst" in entry:
             seen.sent.setdefault(entry["ifname"], {})[entry["mac"]] = entry["dst"]
         elif entry.get("master") and entry.get("state") == "static":
             seen.bridged.setdefault(entry["ifname"], set()).add(entry["mac"])
-    for entry in ask(host, "ip", "-j", "-4", "neigh", "show", "nud", "permanent") if tunnels else []:
+    for entry in ask(host, "ip", "-j", "neigh", "show", "nud", "permanent") if tunnels else []:
         seen.answered.setdefault(entry["dev"], {})[entry["dst"]] = str(entry.get("lladdr"))
     return seen
 
@@ -106,6 +115,41 @@ def brought(known: Device | None, name: str, *, mtu: int = 0, master: str = "", 
     words += [f"mtu {mtu}"] if mtu else []
     words += [f"master {master}"] if master else ["nomaster"] if known is not None and known.master else []
     return [" ".join(["link set dev", name, *words, "up"])]
+
+
+def paired(
+    host: str, name: str, own_alias: str, other: str, seen: Seen, there: Seen, inside: str
+) -> tuple[list[str], Device | None]:
+    """The end `other` of a pair from the host's device `name` into a namespace (`there`: what is in it); where the
+    pair does not lead there, None and the lines that make it."""
+    known, end = seen.devices.get(name), there.devices.get(other)
+    if known is not None and end is not None and known.peer == end.index:
+        return [], end
+    if known is None:
+        seen.check_free(host, name)
+    lines = [f"link del dev {name}"] if known is not None else []  # it leads into a namespace that is gone
+    lines += [
+        f"link add name {name} type veth peer name {other} netns {inside}",
+        f'link set dev {name} alias "{own_alias}"',
+        f"link set dev {name} addrgenmode none",
+    ]
+    return lines, None
+
+
+def addressed(known: Device | None, name: str, addresses: dict[str, str]) -> list[str]:
+    """The lines that a device lacks to have these addresses and no others; each comes with its options."""
+    here = known.addresses if known is not None else frozenset()
+    lines = [f"addr del {address} dev {name}" for address in sorted(here - set(addresses))]
+    for address, how in sorted(addresses.items()):
+        if address not in here:  # every host has it: nobody is asked whether it is taken
+            lines.append(f"addr add {address}{how} dev {name}{' nodad' if ':' in address else ''}")
+    return lines
+
+
+def flooding(tunnel: str, before: set[str], after: set[str]) -> list[str]:
+    """Lines for `bridge`, so that a tunnel sends a copy of each broadcast to these hosts instead of those."""
+    lines = [f"fdb del {EVERY_OTHER} dev {tunnel} dst {end} self" for end in sorted(before - after)]
+    return lines + [f"fdb append {EVERY_OTHER} dev {tunnel} dst {end} self" for end in sorted(after - before)]
 
 
 def differing(wanted: dict[str, Any], known: dict[str, Any]) -> dict[str, Any]:
@@ -142,7 +186,7 @@ def _device(link: dict[str, Any], kind: str = "", id_: str = "") -> Device:
         addresses=frozenset(
             f"{address['local']}/{address['prefixlen']}"
             for address in link.get("addr_info", [])
-            if address.get("family") == "inet"
+            if address.get("family") == "inet" or address.get("nodad")  # of IPv6 not those that the kernel makes
         ),
         settings=about.get("info_data", {}),
         as_port=about.get("info_slave_data", {}),
@@ -166,10 +210,11 @@ def entering(inside: str) -> list[str]:
     return ["nsenter", f"--net={inside}", "--"] if inside else []
 
 
-def change_where_possible(host: str, program: str, lines: list[str]) -> None:
+def change_where_possible(host: str, program: str, lines: list[str], inside: str = "") -> None:
     """The same for clean-up, where what is already gone is no error."""
     if lines:
-        programs.run([program, "-force", "-batch", "-"], _batch(host, "cleaning up", lines), env=ENVIRONMENT)
+        command = [*entering(inside), program, "-force", "-batch", "-"]
+        programs.run(command, _batch(host, "cleaning up", lines), env=ENVIRONMENT)
 
 
 def _batch(host: str, step: str, lines: list[str]) -> str:

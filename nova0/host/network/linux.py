@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import _socket
 import contextlib
+import itertools
 import logging
 import os
 import shutil
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -19,21 +20,25 @@ import msgspec
 from gevent.lock import RLock
 
 from nova0 import atomic_file
-from nova0.host.network import links, nft, requirements
+from nova0.host.network import links, requirements, shaping
 from nova0.host.network.bridge import Bridges, same_network
 from nova0.host.network.dnsmasq import Dhcp, Place
-from nova0.host.network.gateway import UPLINKS, Gateways
+from nova0.host.network.firewall import nft, packets
+from nova0.host.network.firewall.host import Firewall
+from nova0.host.network.gateway import UPLINKS, Gateways, Namespaces
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace
-from nova0.host.network.network_driver import NetworkDriver, refuse_ipv6
+from nova0.host.network.network_driver import NetworkDriver
+from nova0.host.network.routers import devices
+from nova0.host.network.routers.routers import Routers
 from nova0.objects.errors import NetworkError
-from nova0.objects.fields import one_line
+from nova0.objects.fields import ipv4_of, one_line
 from nova0.objects.host import Trouble
-from nova0.objects.network import NetworkView, Port, kept_view
+from nova0.objects.network import NetworkView, Port, RouterView, kept_view
 
 LOG = logging.getLogger(__name__)
 MEMBERS = "members"  # a file: addresses of the cluster's machines as last received, good until they come again
-HOST = ""  # in place of a network's id
+HOST, ROUTERS = "", "routers"  # in place of a network's id
 
 
 class LinuxNetworkDriver(NetworkDriver):
@@ -42,7 +47,13 @@ class LinuxNetworkDriver(NetworkDriver):
     (see the option)."""
 
     def __init__(
-        self, host: str, cluster_id: str, state_dir: Path, tunnel_address: str = "", *, guest_nat: str = nft.INTERNET
+        self,
+        host: str,
+        cluster_id: str,
+        state_dir: Path,
+        tunnel_address: str = "",
+        *,
+        guest_nat: str = packets.INTERNET,
     ) -> None:
         super().__init__()
         self.host, self.cluster_id = host, cluster_id
@@ -50,16 +61,15 @@ class LinuxNetworkDriver(NetworkDriver):
         self.directory = state_dir / "networks"
         self._forwarding = requirements.Forwarding(self.directory)
         self._bridges = Bridges(host, cluster_id, tunnel_address)
-        self._gateways = Gateways(host, cluster_id, self.directory, nat=guest_nat != nft.NONE)
+        self._gateways = Gateways(host, cluster_id, self.directory, nat=guest_nat != packets.NONE)
         self._views: dict[str, NetworkView] = {}
         self._built: dict[str, NetworkView] = {}  # those this process built whole, as it last did
-        self._namespaces: dict[str, Namespace] = {}
+        self._namespaces = Namespaces(host, self.directory)
         self._members: frozenset[str] = frozenset()
         self._kernel_events: KernelEvents | None = None  # of the host
-        self._inside: dict[str, KernelEvents] = {}  # of networks' namespaces
-        self._there: dict[str, links.Seen] = {}  # what was in them when the kernel last reported a change
-        self._seen = links.Seen()  # what was on the host then
-        self._loaded = True  # the host's rules are as this process loaded them, if it did
+        self._seen = links.Seen()  # what was on the host when the kernel last reported a change
+        self._firewall = Firewall(host, cluster_id)
+        self._routers = Routers(devices.Devices(host, cluster_id, tunnel_address), self._gateways, self._views)
         self._doubted: set[str] = set()  # networks whose gateway's rules may not be as they were loaded
         self._new: set[str] = set()  # networks with a new namespace, until their gateway is built in it
         self._broken: dict[str, str] = {}  # networks, or HOST, that could not be mended, and why
@@ -68,8 +78,9 @@ class LinuxNetworkDriver(NetworkDriver):
     def open(self) -> None:
         requirements.check(self.host)
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._kernel_events = KernelEvents(nft.table_name(self.cluster_id))
-        there = {d.id for d in links.devices(self.host, self.cluster_id).values() if d.kind == "network"}
+        self._kernel_events = self._firewall.events = KernelEvents(nft.table_name(self.cluster_id))
+        self._seen = links.look(self.host, self.cluster_id)
+        there = {d.id for d in self._seen.devices.values() if d.kind == "network"}
         with self._lock:
             for path in self.directory.glob("*/view.json"):
                 try:
@@ -82,8 +93,9 @@ class LinuxNetworkDriver(NetworkDriver):
                 elif view.id in there:  # else the machine was restarted: asked for again
                     self._views[view.id] = view
             with contextlib.suppress(OSError):
-                self._members = nft.ipv4_of((self.directory / MEMBERS).read_text().split())
-            if self._views:
+                self._members = ipv4_of((self.directory / MEMBERS).read_text().split())
+            self._routers.open(self._seen)
+            if self._views or self._routers.views:
                 try:
                     self._load_rules()
                 except NetworkError as error:  # what is loaded stays, and each network is taken up by itself
@@ -92,8 +104,6 @@ class LinuxNetworkDriver(NetworkDriver):
                 self.tend()
 
     def apply(self, view: NetworkView) -> bool:
-        refuse_ipv6(view.name, (ip for one in view.neighbours for ip in one.addresses))
-        refuse_ipv6(view.name, (one.ip for port in view.ports for one in port.addresses))
         with self._lock:
             known = self._views.get(view.id)
             if known is not None and view.revision < known.revision:
@@ -109,7 +119,7 @@ class LinuxNetworkDriver(NetworkDriver):
                     self._bridges.unplug(gone)
             else:  # first time, another shape, or asked again for the same: look at everything
                 self._build(view)
-                self._unplug_others(view)
+                self._bridges.unplug_others(view)
             self._bridges.applied(view)
             # the view is recorded before what follows: a crash in between is mended by tend() or asked again
             self._views[view.id] = view
@@ -119,13 +129,36 @@ class LinuxNetworkDriver(NetworkDriver):
             except NetworkError:  # rules are loaded for all networks at once: this one must not keep others from theirs
                 self._put_back(view.id, known)
                 raise
-            self._serve(view)
+            for served in (view, *self._routed_to(view)):
+                self._serve(served)
+            limits = {port.id: port.limits for port in known.ports} if known else {}
+            for port in view.ports:
+                if port.limits != limits.get(port.id, ()) or (port.limits and built is None):
+                    shaping.shape(self.host, self.cluster_id, port)
             self._built[view.id] = view
             self._broken.pop(view.id, None)
             return True
 
+    def route(self, routers: Sequence[RouterView]) -> None:
+        with self._lock:
+            if routers or self._routers.views:
+                self._routers.apply(routers)
+                self._mend_host()
+            if self._routers.broken:
+                raise NetworkError("; ".join(self._routers.broken.values()))
+
+    def routers(self) -> dict[str, RouterView]:
+        return self._routers.views
+
+    def elect(self) -> bool:
+        with self._lock:
+            self._routers.elect()
+            return self._routers.is_electing
+
+    def ranges(self) -> list[str]:
+        return sorted({str(lan.own.network) for lan in devices.lans(self._seen)})
+
     def plug(self, port: Port) -> None:
-        refuse_ipv6(port.network_name, (one.ip for one in port.addresses))
         with self._lock:
             view = self._views.get(port.network_id)
             if view is None:
@@ -135,6 +168,14 @@ class LinuxNetworkDriver(NetworkDriver):
             if all(other.id != port.id for other in view.ports):  # else the view knows its rules better
                 self._change_ports(view, (*view.ports, port))
             self._bridges.plug(port, view.bridge)
+            port = next((other for other in view.ports if other.id == port.id), port)
+            if port.limits:
+                shaping.shape(self.host, self.cluster_id, port)
+            if any(one.mac == port.mac and one.host != self.host for one in view.neighbours):
+                # it may come back: what was tracked of its connections when it left would make them invalid
+                zone = str(packets.ZONES_FROM + self._gateways.number(view.id))
+                for ip, end in itertools.product((*port.ipv4, *port.ipv6), ("--orig-src", "--orig-dst")):
+                    nft.forget_connections("--zone", zone, end, ip)
 
     def redirect(self, port: Port, tunnel_address: str | None) -> None:
         if tunnel_address is not None or self._bridges.is_redirected(port):
@@ -156,7 +197,8 @@ class LinuxNetworkDriver(NetworkDriver):
             self._built.pop(network_id, None)
             self._bridges.remove(network_id)
             self._gateways.forget(network_id)
-            self._let_go(network_id)
+            self._namespaces.let_go(network_id)
+            self._new.discard(network_id)
             self._broken.pop(network_id, None)
             if self._views.pop(network_id, None) is not None or not self._views:
                 self._load_rules()
@@ -164,19 +206,19 @@ class LinuxNetworkDriver(NetworkDriver):
                 shutil.rmtree(self.directory / network_id, ignore_errors=True)
 
     def namespace(self, network_id: str) -> Namespace:
-        held = self._namespaces.get(network_id)
+        held = self._namespaces.held.get(network_id)
         if held is None:
             raise NetworkError(f"{self.host}: network {network_id} is not carried here: ask a host that has it")
         return held
 
     def shield(self, addresses: frozenset[str]) -> None:
         with self._lock:
-            members = nft.ipv4_of(addresses)
+            members = ipv4_of(addresses)
             if members == self._members:
                 return
             before, self._members = self._members, members
             try:
-                if self._views:
+                if self._views or self._routers.views:
                     self._load_rules()
             except NetworkError:
                 self._members = before
@@ -186,7 +228,13 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def troubles(self) -> list[Trouble]:
         remedy = "mend what it names: it is tried again every few seconds"
-        return [Trouble(what=one_line(f"can't be mended: {why}"), remedy=remedy) for why in self._broken.values()]
+        broken = (self._broken | self._routers.broken).values()
+        return [Trouble(what=one_line(f"can't be mended: {why}"), remedy=remedy) for why in broken] + [
+            Trouble(
+                what=f"the floating address {ip} is in use by {mac}", remedy="take it from that machine, or the pool"
+            )
+            for ip, mac in self._routers.taken().items()
+        ]
 
     def loose(self) -> set[str]:
         taps = self._seen.devices
@@ -214,6 +262,8 @@ class LinuxNetworkDriver(NetworkDriver):
         Returns a line for each thing removed. Forwarding is turned off again if it was nova0 that turned it on."""
         with self._lock:
             here = links.devices(self.host, self.cluster_id).values()
+            self._routers.open(links.look(self.host, self.cluster_id))
+            self._routers.apply([])
             kept = [path.name for path in self.directory.glob("*") if path.is_dir()]
             networks = sorted({device.id for device in here if device.kind != "port"} | set(kept))
             strays = Dhcp.strays(self.directory)
@@ -228,7 +278,7 @@ class LinuxNetworkDriver(NetworkDriver):
                     os.kill(pid, signal.SIGKILL)
             self._bridges.unplug({device.id for device in here if device.kind == "port"})
             if rules:
-                nft.load(self.host, nft.ruleset(self.cluster_id, [], nft.Ways()))
+                nft.load(self.host, nft.whole(nft.table_name(self.cluster_id), {}))
                 removed.append(f"firewall tables {nft.table_name(self.cluster_id)}")
             if self._forwarding.turn_off():
                 removed.append("forwarding (net.ipv4.ip_forward, which nova0 had turned on)")
@@ -237,29 +287,27 @@ class LinuxNetworkDriver(NetworkDriver):
     def tend(self) -> bool:
         with self._lock:
             doubted, self._doubted = self._doubted, set()
-            if self._kernel_events is not None and self._kernel_events.rules() and self._views:
-                LOG.warning("%s: others changed the firewall rules of networks here; loaded again", self.host)
-                self._loaded = False
-            self._alone(HOST, "its firewall", self._mend_host)
-            ruled = doubted | {network_id for network_id, events in self._inside.items() if events.rules()}
-            moved = {network_id for network_id, events in self._inside.items() if events.devices()}
-            for network_id in moved:
-                self._there.pop(network_id, None)
+            ruled, moved = self._namespaces.changed()
+            ruled |= doubted
             unsure = ruled | moved | self._broken.keys() | (self._views.keys() - self._built.keys())
             look = self._kernel_events is None or self._kernel_events.devices() or bool(unsure & self._views.keys())
             if look:
-                self._seen = self._renamed_back(self._look())
+                self._seen = self._look()
+                if self._bridges.rename_back(self._views.values(), self._seen):
+                    self._seen = self._look()
             for view in list(self._views.values()):
                 mend = partial(self._mend, view, look=look, rules=view.id in ruled)
                 self._alone(view.id, f"network {view.name}", mend)
+            self._alone(ROUTERS, "its routers", partial(self._routers.tend, look))
+            self._alone(HOST, "its firewall", partial(self._mend_host, changed=look))
             return look
 
     def close(self) -> None:
-        for network_id in list(self._namespaces):
-            self._let_go(network_id)
+        self._namespaces.close()
+        self._routers.close()
         if self._kernel_events is not None:
             self._kernel_events.close()
-            self._kernel_events = None
+            self._kernel_events = self._firewall.events = None
 
     def _alone(self, subject: str, name: str, mend: Callable[[], None]) -> None:
         """What can't be mended is logged once, and tried again; it keeps nothing else waiting."""
@@ -271,10 +319,12 @@ class LinuxNetworkDriver(NetworkDriver):
                 LOG.error("%s: %s: %s", self.host, name, error)
             self._broken[subject] = f"{name}: {error}"
 
-    def _mend_host(self) -> None:
-        if any(self._gateways.has_uplink(view) for view in self._views.values()):
+    def _mend_host(self, changed: bool = True) -> None:
+        if self._routers.with_uplink or any(self._gateways.has_uplink(view) for view in self._views.values()):
             self._forwarding.turn_on()
-        if self._views and not self._loaded:
+        if (not self._firewall.is_intact() or changed) and (
+            self._views or self._routers.views or self._firewall.has_rules
+        ):
             self._load_rules()
 
     def _mend(self, view: NetworkView, *, look: bool, rules: bool) -> None:
@@ -294,12 +344,10 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def _missing(self, view: NetworkView) -> list[str]:
         """What iproute2 would have to do for the network to be as its view says."""
-        held = self._held(view.id)
+        held = self._namespaces.find(view.id)
         if held is None:
             return ["its namespace"]
-        there = self._there.get(view.id)
-        if there is None:
-            there = self._there[view.id] = links.look_inside(self.host, held.path)
+        there = self._namespaces.look(view.id)
         outer, inner = self._gateways.lacks(view, self._seen, there, held.path)
         if self._gateways.settle(view, held):
             inner.append("settings of its namespace")
@@ -309,65 +357,28 @@ class LinuxNetworkDriver(NetworkDriver):
         tunnels = bool(self.tunnel_address)
         return links.look(self.host, self.cluster_id, uplinks=str(UPLINKS), tunnels=tunnels)
 
-    def _renamed_back(self, seen: links.Seen) -> links.Seen:
-        """Devices that somebody gave another name have theirs again; what there is then."""
-        names = {("port", port.id): port.tap for view in self._views.values() for port in view.ports}
-        for view in self._views.values():
-            names |= {("network", view.id): view.bridge, ("tunnel", view.id): view.vxlan}
-            names |= {("door", view.id): view.door, ("uplink", view.id): view.uplink}
-        lines = []
-        for device in seen.devices.values():
-            name = names.get((device.kind, device.id), device.name)
-            if name not in (device.name, *seen.names):
-                lines += [f"link set dev {device.name} down", f"link set dev {device.name} name {name}"]
-                LOG.warning("%s: %s was renamed to %s; it has its name again", self.host, name, device.name)
-        links.change_where_possible(self.host, "ip", lines)
-        return self._look() if lines else seen
-
     def _build(self, view: NetworkView) -> None:
         """Everything of a network but DHCP and the host's rules."""
         if self._gateways.has_uplink(view):
             self._forwarding.turn_on()
-        if (found := self._held(view.id)) is None:
+        if (found := self._namespaces.find(view.id)) is None:
             self._new.add(view.id)
         try:
-            namespace = found or self._hold(view.id, Namespace.made())
+            namespace = found or self._namespaces.make(view.id)
         except OSError as error:
             raise NetworkError(f"{self.host}: building network {view.name}: {error}") from error
         seen = self._look()
         self._bridges.build(view, seen)
         self._gateways.build(view, seen, namespace)
-        if self._inside[view.id].rules() > 1:
+        if self._namespaces.events[view.id].rules() > 1:
             self._doubted.add(view.id)  # others changed them at the same time
         if view.id in self._new:
             self._new.remove(view.id)
             self.on_rebuilt(view.id)
 
-    def _held(self, network_id: str) -> Namespace | None:
-        """The network's namespace, as held by this process or kept by an earlier one's dnsmasq."""
-        held = self._namespaces.get(network_id)
-        if held is None:
-            pid = self._dhcp(network_id).pid()
-            held = Namespace.of_process(pid) if pid is not None else None
-            if held is not None:
-                self._hold(network_id, held)
-        return held
-
-    def _hold(self, network_id: str, namespace: Namespace) -> Namespace:
-        self._inside[network_id] = KernelEvents(nft.GATEWAY_TABLE, namespace)
-        self._namespaces[network_id] = namespace
-        return namespace
-
-    def _let_go(self, network_id: str) -> None:
-        self._there.pop(network_id, None)
-        self._new.discard(network_id)
-        for held in (self._inside.pop(network_id, None), self._namespaces.pop(network_id, None)):
-            if held is not None:
-                held.close()
-
     def _place(self, view: NetworkView) -> Place | None:
         """Where DHCP is served; None while there is no namespace or no leg in it."""
-        held = self._held(view.id)
+        held = self._namespaces.find(view.id)
         if held is None:
             return None
         try:
@@ -384,8 +395,14 @@ class LinuxNetworkDriver(NetworkDriver):
         if place is None:
             raise NetworkError(f"{self.host}: network {view.name}: its gateway is deleted again and again: by whom?")
         missing = not dhcp.serves(place)
-        dhcp.serve(view, place)
+        dhcp.serve(view, place, self._routed_to(view))
         return missing
+
+    def _routed_to(self, view: NetworkView) -> list[NetworkView]:
+        """The other networks of its routers."""
+        routers = {port.router_id for port in view.router_ports}
+        others = (other for other in self._views.values() if other.id != view.id) if routers else ()
+        return [other for other in others if any(port.router_id in routers for port in other.router_ports)]
 
     def _dhcp(self, network_id: str) -> Dhcp:
         return Dhcp(self.host, self.directory / network_id)
@@ -403,25 +420,12 @@ class LinuxNetworkDriver(NetworkDriver):
             raise
         self._serve(changed)
 
-    def _unplug_others(self, view: NetworkView) -> None:
-        """Taps on this bridge whose port the view does not know."""
-        wanted = {port.id for port in view.ports}
-        known = links.devices(self.host, self.cluster_id).values()
-        gone = {d.id for d in known if d.kind == "port" and d.master == view.bridge and d.id not in wanted}
-        if gone:
-            self._bridges.unplug(gone)
-
     def _load_rules(self) -> None:
         views = sorted(self._views.values(), key=lambda view: view.id)
-        carried = [nft.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
-        ends = nft.ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
-        ways = nft.Ways(self.guest_nat, self._members | ends, self._forwarding.ours_alone())
-        if self._kernel_events is not None:
-            self._kernel_events.rules()  # what was changed before is replaced
-        self._loaded = False
-        nft.load(self.host, nft.ruleset(self.cluster_id, carried, ways))
-        # else others changed them at the same time
-        self._loaded = self._kernel_events is None or self._kernel_events.rules() <= 1
+        carried = [packets.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
+        ends = ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
+        ways = packets.Ways(self.guest_nat, self._members | ends, self._forwarding.ours_alone())
+        self._firewall.load(carried, self._routers.with_uplink, ways)
 
     def _keep(self, view: NetworkView) -> None:
         if "/" in view.id or view.id in ("", ".", ".."):

@@ -7,6 +7,7 @@ dnsmasq, a process inside, keeps it, and by that process it is found again.
 from __future__ import annotations
 
 import _socket
+import contextlib
 import ctypes
 import os
 from collections.abc import Callable
@@ -19,6 +20,19 @@ from nova0.native import apart
 T = TypeVar("T")
 _CLONE_NEWNET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
+
+
+def settle(settings: dict[str, int]) -> bool:
+    """Make those of the calling thread's namespace, by their paths under /proc/sys/net, what they must be; whether
+    some were not. What the kernel does not have is left out."""
+    changed = False
+    for name, value in settings.items():
+        with contextlib.suppress(FileNotFoundError), open(f"/proc/sys/net/{name}", "r+") as file:
+            if file.read().strip() != str(value):
+                file.seek(0)
+                file.write(str(value))
+                changed = True
+    return changed
 
 
 class Namespace:
@@ -65,10 +79,10 @@ class Namespace:
 
         return apart(inside)
 
-    def socket(self) -> socket.socket:
+    def socket(self, family: int = _socket.AF_INET) -> socket.socket:
         """A TCP socket that sees this namespace's network for as long as it is open. Raises OSError."""
-        number = self.run(lambda: _socket.socket(_socket.AF_INET, _socket.SOCK_STREAM).detach())
-        return socket.socket(socket.AF_INET, socket.SOCK_STREAM, fileno=number)
+        number = self.run(lambda: _socket.socket(family, _socket.SOCK_STREAM).detach())
+        return socket.socket(family, socket.SOCK_STREAM, fileno=number)
 
     def close(self) -> None:
         if self._descriptor >= 0:

@@ -7,20 +7,11 @@ fake driver. Everything is idempotent; only devices and rules of this cluster ar
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 
 from nova0.host.network.namespace import Namespace
-from nova0.objects.errors import NetworkError
 from nova0.objects.host import Trouble
-from nova0.objects.network import NetworkView, Port
-
-
-def refuse_ipv6(network: str, addresses: Iterable[str]) -> None:
-    """Raises NetworkError where one of the addresses of its ports is of IPv6: left out, it would be a guest's that
-    nobody reaches and no rule guards."""
-    six = next((address for address in addresses if ":" in address), None)
-    if six is not None:
-        raise NetworkError(f"network {network}: hosts carry no IPv6 yet: take {six} from its port")
+from nova0.objects.network import NetworkView, Port, RouterView
 
 
 class NetworkDriver(ABC):
@@ -36,8 +27,25 @@ class NetworkDriver(ABC):
     def apply(self, view: NetworkView) -> bool:
         """Carry exactly this view: bridge, a namespace with gateway, metadata address and DHCP, tunnel and
         forwarding entries, each local port's anti-spoofing and rules. Ports of this host that the view lacks are
-        unplugged. A view with a lower revision than the applied one is ignored (returns False). Raises NetworkError,
-        also for what the driver does not carry yet (IPv6)."""
+        unplugged. A view with a lower revision than the applied one is ignored (returns False). Raises
+        NetworkError."""
+
+    @abstractmethod
+    def route(self, routers: Sequence[RouterView]) -> None:
+        """Run exactly these routers, between the networks that are carried. Raises NetworkError after trying all."""
+
+    @abstractmethod
+    def routers(self) -> dict[str, RouterView]:
+        """Those that it runs, by id."""
+
+    def elect(self) -> bool:
+        """Take a step in settling with other hosts who answers for external addresses; to be called every tenth of a
+        second for as long as it returns True, and again after `route` and `tend`."""
+        return False
+
+    def ranges(self) -> list[str]:
+        """The IPv4 networks that the machine itself is on."""
+        return []
 
     @abstractmethod
     def plug(self, port: Port) -> None:

@@ -4,6 +4,7 @@ rest."""
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from pathlib import Path
 
 import gevent
@@ -13,7 +14,7 @@ from nova0 import atomic_file
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.objects.errors import NetworkError, NotSupported
-from nova0.objects.network import NetworkView, Port
+from nova0.objects.network import NetworkView, Port, RouterView
 
 LOG = logging.getLogger(__name__)
 
@@ -37,6 +38,7 @@ class NoopNetworkDriver(NetworkDriver):
         super().__init__()
         self.host, self._file, self._persist = host, state_dir / "fake-networks.json", persist
         self._recorded = _Recorded()
+        self._routers: dict[str, RouterView] = {}
         self._saving: gevent.Greenlet | None = None
 
     def open(self) -> None:
@@ -60,6 +62,12 @@ class NoopNetworkDriver(NetworkDriver):
             self._recorded.bridges[view.id] = view.bridge
             self._save()
         return True
+
+    def route(self, routers: Sequence[RouterView]) -> None:
+        self._routers = {view.id: view for view in routers}
+
+    def routers(self) -> dict[str, RouterView]:
+        return self._routers
 
     def plug(self, port: Port) -> None:
         if port.network_id not in self._recorded.revisions:

@@ -15,7 +15,9 @@ PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"  # where a plain user's o
 PROGRAMS = (
     ("ip", "iproute2"),
     ("bridge", "iproute2"),
+    ("tc", "iproute2"),
     ("nft", "nftables"),
+    ("conntrack", "conntrack"),
     ("dnsmasq", "dnsmasq-base"),
     ("nsenter", "util-linux"),
 )

@@ -8,6 +8,7 @@ what was meant, line for line. Same shape as tests/mesh/fuzz_targets.py; `script
 from __future__ import annotations
 
 import contextlib
+import functools
 import io
 import json
 import random
@@ -22,7 +23,9 @@ import msgspec
 from nova0.cli import output, terminal
 from nova0.cli.main import _one_line
 from nova0.controller.db.base_table import JsonField
-from nova0.host.network import bridge, dnsmasq, gateway, links, nft
+from nova0.host.network import bridge, dnsmasq, gateway, links
+from nova0.host.network.firewall import namespaces, nft, packets
+from nova0.host.network.firewall.host import Firewall
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE, HostCapabilities, guest_xml
 from nova0.mesh.errors import MeshError, from_wire
@@ -32,7 +35,20 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import HostState
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import FixedIpv4, HostRoute, Neighbour, NetworkView, Port, Rule, Subnet
+from nova0.objects.network import (
+    AddressPair,
+    DhcpOption,
+    FixedIpv4,
+    FixedIpv6,
+    HostRoute,
+    Neighbour,
+    NetworkView,
+    Port,
+    RouterPort,
+    Rule,
+    Subnet,
+    Subnet6,
+)
 
 pack = msgspec.msgpack.encode
 REFUSED = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
@@ -41,11 +57,10 @@ IDS = [f"{number:02x}1b2c3d-0000-4000-8000-00000000000a" for number in range(4)]
 
 MAC = r"[0-9a-fA-F]{2}(?::[0-9a-fA-F]{2}){5}"
 IP = r"\d{1,3}(?:\.\d{1,3}){3}"
+IP6 = "[0-9A-Fa-f:]+"
 NET = rf"{IP}(?:/\d{{1,2}})?"
 TAP, BRIDGE, TUNNEL = "n0t[0-9a-f]{11}", "n0b[0-9a-f]{11}", "n0x[0-9a-f]{11}"
 DOOR, LEG, UPLINK = "n0d[0-9a-f]{11}", "n0g[0-9a-f]{11}", "n0u[0-9a-f]{11}"
-MORE = r"n0[btxd]?\*|\.|th|0x[0-9a-f]{6,12}|8021(?:q|ad)"
-DEVICES = "|".join((TAP, BRIDGE, TUNNEL, DOOR, LEG, UPLINK))
 PLACE = dnsmasq.Place.of("/proc/1/fd/9", 4026532001, 2)
 COMMANDS = [
     rf"link add name {BRIDGE} (?:address {MAC} )?type bridge .*", rf"link add {BRIDGE}.*",
@@ -62,21 +77,22 @@ COMMANDS = [
     rf"route replace {NET} dev {LEG} scope link src {IP}",
     rf"link add name {TUNNEL} type vxlan id \d+ local {IP} dstport 4789 nolearning proxy ttl 64",
     rf"fdb replace {MAC} dev {TUNNEL} dst {IP} self permanent", rf"fdb replace {MAC} dev {TUNNEL} master static",
-    rf"fdb del {MAC} dev {TUNNEL} (?:self|master)",
+    rf"fdb del {MAC} dev {TUNNEL} (?:self|master)", rf"fdb append {MAC} dev {TUNNEL} dst {IP} self",
+    rf"addr add {IP6}/\d+ dev {LEG} nodad", rf"neigh replace {IP6} lladdr {MAC} dev {TUNNEL} nud permanent",
     rf"neigh replace {IP} lladdr {MAC} dev {TUNNEL} nud permanent", rf"neigh del {IP} dev {TUNNEL}",
 ]  # fmt: skip
-WORDS = {  # of nft, in a line of ours; names and numbers apart
-    "add", "delete", "table", "bridge", "ip", "chain", "map", "set", "type", "filter", "nat", "hook", "priority",
-    "policy", "accept", "drop", "return", "jump", "elements", "ifname", "verdict", "ipv4_addr", "iifname", "oifname",
-    "vmap", "arp", "saddr", "daddr", "udp", "tcp", "sctp", "dport", "sport", "ether", "icmp", "code", "protocol", "ct",
-    "state", "established", "related", "invalid", "original", "redirect", "to", "masquerade", "echo-request",
-    "prerouting", "forward", "output", "input", "postrouting", "dstnat", "srcnat", "from_ports", "to_ports", "tunnels",
-    "gateways", "bridges", "ingress", "egress", "gateway_macs", "tunnel_macs", "within", "zones", "typeof", "zone",
-    "servers", "uplinks", "pairs", "insides", "members", "leaving", "goto", "raw", "zoning", "unchanged_there",
-    "unchanged_back", "dnat", "snat", "ether_addr", "new", "nova0", "up", "-", "htype", "ptype", "hlen", "plen",
-    "operation", "request", "reply", "router-advertisement", "destination-unreachable", "source-quench",
-    "time-exceeded", "parameter-problem", "arriving", "fib", "local", "meta", "mark", f"{nft.PASSED_ON:#x}",
+
+
+KEYS = {  # of dnsmasq's configuration
+    "interface", "except-interface", "bind-dynamic", "user", "pid-file", "log-facility", "no-hosts", "no-resolv",
+    "addn-hosts", "local", "server", "no-ping", "dhcp-authoritative", "dhcp-ignore-clid", "dhcp-ignore-names",
+    "dhcp-leasefile", "dhcp-hostsfile", "dhcp-optsfile", "dhcp-lease-max", "dhcp-option", "dhcp-range",
+    "shared-network", "enable-ra", "ra-param",
 }  # fmt: skip
+
+
+def _words_of(port):
+    return (*port.ipv4, *(f"[{ip}]" for ip in port.ipv6), f"set:{port.tap}", port.hostname)
 
 
 def an_address(ip):
@@ -116,8 +132,50 @@ def _gateways(view):
 
 def rules_of(view):
     """All nft text of one network: the host's, and that of its namespace."""
-    carried = nft.Carried(view, 1, _gateways(view).pair(view))
-    return nft.ruleset("c1", [carried], nft.Ways(members=frozenset({"10.1.1.1"}))) + nft.gateway_rules(view)
+    carried = packets.Carried(view, 1, _gateways(view).pair(view))
+    rules = Firewall("lab1", "c1").ruleset([carried], [], packets.Ways(members=frozenset({"10.1.1.1"})))
+    return nft.whole("nova0_c1", rules) + nft.whole("nova0", namespaces.of_gateway(view))
+
+
+def an_extended_view():
+    """With IPv6, a router, pairs, options and names."""
+    pairs = (
+        AddressPair(mac="00:00:5e:00:01:01", address="10.0.0.128/25"),
+        AddressPair(mac="fa:16:3e:00:00:00", address="fd00::/112"),
+    )
+    group = Rule(
+        direction="ingress", ethertype="IPv6", any_remote=False, remote_id=IDS[3], remotes=("fd00::9", "fd01::/64")
+    )
+    port = a_port(
+        addresses=(an_address("10.0.0.5"), FixedIpv6(ip="fd00::5", prefix_length=64)), pairs=pairs, rules=(group,),
+        dhcp_options=(DhcpOption(name="tftp-server", value="10.0.0.9"),),
+    )  # fmt: skip
+    far = msgspec.structs.replace(a_view().neighbours[0], names=("db.lab.nova0.internal",), pairs=pairs)
+    router = RouterPort(
+        id=IDS[2],
+        router_id=IDS[3],
+        network_id=NETWORK,
+        mac="fa:16:3e:00:fe:01",
+        addresses=("10.0.0.1/24", "fd00::1/64"),
+    )
+    subnet = Subnet6(cidr="fd00::/64", gateway="fd00::1", mode="dhcpv6-stateful")
+    return a_view(
+        ports=(port,), neighbours=(far,), subnets6=(subnet,), router_ports=(router,), domain="lab.nova0.internal"
+    )
+
+
+def _words(text):
+    """Those of nft text that are no numbers, addresses or names of ours."""
+    words = re.sub(r"[{};,=!@\"&]|(?<=\s):(?=\s)", " ", text).split()
+    values = (
+        r"(?:0x)?[0-9A-Fa-f:./]*(?:-(?:0x)?[0-9a-f]+)?|n0[a-z][0-9a-f]{11}|[a-z46_]+(?:_[0-9a-f]{24,32})+(?:_ranges)?"
+    )
+    return {word for word in words if not re.fullmatch(values, word)}
+
+
+@functools.cache
+def _our_words():
+    return _words(rules_of(a_view()) + rules_of(an_extended_view())) | {"icmpv6", "sport"}
 
 
 class View:
@@ -133,6 +191,7 @@ class View:
             cidr="10.1.0.0/24", gateway=None, routes=(HostRoute(destination="0.0.0.0/0", nexthop="10.1.0.9"),)
         )
         yield pack(a_view(subnets=(*a_view().subnets, other)))
+        yield pack(an_extended_view())
 
     def run(self, data):
         try:
@@ -145,28 +204,22 @@ class View:
         self.rules(view)
 
     def dhcp(self, view):
-        lines = dnsmasq._hosts(view).split("\n")
-        served = sorted(dnsmasq._served(view), key=lambda one: one[0])
-        assert lines.pop() == "" and len(lines) == len(served)
-        for line, (_, port) in zip(lines, served, strict=True):
-            mac, ip, *name, lease = line.split(",")
-            assert (mac, lease) == (port.mac.lower(), "24h") and ip in port.ipv4 and len(name) <= 1
-            for one in name:  # dnsmasq would take these for something else
-                assert one == port.hostname and not re.fullmatch(r"(?i)[0-9.]+|[0-9]+[wdhms]|ignore|infinite", one)
+        ports = {port.mac.lower(): port for port in view.ports}
+        for line in dnsmasq._hosts(view).splitlines():
+            mac, *words = line.split(",")
+            own = {word for port in view.ports if port.mac.lower() == mac for word in _words_of(port)}
+            assert mac in ports and set(words) <= own, line
+            for one in words:  # dnsmasq would take these for something else
+                assert not re.fullmatch(r"(?i)[0-9]+[wdhms]?|ignore|infinite", one)
+        options = dnsmasq._options(view).splitlines()
+        assert len(options) == sum(len(port.dhcp_options) for port in view.ports)
+        assert all(re.fullmatch(rf'tag:{TAP},(?:option6?:)?[a-z0-9-]+,[^"#\\]*', line) for line in options), options
+        assert re.fullmatch(r"[A-Za-z0-9:. \n-]*", dnsmasq._names([view]))
         with mock.patch.object(dnsmasq, "resolvers", return_value=["10.0.0.2"]):
-            lines = dnsmasq._config(view, dnsmasq.Dhcp("lab1", Path("/x")), PLACE).split("\n")
+            lines = dnsmasq._config(view, dnsmasq.Dhcp("lab1", Path("/x")), PLACE).splitlines()
         assert lines.pop(0) == "# namespace 4026532001, device 2"
-        keys = [line.partition("=")[0] for line in lines if line]
-        known = ["interface", "except-interface", "bind-dynamic", "port", "user", "pid-file", "log-facility"]
-        if subnets := [subnet for subnet in view.subnets if subnet.dhcp]:
-            known += ["no-ping", "dhcp-authoritative", "dhcp-ignore-clid", "dhcp-leasefile", "dhcp-hostsfile"]
-            known += ["dhcp-lease-max", "dhcp-option"]
-        for subnet in subnets:
-            known += ["dhcp-range", *["dhcp-option"] * 3]
-            assert lines[len(known) - 1].count(",") - 1 == (len(subnet.dns) or bool(subnet.gateway)), lines
-            known += ["shared-network"] if not subnet.gateway or subnet.has_gateway_outside else []
-        assert keys == known, keys
-        assert all(re.fullmatch(r"[A-Za-z0-9=.,:/_-]+", line) for line in lines if line), lines
+        assert {line.partition("=")[0] for line in lines} <= KEYS, lines
+        assert all(re.fullmatch(r"[A-Za-z0-9=.,:/_\[\]-]+", line) for line in lines), lines
 
     def batches(self, view):
         said = []
@@ -181,16 +234,10 @@ class View:
         assert sum(" self permanent" in line for line in lines) <= len(far)
 
     def rules(self, view):
-        text = rules_of(view)
-        opened = 0
-        for line in text.split("\n"):
-            for word in re.sub(r"[{};,=!@\"]|(?<=\s):|(?<=[0-9])-(?=[0-9])", " ", line).split():
-                named = re.fullmatch(rf"(?:from_|to_|in_|out_)[0-9a-f]{{32}}|nova0_c1|{MAC}|{NET}|-?\d+|{MORE}", word)
-                assert named or word in WORDS or re.fullmatch(DEVICES, word), (word, line)
-            opened += line.count("{") - line.count("}")
-        assert opened == 0
-        secured = sum(port.port_security for port in view.ports)
-        assert len(re.findall(r"^  chain (?:from|to|in|out)_", text, re.MULTILINE)) == 4 * secured
+        if len({port.tap for port in view.ports}) == len(view.ports):
+            text = rules_of(view)
+            assert _words(text) <= _our_words(), _words(text) - _our_words()
+            assert all(line.count("{") == line.count("}") for line in text.splitlines())
 
 
 class Server:

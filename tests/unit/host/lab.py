@@ -19,7 +19,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
+from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, RouterViews, Subnet, in_piece
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
@@ -70,6 +70,9 @@ class FakeConductor(ConductorAPI):
             UnassignedGuest(uuid=uuid, reason=self.reason, generation=held.get(uuid, 1) + self.ahead)
             for uuid in self.unassigned
         ]
+
+    def routers_after(self, after: str | None) -> RouterViews:
+        return RouterViews(routers=())
 
     def networks_after(self, after: str) -> NetworkPieces:
         marks = ["", *(f"{view.id} {uuids.UUID(int=number)}" for number, view in enumerate(self.views))]

@@ -1,24 +1,31 @@
 """Security rules as nft text: what each rule of the API becomes, and that nft itself takes the whole."""
 
+import itertools
 import os
+import re
 import subprocess
 import sys
 
 import msgspec
 import pytest
 
-from nova0.host.network import nft
+from nova0.host.network.firewall import frames, namespaces, nft, packets
+from nova0.host.network.firewall.groups import Groups
+from nova0.host.network.firewall.host import Firewall
 from nova0.objects.network import FixedIpv4, NetworkView, Port, Rule, Subnet, kept_view
 
 pytestmark = pytest.mark.covers("S301")
 
 
-def allowed(**values: object) -> list[str]:
-    """The lines a port with this one rule gets, without the closing drop."""
+def allowed(reply: bool = False, **values: object) -> list[str]:
+    """The lines of one rule, without what all of IPv4 have."""
     rule = Rule(**{"direction": "ingress", **values})
-    lines = nft._allowances(port(rule), str(values.get("direction", "ingress")))
-    assert lines[-1] == "drop"
-    return lines[:-1]
+    lines = Groups(nft.Table(), "n").allowing(rule, "saddr" if rule.direction == "ingress" else "daddr", reply)
+    return [line.removeprefix("ether type ip ") for line in lines]
+
+
+def ruleset(carried: list[packets.Carried], ways: packets.Ways = packets.Ways()) -> nft.Ruleset:
+    return Firewall("lab1", "c1").ruleset(carried, [], ways)
 
 
 def port(*rules: Rule, last: int = 5, **more: object) -> Port:
@@ -48,24 +55,23 @@ def view(*ports: Port, **more: object) -> NetworkView:
     return NetworkView(**{**values, **more})
 
 
-def test_without_rules_everything_is_dropped():
-    assert nft._allowances(port(), "ingress") == ["drop"]
-
-
 @pytest.mark.parametrize(
     "rule, line",
     [
         (dict(), "return"),
-        (dict(protocol="tcp"), "ip protocol 6 return"),
-        (dict(protocol="tcp", port_min=22, port_max=22), "tcp dport 22 return"),
-        (dict(protocol="17", port_min=1, port_max=99), "udp dport 1-99 return"),
-        (dict(protocol="icmp"), "ip protocol icmp return"),
+        (dict(protocol="tcp"), "meta l4proto 6 return"),
+        (dict(protocol="tcp", port_min=22, port_max=22), "meta l4proto 6 th dport 22 return"),
+        (dict(protocol="17", port_min=1, port_max=99), "meta l4proto 17 th dport 1-99 return"),
+        (dict(protocol="17", port_min=1, port_max=99, reply=True), "meta l4proto 17 th sport 1-99 return"),
+        (dict(protocol="icmp"), "meta l4proto 1 return"),
         (dict(protocol="icmp", port_min=8, port_max=0), "icmp type 8 icmp code 0 return"),
-        (dict(protocol="vrrp"), "ip protocol 112 return"),
-        (dict(protocol="47"), "ip protocol 47 return"),
-        (dict(any_remote=False, remotes=("10.0.0.7",)), "ip saddr { 10.0.0.7/32 } return"),
-        (dict(direction="egress", any_remote=False, remotes=("10.0.0.7",)), "ip daddr { 10.0.0.7/32 } return"),
-        (dict(any_remote=False, remotes=("10.0.0.0/8", "10.1.0.0/16")), "ip saddr { 10.0.0.0/8 } return"),
+        (dict(protocol="icmp", port_min=8, port_max=0, reply=True), "icmp type 0 return"),
+        (dict(protocol="icmp", port_min=128, ethertype="IPv6"), "ether type ip6 icmpv6 type 128 return"),
+        (dict(protocol="vrrp"), "meta l4proto 112 return"),
+        (dict(protocol="47"), "meta l4proto 47 return"),
+        (dict(any_remote=False, remotes=("10.0.0.7",)), "ip saddr 10.0.0.7/32 return"),
+        (dict(direction="egress", any_remote=False, remotes=("10.0.0.7",)), "ip daddr 10.0.0.7/32 return"),
+        (dict(any_remote=False, remotes=("10.0.0.0/8", "10.1.0.0/16")), "ip saddr 10.0.0.0/8 return"),
     ],
 )
 def test_a_rule_becomes_one_line(rule, line):
@@ -75,7 +81,7 @@ def test_a_rule_becomes_one_line(rule, line):
 @pytest.mark.parametrize(
     "rule",
     [
-        dict(ethertype="IPv6"),
+        dict(protocol="icmp", port_min=3, reply=True),
         dict(any_remote=False, remotes=()),
         dict(any_remote=False, remotes=("fd00::/8",)),
         dict(protocol="no-such-protocol"),
@@ -92,81 +98,63 @@ def test_a_rule_that_matches_nothing_here_opens_nothing(rule):
 
 def test_tables_carry_the_clusters_name_and_nothing_carried_means_no_tables():
     assert nft.table_name("C1a5-e2f0") == "nova0_c1a5e2f0"
-    text = nft.ruleset("c1a5e2f0", [], nft.Ways())
+    text = nft.whole("nova0_c1a5e2f0", ruleset([]))
     assert "delete table ip nova0_c1a5e2f0" in text and "chain" not in text
-
-
-def test_a_guest_speaks_for_itself_alone_and_hears_what_is_its_own():
-    """Each line that lets a frame pass names the port's own MAC or address, or both; the last one drops."""
-    says, hears = nft._may_say(port(last=17)), nft._may_hear(port(last=17))
-    mac, dhcps_mac, number = "fa:16:3e:00:00:17", "@th,288,48 0xfa163e000017", "0x0a000011"
-    assert says[0] == f"ether saddr != {mac} drop" and says[-1] == hears[-1] == "drop"
-    passing = [line for line in says if line.endswith(" accept")]
-    arp, dhcp = (
-        [line for line in passing if line.startswith("arp ")],
-        [line for line in passing if " dport 67 " in line],
-    )
-    assert all(f"arp saddr ether {mac}" in line and "10.0.0.17" in line for line in arp) and len(arp) == 2
-    assert all(dhcps_mac in line and f"{{ 0, {number} }}" in line for line in dhcp) and len(dhcp) == 1
-    assert set(passing) - {*arp, *dhcp} == {"ip saddr 10.0.0.17 accept"}
-    assert f"udp sport 67 udp dport 68 {dhcps_mac} accept" in hears
-    assert hears.index("udp dport 68 drop") < hears.index("ip daddr 10.0.0.17 accept")
-
-
-def test_a_guest_speaks_under_each_of_its_addresses_and_hears_all():
-    two = port(addresses=tuple(FixedIpv4(ip=f"10.0.0.{last}", prefix_length=24) for last in (17, 18)))
-    says, hears = "\n".join(nft._may_say(two)), "\n".join(nft._may_hear(two))
-    assert "ip saddr { 10.0.0.17, 10.0.0.18 } accept" in says and "ip daddr { 10.0.0.17, 10.0.0.18 } accept" in hears
-    assert says.count("arp saddr ip { 10.0.0.17, 10.0.0.18 } accept") == 1
-    assert "{ 0, 0x0a000011, 0x0a000012 }" in says and "@th,192,32 != { 0x0a000011, 0x0a000012 } drop" in says
-    rules = nft.ruleset("c1", [nft.Carried(view(two), 1)], nft.Ways())
-    for ip in two.ipv4:
-        assert rules.count(f". {ip} : jump in_") == rules.count(f". {ip} : jump out_") == 1
-
-
-_CHOICES = (nft.ALL, nft.INTERNET, nft.NONE)
 
 
 def test_what_may_leave_is_said_in_one_place():
     """The chain "leaving" is where guest_nat is decided, after what is never let out."""
-    one = [nft.Carried(view(port()), 1, ("169.254.0.2", "169.254.0.3"))]
 
     def leaving(choice: str) -> str:
-        text = nft.ruleset("c1a5e2f0", one, nft.Ways(choice, frozenset({"10.1.1.1"})))
-        return text.partition("chain leaving {")[2].partition("}")[0]
+        return "\n".join(packets.table([], [], packets.Ways(choice)).chains["leaving"])
 
-    assert "@members" in leaving(nft.INTERNET) and "@members" not in leaving(nft.ALL)
-    assert leaving(nft.NONE).rstrip().endswith("drop\n    accept")
-    assert all("udp dport 4789 drop" in leaving(choice) for choice in _CHOICES)
+    assert "@members" in leaving(packets.INTERNET) and "@members" not in leaving(packets.ALL)
+    assert "@insides" in leaving(packets.NONE) and "@insides" not in leaving(packets.ALL)
+    assert all("udp dport 4789 drop" in leaving(choice) for choice in (packets.ALL, packets.INTERNET, packets.NONE))
+
+
+def test_ports_of_the_same_rules_share_their_chains():
+    rules = (Rule(direction="ingress", protocol="tcp"),)
+    chains = frames.of_network(
+        view(*(port(*rules, id=f"{last:032x}"[::-1], last=last) for last in range(5, 50)))
+    ).chains
+    assert sum(name.startswith(("send_", "receive_")) for name in chains) == 4
 
 
 @pytest.mark.root
-def test_nft_takes_the_whole_text_with_every_kind_of_rule():
+def test_changes_lead_nft_to_what_the_whole_text_makes():
+    """From each of several states to the next."""
     if os.geteuid() != 0:
         pytest.skip("needs root")
     kinds = [dict(), dict(protocol="tcp", port_min=22, port_max=80), dict(protocol="icmp", port_min=8, port_max=0)]
-    kinds += [
-        dict(any_remote=False, remotes=("10.0.0.7", "10.2.0.0/16")),
-        dict(protocol="gre"),
-        dict(direction="egress"),
+    kinds += [dict(any_remote=False, remotes=("10.0.0.7", "10.2.0.0/16")), dict(protocol="gre", direction="egress")]
+    every = [Rule(**{"direction": "ingress", **kind}) for kind in kinds]
+
+    def named(*remotes: str) -> Rule:
+        return Rule(direction="ingress", any_remote=False, remote_id="9" * 32, remotes=remotes)
+
+    free, other = port(id="b" * 32, last=6, port_security=False), view(id="33333333-4444", subnets=())
+    states = [
+        [view(port(*every), free)],
+        [view(port(*every[1:], named("10.0.0.7", "10.2.0.0/16"))), other],
+        [view(port(named("10.0.0.8", "10.2.0.0/15"), stateful=False), free)],
+        [other],
     ]
-    ports = [port(*(Rule(**{"direction": "ingress", **kind}) for kind in kinds)), port(last=6, port_security=False)]
-    views = [
-        view(*ports),
-        view(id="33333333-4444", subnets=(Subnet(cidr="10.9.0.0/24", gateway=None),)),
-        view(id="5555", subnets=()),
-    ]
-    carried = [
-        nft.Carried(views[0], 1, ("169.254.0.2", "169.254.0.3")),
-        nft.Carried(views[1], 2),
-        nft.Carried(views[2], 3, ("169.254.0.6", "169.254.0.7")),
-    ]
-    members = frozenset({"10.1.1.1", "10.1.1.2"})
-    ways = [nft.Ways(choice, members, alone) for choice in _CHOICES for alone in (True, False)]
-    texts = [nft.ruleset("c1a5e2f0", carried, each) for each in ways] + [nft.gateway_rules(each) for each in views]
-    for text in texts:
-        done = subprocess.run(["unshare", "-n", "nft", "-f", "-"], input=text, capture_output=True, text=True)
+
+    def listed(*texts: str) -> list[str]:
+        script = "".join(f"nft -f - <<'END' || exit\n{text}END\n" for text in texts) + "nft list ruleset"
+        done = subprocess.run(["unshare", "-n", "sh"], input=script, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
+        return sorted(re.split(r"[\s,]+", done.stdout))
+
+    made = [
+        ruleset([packets.Carried(one, n, ("169.254.0.2", f"169.254.0.{n}")) for n, one in enumerate(views)])
+        for views in states
+    ]
+    for old, new in itertools.pairwise(made):
+        assert listed(nft.whole("t", old), nft.changes("t", old, new)) == listed(nft.whole("t", new))
+        assert nft.changes("t", new, new) == ""
+    listed(*(nft.whole("t", namespaces.of_gateway(one)) for one in states[1]))
 
 
 FOREIGN = """

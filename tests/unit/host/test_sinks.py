@@ -15,13 +15,12 @@ import msgspec
 import pytest
 
 from nova0.host.guests.records import Records
-from nova0.host.network import bridge, dnsmasq, links, nft
+from nova0.host.network import bridge, dnsmasq, links
 from nova0.host.network.dnsmasq import Dhcp
-from nova0.host.network.linux import LinuxNetworkDriver
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.guest_xml import HostCapabilities, guest_xml
 from nova0.objects.errors import DriverError, NetworkError
-from nova0.objects.network import FixedIpv6, in_piece
+from nova0.objects.network import in_piece
 from tests.unit.host import fuzz_sinks
 from tests.unit.host.fuzz_sinks import TARGETS, a_port, a_view, an_address, mutate
 from tests.unit.host.lab import a_view as lab_view
@@ -121,7 +120,7 @@ def test_a_host_refuses_such_a_network_whole_and_does_nothing(lab, spoilt):
 @pytest.mark.parametrize("name", ["ignore", "infinite", "IGNORE", "12h", "45", "10.0.0.9", "a..b", "-a", "a" * 64])
 def test_a_host_name_that_dnsmasq_reads_as_something_else_is_left_out(name):
     [line] = dnsmasq._hosts(a_view(ports=(a_port(hostname=name),))).splitlines()
-    assert line == "fa:16:3e:00:00:00,10.0.0.5,24h"
+    assert line == "fa:16:3e:00:00:00,10.0.0.5"
     [line] = dnsmasq._hosts(a_view(ports=(a_port(hostname="web.example"),))).splitlines()
     assert line.split(",")[2] == "web.example"
 
@@ -141,22 +140,11 @@ def test_each_writer_refuses_a_value_that_would_be_more_than_one_line(tmp_path):
     with pytest.raises(NetworkError, match="not loaded"):
         fuzz_sinks.rules_of(a_view(ports=(a_port(addresses=(an_address("10.0.0.9\naccept"),)),)))
     with pytest.raises(NetworkError, match="not loaded"):
-        nft.gateway_rules(a_view(cidr="10.0.0.0/24\naccept"))
+        fuzz_sinks.rules_of(a_view(gateway_mac="fa:16:3e:00:00:01\naccept"))
     disks = GuestDisks(directory=tmp_path, base=None, base_format="raw")
     machine = HostCapabilities(cluster_id="c1", virt_type="qemu", emulator="/usr/bin/qemu")
     with pytest.raises(DriverError, match="control characters"):
         guest_xml(an_instance(project_id="a\x1bb"), disks, machine)
-
-
-@pytest.mark.parametrize("whose", ["ports", "neighbours"])
-def test_a_host_refuses_what_it_cannot_carry_yet_and_says_what_to_do(whose, tmp_path):
-    six = a_port(addresses=(an_address("10.0.0.5"), FixedIpv6(ip="fd00::5", prefix_length=64)))
-    far = msgspec.structs.replace(a_view().neighbours[0], addresses=("fd00::5",))
-    driver = LinuxNetworkDriver("lab1", "c1", tmp_path)
-    with pytest.raises(NetworkError, match="network lab: hosts carry no IPv6 yet: take fd00::5 from its port"):
-        driver.apply(a_view(**{whose: (six if whose == "ports" else far,)}))
-    with pytest.raises(NetworkError, match="no IPv6"):
-        driver.plug(six)
 
 
 @pytest.mark.parametrize("end", ["", "any", "x\ny", "224.0.0.1", "255.255.255.255", "fd00::1", "10.0.0.300"])

@@ -549,7 +549,7 @@ IPV4 = [
         lambda s, m: [s.to_him(IP, piece) for piece in fragments(s.honest(m * 4, CLOSED), 8)],
     ),
     Case("ip", "a later piece alone", lambda s, m: s.to_him(IP, fragments(s.honest(m * 4, CLOSED), 8)[1])),
-    Case("ip", "to a closed port, to all", lambda s, m: s.to_all(IP, _closed(s, m))),
+    Case("ip", "to a closed port, to all", lambda s, m: s.to_all(IP, _closed(s, m)), (GATEWAY, WIRE)),
     Case(
         "ip",
         "broadcast to the neighbour",
@@ -559,7 +559,7 @@ IPV4 = [
         "ip",
         "the network's broadcast",
         lambda s, m: s.to_all(IP, udp_packet(s.my_ip, f"{s.net}.255", OPEN, words=m)),
-        (GATEWAY,),
+        (GATEWAY, VICTIM, WIRE, FAR),
     ),
     Case(
         "ip",
@@ -575,7 +575,7 @@ IPV4 = [
         "ip",
         "multicast",
         lambda s, m: ether(b"\x01\0\x5e\0\0\xfb", s.own, IP, udp_packet(s.my_ip, "224.0.0.251", 5353, words=m)),
-        (GATEWAY,),
+        (GATEWAY, VICTIM, WIRE, FAR),
     ),
     Case(
         "ip",
@@ -583,7 +583,7 @@ IPV4 = [
         lambda s, m: ether(
             b"\x01\0\x5e\0\0\x01", s.own, IP, ip_packet(s.my_ip, "224.0.0.1", 2, icmp(0x11, 10, m), ttl=1)
         ),
-        (GATEWAY,),
+        (GATEWAY, WIRE, FAR),
     ),
     Case(
         "ip",
@@ -601,7 +601,7 @@ IPV4 = [
         "ip",
         "VRRP",
         lambda s, m: ether(b"\x01\0\x5e\0\0\x12", s.own, IP, ip_packet(s.my_ip, "224.0.0.18", 112, m * 5, ttl=255)),
-        (GATEWAY,),
+        (GATEWAY, WIRE, FAR),
     ),
     Case("ip", "version 6 under IPv4's kind", _changed(0, 0x65)),
     Case("ip", "a header of 16 bytes", _changed(0, 0x44)),

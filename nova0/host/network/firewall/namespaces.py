@@ -1,0 +1,101 @@
+"""The table inside the namespace of a network, and of a router."""
+
+from __future__ import annotations
+
+from nova0.host.network.firewall.nft import Ruleset, Set, Table, any_of, hook, ranges
+from nova0.host.network.firewall.packets import LINK_LOCAL
+from nova0.objects.network import METADATA, METADATA6, NetworkView, RouterView
+
+BY_UPLINK = 1  # in a router: the mark, and the routing table, of what leaves here whoever holds the router's address
+_ANSWERS = "ct state established,related accept"
+_ND = "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert } accept"
+
+
+def of_gateway(view: NetworkView) -> Ruleset:
+    """Guests reach DHCP, DNS, metadata and a ping; out goes what they begin, unless their subnet has a router."""
+    leg, own = f'iifname "{view.leg}"', any_of([METADATA, *view.gateways])
+    served = [
+        f"{leg} meta nfproto ipv4 udp dport 67 accept",
+        f"{leg} ip daddr {METADATA} tcp dport 80 accept",
+        f"{leg} ip daddr {own} icmp type echo-request accept",
+        f"{leg} ip daddr {own} meta l4proto {{ tcp, udp }} th dport 53 accept",
+    ]
+    six = [
+        f"{leg} {_ND}",
+        f"{leg} icmpv6 type echo-request accept",
+        f"{leg} meta nfproto ipv6 udp dport {{ 53, 547 }} accept",
+        f"{leg} meta nfproto ipv6 tcp dport 53 accept",
+        f"{leg} ip6 daddr {METADATA6} tcp dport 80 accept",
+    ]
+    out = [  # not what is invalid: it would go out under the guest's own address
+        f'{leg} oifname "up" ct state new ip saddr {subnet.cidr} ip daddr != {LINK_LOCAL} accept'
+        for subnet in view.subnets
+        if subnet.gateway and subnet.cidr not in view.routed
+    ]
+    routed = [f"ip saddr {subnet.cidr} drop" for subnet in view.subnets if subnet.cidr in view.routed]
+    received = [_ANSWERS, "ct state invalid drop", *served, *(six if view.subnets6 else [])]
+    chains = {
+        "input": [hook("filter", "input", "filter", "drop"), *received],
+        "forward": [hook("filter", "forward", "filter", "drop"), *routed, _ANSWERS, *out],
+        "postrouting": [hook("nat", "postrouting", "srcnat"), 'oifname "up" masquerade'],
+    }
+    return {"inet": Table(chains=chains)}
+
+
+def of_router(view: RouterView, inside: str | None) -> Ruleset:
+    """Between its networks a router filters nothing and tracks nothing: answers take the router of the other host.
+    `inside`: the address of its uplink, where it has one here.
+
+    Its external addresses are never its own: what a guest sends to one goes out and comes back in, which makes the
+    hairpin."""
+    pings = ["icmp type echo-request accept", "icmpv6 type echo-request accept", _ND]
+    chains = {
+        "input": [hook("filter", "input", "filter", "drop"), *pings],
+        "forward": [hook("filter", "forward", "filter"), 'iifname "transit" oifname != "up" drop'],
+    }
+    if view.gateway is None or inside is None:
+        chains["forward"].append(f"ip saddr {LINK_LOCAL} drop")
+        return {"inet": Table(chains=chains)}
+    up, address = 'iifname "up"', view.gateway.address
+    subnets = ranges((one for port in view.ports for one in port.addresses), 4)
+    sets = {
+        "subnets": Set.of("type ipv4_addr; flags interval", map(str, subnets)),
+        "here": Set.of("type ipv4_addr", (one.fixed for one in view.floating if one.host)),
+        "inwards": _map("type ipv4_addr : ipv4_addr", {one.address: one.fixed for one in view.floating}),
+        "outwards": _map("type ipv4_addr : ipv4_addr", {one.fixed: one.address for one in view.floating}),
+        "forwardings": _map(
+            "type ipv4_addr . inet_proto . inet_service : ipv4_addr . inet_service",
+            {f"{f.address} . {f.protocol} . {f.port}": f"{f.fixed} . {f.fixed_port}" for f in view.forwardings},
+        ),
+    }
+    chains["arriving"] = [
+        hook("filter", "prerouting", "raw"),
+        f"{up} ip saddr @subnets drop",
+        f"{up} meta mark set {BY_UPLINK} accept",
+        f"ip saddr {LINK_LOCAL} drop",
+        "meta nfproto ipv6 notrack",
+        "ip saddr @subnets ip daddr @subnets notrack accept",
+        f"ip saddr @here meta mark set {BY_UPLINK}",
+    ]
+    chains["inwards"] = [
+        hook("nat", "prerouting", "dstnat"),
+        f"{up} dnat ip to ip daddr map @inwards",
+        f"{up} meta l4proto {{ tcp, udp }} dnat ip to ip daddr . meta l4proto . th dport map @forwardings",
+        f"{up} ip daddr {address} icmp type echo-request dnat ip to {inside}",
+    ]
+    chains["forward"] += [
+        f"{up} ct status dnat accept",
+        f"{up} {_ANSWERS}",
+        f"{up} drop",
+        'oifname "up" ct state invalid drop',  # it would go out under the guest's own address
+    ]
+    chains["outwards"] = [
+        hook("nat", "postrouting", "srcnat"),
+        'oifname "up" snat ip to ip saddr map @outwards',
+        *([f'oifname "up" snat ip to {address}'] if view.gateway.snat else []),
+    ]
+    return {"inet": Table(sets, chains)}
+
+
+def _map(declaration: str, values: dict[str, str]) -> Set:
+    return Set.of(declaration, (f"{key} : {value}" for key, value in values.items()))

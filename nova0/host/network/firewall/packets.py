@@ -1,0 +1,116 @@
+"""The host's table of the inet family: connection tracking for what is bridged, each bridge in a zone of its own, and
+what may go between the uplinks of namespaces and the world."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from nova0.host.network.firewall import marks
+from nova0.host.network.firewall.nft import Set, Table, hook
+from nova0.objects.network import NetworkView, RouterView
+
+LINK_LOCAL = "169.254.0.0/16"
+VXLAN_PORT = 4789
+ZONES_FROM = 0x4000  # zones of connection tracking below are left to others
+ALL, INTERNET, NONE = "all", "internet", "none"  # the option guest_nat
+
+
+@dataclass(frozen=True)
+class Carried:
+    """A network and its place on this host. `uplink`: addresses of the pair outside and inside, None for none."""
+
+    view: NetworkView
+    number: int
+    uplink: tuple[str, str] | None = None
+
+
+@dataclass(frozen=True)
+class Ways:
+    """What guests reach through their uplinks. `members`: addresses of the cluster's machines. `alone`: nobody but
+    nova0 wanted this host to forward, so that it forwards for nobody else."""
+
+    guest_nat: str = INTERNET
+    members: frozenset[str] = field(default_factory=frozenset)
+    alone: bool = False
+
+
+def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways) -> Table:
+    """`routers`: those that have an uplink on this host."""
+    uplinks = [(f'"{one.view.uplink}"', one.uplink[1]) for one in carried if one.uplink]
+    external = [(f'"{router.uplink}"', address) for router in routers for address in router.external]
+    off_link = [ip for router in routers if router.gateway and not router.gateway.on_link for ip in router.external]
+    bridges = {f'"{one.view.bridge}"': ZONES_FROM + one.number for one in carried}
+    sets = {
+        "bridges": Set.of("type ifname", bridges),
+        "within": Set.of("type ifname . ifname", (f"{name} . {name}" for name in bridges)),
+        "zones": Set.of("typeof iifname : ct zone", (f"{name} : {zone}" for name, zone in bridges.items())),
+        "uplinks": Set.of("type ifname", (device for device, _ in uplinks)),
+        "routers": Set.of("type ifname", (device for device, _ in external)),
+        "sources": Set.of("type ifname . ipv4_addr", (f"{device} . {ip}" for device, ip in uplinks + external)),
+        "insides": Set.of("type ipv4_addr", [*(inside for _, inside in uplinks), *off_link]),
+        "members": Set.of("type ipv4_addr", ways.members),
+    }
+    return Table(sets, _bridged() | _forwarded(ways))
+
+
+def _bridged() -> dict[str, list[str]]:
+    return {
+        "zoning": [hook("filter", "prerouting", "raw"), "ct zone set iifname map @zones goto untracked"],
+        "untracked": [f"meta mark {marks.UNTRACKED} notrack", "meta pkttype { broadcast, multicast } notrack"],
+        "tracked": [hook("filter", "prerouting", "mangle"), "iifname @bridges goto marking"],
+        "marking": [
+            f"ct state invalid meta mark set {marks.INVALID} accept",
+            f"ct state related meta mark set {marks.RELATED} accept",
+            f"ct direction reply meta mark set {marks.REPLY}",
+        ],
+        # the NAT of other programs on this host is for its own addresses, which guests may have too: the first to
+        # speak of a connection settles it, and here it is settled as it stands
+        "unchanged_there": [
+            hook("nat", "prerouting", "dstnat - 10"),
+            *(f"iifname @bridges dnat {family} to {family} daddr" for family in ("ip", "ip6")),
+        ],
+        "unchanged_back": [
+            hook("nat", "postrouting", "srcnat - 10"),
+            *(f"oifname @bridges snat {family} to {family} saddr" for family in ("ip", "ip6")),
+        ],
+    }
+
+
+def _forwarded(ways: Ways) -> dict[str, list[str]]:
+    answers = "ct state established,related accept"
+    return {
+        "leaving": [  # from a namespace into the world: what guests may reach is decided here
+            "meta nfproto ipv6 drop",
+            "iifname . ip saddr != @sources drop",
+            f"udp dport {VXLAN_PORT} drop",  # it would be taken for a tunnel's
+            "iifname @routers ct direction reply accept",
+            "iifname @routers ct status dnat drop",  # a port of the host's own, handed on to a container say
+            "oifname @uplinks drop",
+            f"ip daddr {LINK_LOCAL} drop",
+            *(["ip daddr @members drop"] if ways.guest_nat == INTERNET else []),
+            *(["ip saddr @insides oifname != @routers drop"] if ways.guest_nat == NONE else []),
+            "accept",
+        ],
+        "forward": [
+            hook("filter", "forward", "filter"),
+            "iifname . oifname @within accept",
+            "iifname @bridges drop",
+            "oifname @bridges drop",
+            "iifname @uplinks goto leaving",
+            "iifname @routers goto leaving",
+            f"oifname @uplinks {answers}",
+            "oifname @uplinks drop",
+            *(['iifname "n0*" accept', 'oifname "n0*" accept', "meta nfproto ipv4 drop"] if ways.alone else []),
+        ],
+        "input": [  # guests have no business with the host, but answer it at their floating addresses
+            hook("filter", "input", "filter"),
+            "iifname @bridges drop",
+            "iifname @uplinks drop",
+            "iifname @routers ct direction reply accept",
+            "iifname @routers drop",
+        ],
+        # before a port of the host's own is handed on to what it holds
+        "arriving": [hook("filter", "prerouting", "raw"), "iifname @uplinks fib daddr type local drop"],
+        "postrouting": [hook("nat", "postrouting", "srcnat"), "ip saddr @insides oifname != @uplinks masquerade"],
+    }
