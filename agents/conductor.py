@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -25,6 +26,8 @@ from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
 from nova0.controller.notifications import usage
 from nova0.controller.operations import shelve, soft_delete  # noqa: F401  (they declare what is read here)
+from nova0.controller.routing import tending
+from nova0.controller.routing import views as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
@@ -44,6 +47,7 @@ log = logging.getLogger(__name__)
 MOST_REPORT_BYTES = 256 << 10  # as JSON, of what a host says of itself
 OFF = "off"  # the result of a periodic task whose option says so
 LATELY_S = 300.0  # longer than any report is on its way
+SETTLED_S = 60.0  # after the controller's start it has heard of every host that lives
 READ, WRITTEN = 1000, 100  # guests read, or changed, in one transaction: nobody else is served meanwhile
 
 
@@ -54,6 +58,7 @@ class ConductorAgent(ConductorAPI):
     def __init__(self, controller: Controller) -> None:
         self.controller, self.store = controller, controller.store
         self._comparing: set[str] = set()  # hosts
+        self._started_at = time.monotonic()
 
     def may_start(self, uuid: str, generation: int) -> int:
         return start_permission.grant(self.store, self._host(), uuid, generation)
@@ -170,8 +175,8 @@ class ConductorAgent(ConductorAPI):
         return self.store.read(lambda: networks.pieces_for(host, after, _fit))
 
     def routers_after(self, after: str | None) -> RouterViews:
-        self._host()
-        return RouterViews(routers=())
+        host = self._host()
+        return self.store.read(lambda: routers.page_for(host, after))
 
     def host_leaves(self) -> list[str]:
         host = self._host()
@@ -249,6 +254,12 @@ class ConductorAgent(ConductorAPI):
     def evacuate_dead_hosts(self) -> str:
         """Servers that opt in leave a host that is known to run them no more."""
         return self.controller.auto_evacuation.look()
+
+    @every(5)
+    def tend_routers(self) -> str:
+        """Routers get candidates in place of hosts that are down or have left their external network."""
+        settled = time.monotonic() - self._started_at > SETTLED_S
+        return f"changed: {tending.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
         return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)

@@ -17,13 +17,14 @@ from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.removals import Removals
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
-from nova0.controller.db.store import Store
+from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.auto_evacuation import AutoEvacuation
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import imports, storage
 from nova0.controller.notifications.publisher import Publisher
+from nova0.controller.routing import changes as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.controller.services import Services
@@ -32,6 +33,7 @@ from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
+from nova0.native import Mailbox
 from nova0.objects import fields
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.instance import Instance
@@ -119,11 +121,13 @@ class Controller:
 
 
 class NetworkTeller:
-    """Casts `changed` for networks whose views differ now; several changes at once are cast once."""
+    """Casts `changed` and `router_changed` for what differs now; several changes at once are cast once."""
 
     def __init__(self, store: Store, bus: Bus) -> None:
         self._store, self._bus = store, bus
         self._waiting: set[str] = set()
+        self._routers: set[str] = set()
+        self._mailbox = Mailbox(self._router_changed)
         self._wakeup = Event()
         self._greenlet: gevent.Greenlet | None = None
 
@@ -132,23 +136,38 @@ class NetworkTeller:
         if self._waiting:
             self._wakeup.set()
 
+    def _router_changed(self, router_id: str | None) -> None:
+        if router_id:
+            self._routers.add(router_id)
+            self._wakeup.set()
+
     def start(self) -> None:
+        self._store.subscribe(Topic.ROUTERS, self._mailbox.post)
         self._greenlet = gevent.spawn(self._run)
 
     def stop(self) -> None:
         if self._greenlet is not None:
             self._greenlet.kill()
+        self._mailbox.close()
 
     def _run(self) -> None:
         while True:
             self._wakeup.wait()
             gevent.sleep(TELL_S)
             self._wakeup.clear()
-            ids, self._waiting = list(self._waiting), set()
+            ids, router_ids, self._waiting, self._routers = self._waiting, self._routers, set(), set()
             try:
-                self._cast_changes(ids)
+                for router_id in router_ids:
+                    ids.update(self._cast_router(router_id))
+                self._cast_changes(list(ids))
             except Exception:
                 log.exception("notifying hosts of changed networks failed; they will notice at their next audit")
+
+    def _cast_router(self, id: str) -> list[str]:
+        """Returns its networks, which have changed with it."""
+        candidates, network_ids = self._store.read(lambda: (routers.candidates_of(id), routers.networks_of(id)))
+        self._bus.stub(NetworkAPI).router_changed(id, candidates)
+        return network_ids
 
     def _cast_changes(self, ids: list[str]) -> None:
         columns = (NetworkRow.id, NetworkRow.revision)

@@ -24,6 +24,7 @@ class HostStatus:
     status: str  # mesh.bus.Status value
     age_s: float | None  # since its last sign of life
     detail: str = ""
+    is_own: bool = False  # the controller runs on that machine
 
 
 class Hosts(Protocol):

@@ -6,7 +6,20 @@ from typing import Any
 
 import msgspec
 
-from nova0.objects.fields import Base64, Count, DiskId, Generation, GuestName, Instant, Mac, Name, Text, Uuid, Word
+from nova0.objects.fields import (
+    AddressOrNone,
+    Base64,
+    Count,
+    DiskId,
+    Generation,
+    GuestName,
+    Instant,
+    Mac,
+    Name,
+    Text,
+    Uuid,
+    Word,
+)
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
@@ -97,6 +110,7 @@ class Instance(GuestSpec, frozen=True, kw_only=True, gc=False):
     admin_password: str | None = None  # for the config drive; a host keeps it nowhere else
     encrypted_password: Base64 = ""  # that only the owner of its key can read
     device_tags: dict[Mac, Name] = {}
+    public_ipv4: AddressOrNone = ""  # its floating address, for its metadata
     availability_zone: Name = "nova"
     reservation_id: Word = ""
     created_at: Instant = 0.0  # seconds since the epoch, for show

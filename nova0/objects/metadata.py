@@ -170,7 +170,8 @@ def ec2_meta_data(instance: Instance, version: str) -> dict[str, Any]:
     if instance.keypair is not None:
         data["public-keys"] = {"0": {"openssh-key": instance.keypair.public_key}}
     if version >= "2007-01-19":
-        data |= {"local-hostname": instance.hostname, "public-hostname": instance.hostname, "public-ipv4": ""}
+        data |= {"local-hostname": instance.hostname, "public-hostname": instance.hostname}
+        data["public-ipv4"] = instance.public_ipv4
     if version >= "2007-08-29":
         data["instance-type"] = instance.flavor.name
     if version >= "2007-12-15":

@@ -25,3 +25,40 @@ def make_port(http, network, **more):
 def refused(answer, code, word):
     assert answer.status_code == code, answer.text
     assert word in answer.json()["NeutronError"]["message"], answer.text
+
+
+def make_external(admin, cidr, **more):
+    """An external network with one subnet."""
+    network = make_network(admin, f"outside {cidr}", **{"router:external": True}, **more)
+    make_subnet(admin, network, cidr)
+    return network
+
+
+def make_router(http, outside=None, *subnets, **more):
+    """With a gateway on that network, and interfaces in these subnets."""
+    gateway = {"external_gateway_info": {"network_id": outside["id"]}} if outside else {}
+    answer = http.post(V2 + "/routers", {"router": gateway | more})
+    assert answer.status_code == 201, answer.text
+    router = answer.json()["router"]
+    for subnet in subnets:
+        answer = http.put(f"{V2}/routers/{router['id']}/add_router_interface", {"subnet_id": subnet["id"]})
+        assert answer.status_code == 200, answer.text
+    return router
+
+
+def make_floating(http, outside, **more):
+    answer = http.post(V2 + "/floatingips", {"floatingip": {"floating_network_id": outside["id"], **more}})
+    assert answer.status_code == 201, answer.text
+    return answer.json()["floatingip"]
+
+
+def make_inside(http, cidr):
+    """A network, and its one subnet."""
+    network = make_network(http, f"inside {cidr}")
+    return network, make_subnet(http, network, cidr)
+
+
+def refused_as(answer, code, kind):
+    """With that type of Neutron's."""
+    assert answer.status_code == code, answer.text
+    assert answer.json()["NeutronError"]["type"] == kind, answer.text

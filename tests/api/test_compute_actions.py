@@ -5,7 +5,6 @@ import pytest
 from compute_cloud import FAILS
 from compute_oracle import check
 
-from nova0.controller.api.compute.server_actions_unimplemented import NOT_YET
 from nova0.controller.api.microversion import MAXIMUM
 from nova0.controller.conductor import instance_actions
 from nova0.controller.db.compute_tables import ActionRow
@@ -148,16 +147,6 @@ def test_the_console_log_comes_from_the_host(cloud, compute, server, monkeypatch
     with compute.away():
         answer = compute.act(server, "os-getConsoleOutput", {})
         assert (answer.status_code, "Traceback" in answer.text) == (503, False)
-
-
-@pytest.mark.parametrize("action", sorted(NOT_YET))
-@pytest.mark.covers("S063")
-def test_what_is_not_built_says_so_by_name(cloud, compute, server, action):
-    since, _, _ = NOT_YET[action]
-    answer = compute.act(server, action, {}, http=cloud.as_user("admin", "demo"), version=since)
-    assert answer.status_code == 501
-    assert action in answer.json()["notImplemented"]["message"]
-    assert compute.act("6d0d60e4-6b4b-4ef8-9d1e-b8a2ab0ff3a6", action, {}, http=cloud.admin).status_code in (400, 404)
 
 
 @pytest.mark.covers("S176")

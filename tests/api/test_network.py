@@ -399,18 +399,16 @@ def test_a_quota_holds(cloud):
     refused(cloud.admin.put(path, {"quota": below}), 400, "already used")
     assert cloud.admin.put(path, {"quota": below | {"force": True}}).json()["quota"]["network"] == 0
     assert cloud.admin.put(path, {"quota": {"network": -1, "check_limit": True}}).json()["quota"]["network"] == -1
-    refused(cloud.admin.put(path, {"quota": {"floatingip": 5}}), 400, "floating addresses")
+    refused(cloud.admin.put(path, {"quota": {"trunk": 5}}), 400, "trunks")
     assert cloud.stranger.get(f"{path}/details.json").json()["quota"]["network"]["used"] > 0
 
 
 def test_only_what_is_true_is_advertised(cloud):
     aliases = {one["alias"] for one in cloud.demo.get(V2 + "/extensions").json()["extensions"]}
     assert "security-group" in aliases
-    assert not aliases & {"router", "external-net", "l3-ha", "trunk", "qos", "allowed-address-pairs", "extra_dhcp_opt"}
-    assert cloud.demo.get(V2 + "/extensions/router").status_code == 404
-    assert cloud.demo.get(V2 + "/floatingips?port_id=x").json() == {"floatingips": []}
-    refused(cloud.demo.post(V2 + "/floatingips", {"floatingip": {}}), 404, "no floating addresses")
-    refused(cloud.demo.post(V2 + "/networks", {"network": {"router:external": True}}), 400, "router:external")
+    assert not aliases & {"l3-ha", "trunk", "qos", "allowed-address-pairs", "extra_dhcp_opt"}
+    assert cloud.demo.get(V2 + "/extensions/trunk").status_code == 404
+    refused(cloud.demo.post(V2 + "/networks", {"network": {"router:external": True}}), 403, "router:external")
 
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])

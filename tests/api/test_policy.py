@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from network_requests import make_external, make_floating
 
 from nova0.config import CONF
 from nova0.controller.api.application import add_shared
@@ -53,6 +54,8 @@ def test_netadmin_writes_its_projects_networks_and_nothing_else(cloud, compute, 
     own, foreign = (one.post(groups, {"security_group": {"name": "g"}}).json() for one in (netadmin, cloud.stranger))
     assert own["security_group"]["project_id"] == cloud.demo.project_id
     assert netadmin.delete(f"{groups}/{foreign['security_group']['id']}").status_code == 404
+    address = make_floating(netadmin, make_external(cloud.admin, "203.0.113.0/24"))
+    assert netadmin.delete(f"/network/v2.0/floatingips/{address['id']}").status_code == 204
     refused = [
         netadmin.put(f"/network/v2.0/quotas/{cloud.demo.project_id}", {"quota": {"network": 99}}),
         netadmin.post("/network/v2.0/networks", {"network": {"name": "n", "shared": True}}),

@@ -95,6 +95,12 @@ class World:
         project = self.http.project_id
         self.network = self.made(NETWORK, "/networks", "network", {"name": "walked"})["id"]
         self.subnet = self.made(NETWORK, "/subnets", "subnet", self.subnet_of(self.network))["id"]
+        self.outside = self.made(NETWORK, "/networks", "network", {"router:external": True})["id"]
+        self.made(NETWORK, "/subnets", "subnet", self.subnet_of(self.outside) | {"cidr": "192.0.2.0/24"})
+        gateway = {"network_id": self.outside, "enable_snat": False}
+        router = self.made(NETWORK, "/routers", "router", {"external_gateway_info": gateway})["id"]
+        self.http.put(f"{NETWORK}/routers/{router}/add_router_interface", {"subnet_id": self.subnet})
+        port = self.made(NETWORK, "/ports", "port", {"network_id": self.network})["id"]
         self.group = self.made(NETWORK, "/security-groups", "security_group", {"name": "walked"})["id"]
         other = self.made(IDENTITY, "/projects", "project", {"name": unique()})["id"]
         self.key = key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPQdPfIpXBhMxQrMqyEWG0NGcqx+N7Wd3NgGLLmHMjfP me\n"
@@ -121,6 +127,8 @@ class World:
             "prefixes": [["10.78.0.0/16"]], "object_id": [self.network], "max_prefixlen": [28],
             "subnetpool_id": [self.made(NETWORK, "/subnetpools", "subnetpool", self.least("/subnetpools"))["id"]],
             "host_routes": [[{"destination": "10.1.0.0/16", "nexthop": "10.78.0.7"}]],
+            "external_gateway_info": [gateway], "floating_network_id": [self.outside], "port_id": [port],
+            "routes": [[], [{"destination": "10.1.0.0/16", "nexthop": "192.0.2.7"}]], "subnet_id": [self.subnet],
             "os:scheduler_hints": [{"colour": "red"}], "type": ["ssh"],
         }  # fmt: skip
 
@@ -137,6 +145,7 @@ class World:
         """A body that makes one more thing at a path."""
         bodies: dict[str, dict[str, Any]] = {
             "/ports": {"network_id": self.network},
+            "/floatingips": {"floating_network_id": self.outside},
             "/subnetpools": {"prefixes": ["10.78.0.0/16"], "default_prefixlen": 24},
             "/rbac-policies": {"object_type": "network", "object_id": self.network, "action": "access_as_shared",
                                "target_tenant": unique()},
@@ -171,7 +180,7 @@ MADE = {  # what is made by POST and shown at its own address
     if mount in (NETWORK, COMPUTE, IDENTITY) and route.method == "POST" and "<" not in route.path
     and route.action is None and not route.path.endswith(("tokens", "limits"))  # limits are made several at once
     and route.path not in ("/os-volumes_boot", "/os-server-external-events")
-    and not route.path.startswith("/os-security-group")  # gone in the latest microversion
+    and not route.path.startswith(("/os-security-group", "/os-floating"))  # gone in the latest microversion
     and body_schema(mount, route) is not None
 }  # fmt: skip
 

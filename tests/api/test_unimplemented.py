@@ -10,16 +10,14 @@ import pytest
         ("POST /identity/v3/OS-OAUTH1/consumers", 501, "OAuth"),
         ("PUT /identity/v3/domains/x/config", 501, "configuration of single domains"),
         ("GET /network/v2.0/trunks", 404, "trunks"),
-        ("POST /network/v2.0/routers", 404, "routers"),
-        ("PUT /network/v2.0/routers/x/add_router_interface", 404, "routers"),
+        ("PUT /network/v2.0/routers/x/add_external_gateways", 404, "routers with several gateways"),
         ("GET /network/v2.0/qos/policies", 404, "quality of service"),
         ("GET /network/v2.0/address-scopes?name=x", 404, "address scopes"),
         ("GET /image/v2/cache", 404, "control of the image cache"),
-        ("GET /v2.1/os-floating-ips", 501, "floating addresses"),
-        ("GET /v2.1/os-floating-ips/1", 501, "floating addresses"),
         ("GET /v2.1/os-volumes/detail", 501, "block storage"),
     ],
 )
+@pytest.mark.covers("S063")
 def test_a_missing_call_is_named(cloud, call, code, what):
     method, _, path = call.partition(" ")
     answer = cloud.admin(method, path, json=None if method == "GET" else {})
@@ -31,7 +29,7 @@ def test_what_openstack_has_neither_is_not_found(cloud):
     for path in ("/identity/v3/nonsense", "/network/v2.0/nonsense", "/image/v2/nonsense", "/v2.1/nonsense"):
         answer = cloud.admin.get(path)
         assert (answer.status_code, "nova0 has no" in answer.text) == (404, False)
-    assert cloud.admin.get("/v2.1/os-floating-ips", version="2.36").status_code == 404, "OpenStack ended it there"
+    assert cloud.admin.get("/v2.1/os-volumes", version="2.36").status_code == 404, "OpenStack ended it there"
 
 
 def test_an_empty_id_is_no_project(cloud):

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from nova0.controller.api.compute.server_actions_unimplemented import NOT_YET
 from nova0.controller.conductor import kinds
 from nova0.controller.conductor.kinds import ANY, Rule
 from nova0.objects.states import status
-
-_NOT_YET = "Those of Nova that are not built yet are refused with 501, by name: {}."
 
 
 def page() -> str:
@@ -25,7 +22,6 @@ def page() -> str:
         for choice, task in action.tasks().items():
             asked = f"{name} {choice}".strip()
             parts.append(f"| `{asked}` | {action.needs} | {_states(task.allowed)} | {task.state} |")
-    parts += ["", _NOT_YET.format(", ".join(f"`{name}`" for name in sorted(NOT_YET)))]
     return "\n".join(parts) + "\n"
 
 

@@ -9,14 +9,11 @@ from __future__ import annotations
 from nova0.controller.api.microversion import Version
 from nova0.controller.errors import ApiError
 
-_FLOATING = "floating addresses (guests reach out through their host, and are reached by their own address from a host)"
 _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> what is missing
     "compute": {
         "os-assisted-volume-snapshots": "block storage",
         "os-baremetal-nodes": "bare metal nodes",
         "os-console-auth-tokens": "remote consoles",
-        "os-floating-ip-pools": _FLOATING,
-        "os-floating-ips": _FLOATING,
         "os-snapshots": "block storage",
         "os-volumes": "block storage",
     },
@@ -42,8 +39,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "bgp-speakers": "BGP",
         "default-security-group-rules": "templates of security groups",
         "flavors": "flavors of network services",
-        "floatingip_pools": _FLOATING,
-        "floatingips": _FLOATING,
         "local_ips": "local addresses",
         "log": "logs of packets",
         "metering": "metering",
@@ -52,7 +47,11 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "network_segment_ranges": "networks of several segments",
         "ports/*/bindings": "ports on several hosts",
         "qos": "quality of service",
-        "routers": "routers (every network has its gateway on each host)",
+        "routers/*/add_external_gateways": "routers with several gateways",
+        "routers/*/conntrack_helpers": "helpers of connection tracking",
+        "routers/*/l3-agents": "agents that routers are assigned to",
+        "routers/*/remove_external_gateways": "routers with several gateways",
+        "routers/*/update_external_gateways": "routers with several gateways",
         "segments": "networks of several segments",
         "service-providers": "flavors of network services",
         "service_profiles": "flavors of network services",
@@ -61,8 +60,7 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     },
 }  # fmt: skip
 _GONE_AFTER = {  # compute's addresses of what other services have: OpenStack ended them itself
-    name: Version(2, 35)
-    for name in ("os-baremetal-nodes", "os-floating-ip-pools", "os-floating-ips", "os-snapshots", "os-volumes")
+    name: Version(2, 35) for name in ("os-baremetal-nodes", "os-snapshots", "os-volumes")
 }
 # Where OpenStack itself has parts that may be absent, clients take 404 for that and go on.
 _CODES = {"network": 404, "image": 404}

@@ -20,8 +20,10 @@ from nova0.controller.errors import NotFound
 _GROUP_NAMES = "SELECT id, name FROM security_group WHERE id IN "
 _ADDRESSES = """
     SELECT device_id, port.id, port.status, port.network_id, network.name, mac_address, ip_address, subnet_id,
-    security_groups FROM port JOIN network ON network.id = port.network_id JOIN fixed_address ON port_id = port.id
-    WHERE device_id IN {} ORDER BY position, port.created_at, fixed_address.id
+    security_groups, (SELECT {joined}(address, ',') FROM floating_ip
+        WHERE floating_ip.port_id = port.id AND fixed_ip = ip_address)
+    FROM port JOIN network ON network.id = port.network_id JOIN fixed_address ON port_id = port.id
+    WHERE device_id IN {servers} ORDER BY position, port.created_at, fixed_address.id
 """
 
 
@@ -37,6 +39,7 @@ class Address:
     ip: str
     subnet_id: str
     security_groups: tuple[str, ...]  # ids
+    floating: tuple[str, ...] = ()  # the addresses that stand for it on external networks
 
     @property
     def version(self) -> int:
@@ -65,8 +68,8 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
     found: dict[str, list[Address]] = {uuid: [] for uuid in wanted}
     if not wanted:
         return found
-    query = DATABASE.rows(_ADDRESSES.format(placeholders(len(wanted))), wanted)
-    for device, port, status, network, name, mac, ip, subnet, groups in query:
+    query = DATABASE.rows(_ADDRESSES.format(joined=DATABASE.string_agg, servers=placeholders(len(wanted))), wanted)
+    for device, port, status, network, name, mac, ip, subnet, groups, floating in query:
         found[device].append(
             Address(
                 port_id=port,
@@ -77,6 +80,7 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
                 ip=ip,
                 subnet_id=subnet,
                 security_groups=tuple(PortRow.security_groups.python_value(groups) or ()),
+                floating=tuple(sorted(floating.split(","))) if floating else (),
             )
         )
     return found

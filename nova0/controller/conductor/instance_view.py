@@ -9,6 +9,7 @@ import msgspec
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import fitting
 from nova0.controller.network import facade as networks
+from nova0.controller.routing import floating
 from nova0.objects import fields
 from nova0.objects.fields import checked, guest_name
 from nova0.objects.instance import Instance
@@ -21,6 +22,7 @@ def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | Non
     return Instance(
         encrypted_password=row.encrypted_password or "",
         device_tags=_device_tags(row),
+        public_ipv4=floating.of_server(row.uuid),
         **row.spec.for_host(),
         uuid=row.uuid,
         generation=row.generation,

@@ -18,6 +18,7 @@ class NetworkRow(Table):
     admin_state_up = BooleanField(default=True)
     shared = BooleanField(default=False)
     external = BooleanField(default=False)
+    is_default = BooleanField(default=False)  # of the external ones
     port_security_enabled = BooleanField(default=True)
     mtu = IntegerField(default=1450)
     vni = IntegerField(unique=True)
@@ -35,16 +36,17 @@ class NetworkRow(Table):
 
 class RbacPolicyRow(Table):
     """Another project may use a network. All may where the target is "*": such a row is there just while the network
-    is `shared`."""
+    is `shared`. With the action `access_as_external` it is for gateways and floating addresses only."""
 
     id = CharField(primary_key=True, default=new_id)
     project_id = CharField(index=True)
     object_id = CharField()
     target_tenant = CharField()
+    action = CharField(default="access_as_shared")
 
     class Meta:
         table_name = "rbac_policy"
-        indexes = ((("target_tenant", "object_id"), True), (("object_id",), False))
+        indexes = ((("target_tenant", "object_id", "action"), True), (("object_id",), False))
 
 
 class SubnetPoolRow(Table):

@@ -77,6 +77,7 @@ class Topic(Enum):
     NOTIFICATIONS = "notifications"  # the outbox has more
     AT_REST = "at_rest"  # the task of a server has ended; with its uuid, or None for any
     IMAGES = "images"  # one was deleted, and its bytes are still there
+    ROUTERS = "routers"  # what hosts build of one has changed; with its id
 
 
 _running: ContextVar[tuple[Store, Job]] = ContextVar("closure")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import threading
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -12,6 +13,7 @@ import msgspec
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.pages import TRUE
+from nova0.objects.fields import one_machines
 from nova0.objects.host import HostState
 
 LOG = logging.getLogger(__name__)
@@ -40,6 +42,13 @@ def reported(name: str, which: Any = TRUE) -> dict[str, Any]:
         with contextlib.suppress(msgspec.MsgspecError, KeyError, RecursionError):  # `state_of` logs it
             found[host] = msgspec.json.decode(_FIELDS.decode(text)[name])
     return found
+
+
+def tunnel_addresses(hosts: Iterable[str]) -> dict[str, str]:
+    """host -> address its VXLAN endpoint listens on, as last reported; of these only: a cloud may have thousands.
+    One that reported something else has no tunnel, and no other host gets its address."""
+    found = reported("tunnel_address", HostRow.host.in_(list(hosts))).items()
+    return {host: where for host, where in found if isinstance(where, str) and one_machines(where)}
 
 
 def unreadable(host: str, why: str) -> None:

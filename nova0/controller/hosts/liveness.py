@@ -43,7 +43,7 @@ class HostLiveness:
         if come := {host for host, member in best.items() if member.status in _ALIVE} - self._alive:
             self._alive |= come
             self.changes += 1
-        return [_status(member) for member in best.values()]
+        return [_status(member, self._bus.host) for member in best.values()]
 
     def status_of(self, host: str) -> HostStatus:
         """What is believed of `host` now; a host not seen since our start is `unknown`."""
@@ -86,11 +86,12 @@ def _rank(member: Member) -> int:
     return [Status.UP, Status.SUSPECT, Status.UNKNOWN, Status.DOWN, Status.LEFT].index(member.status)
 
 
-def _status(member: Member) -> HostStatus:
+def _status(member: Member, own: str) -> HostStatus:
     return HostStatus(
         host=member.host,
         alive=member.status in (Status.UP, Status.SUSPECT) and not member.quarantine,
         status=member.status,
         age_s=member.beat_age_s,
         detail=member.detail,
+        is_own=member.host == own,
     )

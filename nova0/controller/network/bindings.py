@@ -14,6 +14,7 @@ from nova0.controller.db.network_tables import PortBindingRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network.revision import touch
 from nova0.controller.network.server_ports import OF_SERVER
+from nova0.controller.routing import floating
 
 _BOUND = (
     'SELECT "id", "network_id", "revision", "host", "active", '  # noqa: S608 - words of our own
@@ -56,6 +57,7 @@ def bind(instance_uuid: str, host: str | None) -> None:
             PortBindingRow.create(port_id=id, host=host, generation=row.generation or 0, active=True)
         PortRow.change({"id": id}, status="DOWN", revision=row.revision + 1, updated_at=now())
     touch({row.network_id for row in changed.values()})
+    floating.follow(list(changed))
 
 
 def prepare_binding(instance_uuid: str, host: str, generation: int) -> None:
@@ -79,6 +81,7 @@ def activate_binding(instance_uuid: str, host: str) -> None:
             PortBindingRow.change({"port_id": id, "host": host}, active=True)
             PortRow.change({"id": id}, revision=row.revision + 1, updated_at=now())
     touch({row.network_id for row in prepared.values() if not row.active})
+    floating.follow(list(prepared))
 
 
 def drop_binding(instance_uuid: str, host: str) -> None:

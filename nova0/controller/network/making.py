@@ -12,6 +12,7 @@ from nova0.controller.db.base_table import new_id
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.network import addresses
+from nova0.controller.routing.tables import RouterRow
 
 FIRST_VNI = 1001  # below: left to people who run VXLAN of their own on these hosts
 LAST_VNI = 2**24 - 1
@@ -29,13 +30,19 @@ def gateway_mac(network_id: str) -> str:
 def network(**values: Any) -> NetworkRow:
     """A network with a VNI no other has; numbers are not used again soon, as hosts may still clean up old ones."""
     network_id = new_id()
-    return NetworkRow.create(id=network_id, vni=_next_vni(), gateway_mac=gateway_mac(network_id), **values)
+    return NetworkRow.create(id=network_id, vni=next_vni(), gateway_mac=gateway_mac(network_id), **values)
 
 
-def _next_vni() -> int:
+def has_vni(vni: int) -> bool:
+    """Whether a network or a router has that number."""
+    return any(table.where("vni = ?", vni, names=("id",)) for table in (NetworkRow, RouterRow))
+
+
+def next_vni() -> int:
+    """For a network or a router that is made in this transaction. ApiError 409."""
     fact = FactRow.get_or_none(FactRow.name == _NEXT_VNI)
     start = vni = int(fact.value) if fact else FIRST_VNI
-    while NetworkRow.get_or_none(NetworkRow.vni == vni) is not None:
+    while has_vni(vni):
         vni = vni + 1 if vni < LAST_VNI else FIRST_VNI
         if vni == start:
             raise errors.Conflict("Every VXLAN network number is in use: delete a network.", "NoNetworkAvailable")

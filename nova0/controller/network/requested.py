@@ -8,6 +8,7 @@ from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
 from nova0.controller.network import addresses, making, sharing
+from nova0.controller.routing import external
 
 Wanted = list[dict[str, Any]]  # [{"uuid" | "port", "fixed_ip"?, "tag"?}]
 
@@ -66,8 +67,9 @@ def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted 
 
 def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -> None:
     row = NetworkRow.get_or_none(NetworkRow.id == entry["uuid"])
-    if row is None or not sharing.may_use(row, context):
+    if row is None or not (sharing.may_use(row, context) or external.is_open(row, context)):
         raise errors.BadRequest(f"Network {entry['uuid']} could not be found.")
+    sharing.check_plugs_into(row, context)
     subnets = making.subnets_of(row.id)
     if not subnets:
         raise errors.BadRequest(f"Network {row.id} requires a subnet in order to boot instances on.")

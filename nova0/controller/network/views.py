@@ -8,14 +8,15 @@ from typing import Any, NamedTuple
 
 from nova0.controller import errors, numbers
 from nova0.controller.db.base_table import placeholders
-from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, making
 from nova0.controller.network.groups import Compiler
+from nova0.controller.routing import reach
+from nova0.controller.routing.views import of_network as routing_of
 from nova0.objects import fields
-from nova0.objects.fields import guest_name, one_machines
+from nova0.objects.fields import guest_name
 from nova0.objects.network import (
     FixedIpv4,
     FixedIpv6,
@@ -49,10 +50,6 @@ _PLACED = (
     'ORDER BY "port"."id" LIMIT ?'
 )
 _HOSTNAMES = 'SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN {}'
-_CARRIED = (
-    'SELECT DISTINCT "network_id" FROM "port_binding" JOIN "port" ON "id" = "port_id" WHERE "host" = ? '
-    'ORDER BY "network_id"'
-)
 _SOME_BOUND = (
     'SELECT COUNT(*) FROM (SELECT 1 FROM "port" JOIN "port_binding" ON "port_id" = "id" AND "active" '
     'WHERE "network_id" = ? LIMIT ?) AS "some"'
@@ -100,8 +97,9 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
 
 
 def carried_by(host: str) -> list[str]:
-    """Ids of the networks `host` must carry: those with a port bound there, active or not."""
-    return [network_id for (network_id,) in DATABASE.execute_sql(_CARRIED, (host,)).fetchall()]
+    """Ids of the networks `host` must carry: those with a port bound there, active or not, and those of its
+    routers."""
+    return reach.networks_of(host)
 
 
 def views_for(host: str) -> list[NetworkView]:
@@ -162,9 +160,12 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
     placed = [row for row in placed if row.addresses]
     here = [row for row in placed if row.here]
     active = [(row, row.host) for row in placed if row.host]
-    tunnels, ports = _tunnel_addresses({there for _, there in active}), _Ports(here)
+    tunnels, ports = host_records.tunnel_addresses({there for _, there in active}), _Ports(here)
+    router_ports, routing_hosts = routing_of(network.id)
     return NetworkView(
         id=network.id,
+        router_ports=router_ports,
+        routing_hosts=routing_hosts,
         name=fields.name(network.name or ""),
         revision=network.revision,
         vni=network.vni,
@@ -182,13 +183,6 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
             for row, there in active
         ),
     )
-
-
-def _tunnel_addresses(hosts: set[str]) -> dict[str, str]:
-    """host -> address its VXLAN endpoint listens on, as last reported; of these only: a cloud may have thousands.
-    One that reported something else has no tunnel, and no other host gets its address."""
-    reported = host_records.reported("tunnel_address", HostRow.host.in_(list(hosts))).items()
-    return {host: where for host, where in reported if isinstance(where, str) and one_machines(where)}
 
 
 class _Ports:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import validation as v
+from nova0.controller.api.network import floating_ips
+from nova0.controller.api.network import limits as network_limits
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import Forbidden
@@ -21,7 +23,17 @@ def show(request: Request) -> dict[str, Any]:
     if project != request.context.project_id and not request.context.is_admin:
         raise Forbidden("Policy doesn't allow os_compute_api:limits:other_project to be performed.")
     quota, used = request.store.read(lambda: (limits.limits_of(project), limits.used_by(project)))
-    return {"limits": {"rate": [], "absolute": _absolute(request, quota, used)}}
+    absolute = _absolute(request, quota, used)
+    if not request.at_least("2.36"):
+        absolute |= request.store.read(lambda: _floating(project))
+    return {"limits": {"rate": [], "absolute": absolute}}
+
+
+def _floating(project_id: str) -> dict[str, int]:
+    return {
+        "maxTotalFloatingIps": network_limits.of_project(project_id)[floating_ips.RESOURCE.name],
+        "totalFloatingIpsUsed": network_limits.used(project_id, floating_ips.RESOURCE),
+    }
 
 
 def _absolute(request: Request, quota: dict[str, int], used: Used) -> dict[str, int]:
@@ -40,10 +52,8 @@ def _absolute(request: Request, quota: dict[str, int], used: Used) -> dict[str, 
     }
     if not request.at_least("2.36"):  # the network service counts these; Nova shows it unlimited
         view |= {
-            "maxTotalFloatingIps": -1,
             "maxSecurityGroups": -1,
             "maxSecurityGroupRules": -1,
-            "totalFloatingIpsUsed": 0,
             "totalSecurityGroupsUsed": 0,
         }
     if not request.at_least("2.39"):

@@ -32,7 +32,7 @@ _RULE = {
 }
 
 
-def _through(function: Callable[..., Any], request: Request, body: dict[str, Any] | None, *ids: str) -> Any:
+def through(function: Callable[..., Any], request: Request, body: dict[str, Any] | None, *ids: str) -> Any:
     """A call of the network service. What is a conflict there is 400 here, and a full quota 403."""
     try:
         return function(replace(request, body=body), *ids)
@@ -63,18 +63,18 @@ def show(request: Request, id: str) -> dict[str, Any]:
 
 @route("POST", _GROUPS, needs="member", until=_LAST, body=v.wrapped("security_group", _GROUP, ["name"]))
 def create(request: Request) -> dict[str, Any]:
-    return _shown(request, _through(security_groups.create, request, request.body)["security_group"]["id"])
+    return _shown(request, through(security_groups.create, request, request.body)["security_group"]["id"])
 
 
 @route("PUT", f"{_GROUPS}/<id>", needs="member", until=_LAST, body=v.wrapped("security_group", _GROUP))
 def update(request: Request, id: str) -> dict[str, Any]:
-    _through(security_groups.update, request, request.body, id)
+    through(security_groups.update, request, request.body, id)
     return _shown(request, id)
 
 
 @route("DELETE", f"{_GROUPS}/<id>", needs="member", until=_LAST, success=202)
 def delete(request: Request, id: str) -> None:
-    _through(security_groups.delete, request, None, id)
+    through(security_groups.delete, request, None, id)
 
 
 @route("POST", _RULES, needs="member", until=_LAST, body=v.wrapped("security_group_rule", _RULE, ["parent_group_id"]))
@@ -93,11 +93,11 @@ def create_rule(request: Request) -> dict[str, Any]:
         "remote_ip_prefix": None if group else cidr or "0.0.0.0/0",
         "remote_group_id": group,
     }
-    made = _through(rules.create, request, {"security_group_rule": rule})["security_group_rule"]
+    made = through(rules.create, request, {"security_group_rule": rule})["security_group_rule"]
     remotes = request.store.read(lambda: {row.id: row for row in SecurityGroupRow.where("id = ?", group or "")})
     return {"security_group_rule": rule_view(SecurityGroupRuleRow(**made), remotes)}
 
 
 @route("DELETE", f"{_RULES}/<id>", needs="member", until=_LAST, success=202)
 def delete_rule(request: Request, id: str) -> None:
-    _through(rules.delete, request, None, id)
+    through(rules.delete, request, None, id)

@@ -1,7 +1,4 @@
-"""POST /servers/{id}/action. Those that begin an operation are declared with it, in `controller/operations`.
-
-Those of Nova that it does not do yet are in `server_actions_unimplemented.py`.
-"""
+"""POST /servers/{id}/action. Those that begin an operation are declared with it, in `controller/operations`."""
 
 from __future__ import annotations
 

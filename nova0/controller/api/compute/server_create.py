@@ -16,6 +16,7 @@ from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, Forbidden, Unimplemented
+from nova0.controller.routing.candidates import Liveness
 from nova0.objects.server_spec import ServerSpec
 
 ITEMS_MOST = 5000  # tags and items of metadata of all servers of one request: each is a row
@@ -28,10 +29,11 @@ def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
     wanted = _wanted(request)
     request.project_id  # noqa: B018 - raises without one
+    liveness = Liveness.of(request.services.hosts) if wanted.networks == "auto" else None
 
     def closure() -> list[InstanceRow]:
-        if wanted.networks == "auto":
-            auto_allocated.for_server(request)
+        if liveness:
+            auto_allocated.for_server(request, liveness)
         return create.boot(request.context, wanted)
 
     rows = request.store.write(closure)

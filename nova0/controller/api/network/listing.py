@@ -114,7 +114,7 @@ def visible(request: Request, table: Any, *more: Any) -> Any:
     selected = table.select()
     if request.context.is_admin:
         return selected
-    condition = table.project_id == request.context.project_id
+    condition = table.project_id == request.context.project_id if request.context.project_id else FALSE
     for also in more:
         condition = condition | also
     return selected.where(condition)

@@ -16,6 +16,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
 from nova0.controller.network import making, revision, sharing
+from nova0.controller.routing import external
 
 RESOURCE = Resource(
     name="network",
@@ -24,6 +25,7 @@ RESOURCE = Resource(
     table=NetworkRow,
     quota=100,
     extensions={
+        "external-net": ("Neutron external network", "Networks for gateways of routers and floating IPs."),
         "net-mtu": ("Network MTU", "Networks have an MTU."),
         "net-mtu-writable": ("Network MTU (writable)", "The MTU of a network can be set."),
         "provider": ("Provider Network", "The VXLAN number of a network, for admins."),
@@ -35,9 +37,9 @@ _CHANGEABLE = {
     "shared": TRUTH,
     "port_security_enabled": TRUTH,
     "mtu": {"type": "integer", "minimum": 576, "maximum": 9000},
-    "router:external": v.missing("external networks (every network has a way out)", False),
+    "router:external": TRUTH,
     "dns_domain": v.missing("names of guests in a DNS service", ""),
-    "is_default": v.missing("default external networks", False),
+    "is_default": TRUTH,
     "qos_policy_id": v.missing("quality of service", ""),
 }
 _CREATE = v.obj(
@@ -56,7 +58,7 @@ _CREATE = v.obj(
 )
 _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = {
-    **listing.columns(NetworkRow, "admin_state_up", "mtu", "port_security_enabled"),
+    **listing.columns(NetworkRow, "admin_state_up", "is_default", "mtu", "port_security_enabled"),
     **dict.fromkeys(("provider:network_type", "provider:physical_network", "provider:segmentation_id")),
     **dict.fromkeys(("ipv4_address_scope", "ipv6_address_scope")),
     "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
@@ -71,6 +73,7 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
         "status": "ACTIVE" if row.admin_state_up else "DOWN",
         "shared": sharing.is_shared(row, request.context.project_id),
         "router:external": row.external,
+        "is_default": row.is_default,
         "port_security_enabled": row.port_security_enabled,
         "mtu": row.mtu,
         "subnets": subnets,
@@ -89,8 +92,12 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
 
 
 def get(request: Request, network_id: str) -> NetworkRow:
-    """Inside a store closure: a network the caller may use. ApiError 404."""
-    return listing.get(request, NetworkRow, network_id, "Network", sharing.with_project(request.context.project_id))
+    """Inside a store closure: a network the caller may use, or that is external for them. ApiError 404."""
+    return listing.get(request, NetworkRow, network_id, "Network", _seen(request))
+
+
+def _seen(request: Request) -> Any:
+    return sharing.with_project(request.context.project_id) | external.for_project(request.context.project_id)
 
 
 def _subnets(network_id: str) -> list[str]:
@@ -110,7 +117,7 @@ def index(request: Request) -> dict[str, Any]:
         "shared": NetworkRow.shared if "shared" in request.query.all("sort_key") else listing.whether(shared)
     }
     attributes |= _OF_ADMINS if request.context.is_admin else {}
-    return listing.page(request, "networks", listing.visible(request, NetworkRow, shared), attributes, views)
+    return listing.page(request, "networks", listing.visible(request, NetworkRow, _seen(request)), attributes, views)
 
 
 @route("GET", "/networks/<id>", needs="reader", query=listing.FIELDS)
@@ -140,11 +147,24 @@ def make(request: Request, item: dict[str, Any]) -> NetworkRow:
         sharing.grant(row, sharing.EVERYBODY, project_id)
     vni = item.get("provider:segmentation_id")
     if vni is not None and vni != row.vni:
-        if NetworkRow.get_or_none(NetworkRow.vni == vni) is not None:
+        if making.has_vni(vni):
             raise errors.Conflict(f"provider:segmentation_id: {vni} is in use.", "TunnelIdInUse")
         row.vni = vni
-        row.save()
+    _set_external(request, row, item)
+    row.save()
     return row
+
+
+def _set_external(request: Request, row: NetworkRow, item: dict[str, Any]) -> None:
+    for key, is_now in (("router:external", row.external), ("is_default", row.is_default)):
+        if item.get(key, is_now) != is_now and not request.context.is_admin:
+            raise errors.Forbidden(f"{key}: only an admin may set it.", "PolicyNotAuthorized")
+    if item.get("router:external") and not row.external:
+        external.grant(row, sharing.EVERYBODY, row.project_id)
+    elif item.get("router:external") is False and row.external:
+        external.revoke(row)
+    if "is_default" in item:
+        external.set_default(row, item["is_default"])
 
 
 def _values(item: dict[str, Any]) -> dict[str, Any]:
@@ -171,6 +191,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
             sharing.revoke(row, sharing.EVERYBODY, "InvalidSharedSetting")
         elif values.get("shared") and not row.shared:
             sharing.grant(row, sharing.EVERYBODY, row.project_id)
+        _set_external(request, row, item)
         for key, value in values.items():
             setattr(row, key, value)
         row.revision, row.updated_at = row.revision + 1, now()
@@ -187,6 +208,7 @@ def delete(request: Request, id: str) -> None:
     def closure() -> None:
         row = listing.own(request, get(request, id), "Network")
         if_match.check(request, row)
+        external.subnets_change(id, request.context)
         remove(row)
 
     request.store.write(closure)
@@ -194,6 +216,7 @@ def delete(request: Request, id: str) -> None:
 
 def remove(row: NetworkRow) -> None:
     """In a transaction, with its subnets and policies. ApiError 409."""
+    external.drop_unused(row)
     if PortRow.select().where(PortRow.network_id == row.id).exists():
         raise errors.Conflict(
             f"Unable to complete operation on network {row.id}. "

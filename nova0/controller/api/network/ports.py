@@ -17,7 +17,8 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow
 from nova0.controller.db.sql.pages import FALSE, all_of, any_of
 from nova0.controller.db.store import commits_first
-from nova0.controller.network import addresses, bindings, making, revision
+from nova0.controller.network import addresses, bindings, making, revision, sharing
+from nova0.controller.routing import floating, own_ports
 
 RESOURCE = Resource(
     name="port",
@@ -183,6 +184,7 @@ def create(request: Request) -> dict[str, Any]:
 
 def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> PortRow:
     network = networks.get(request, item["network_id"])
+    sharing.check_plugs_into(network, request.context)
     port_checks.only_admin(request, item)
     port_checks.not_a_servers(item)
     project_id = listing.owner(request, item)
@@ -215,6 +217,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
     def closure() -> tuple[list[str], list[dict[str, Any]]]:
         row = _get(request, id)
         if_match.check(request, row)
+        own_ports.check_update(row, item)
         before = list(row.security_groups)
         port_checks.only_admin(request, item)
         port_checks.not_under_a_guest(row, item)
@@ -222,6 +225,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
         _update(request, row, item)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
+        floating.follow([id])
         return revision.ports_changed([row], before), _views(request, [row])
 
     affected, [changed] = request.store.write(closure)
@@ -244,7 +248,7 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
     row.security_groups = port_checks.groups_for(
         request, row.project_id, [] if groups is None else groups, row.port_security_enabled
     )
-    if "fixed_ips" in item:
+    if "fixed_ips" in item and row.device_owner not in own_ports.OWNERS:
         _readdress(row, item["fixed_ips"])
 
 
@@ -267,6 +271,7 @@ def delete(request: Request, id: str) -> None:
     def closure() -> list[str]:
         row = _get(request, id)
         if_match.check(request, row)
+        own_ports.check_delete(row)
         if row.device_id and row.device_owner.startswith("compute:"):
             raise errors.Conflict(
                 f"Port {id} is in use by server {row.device_id}: detach it first (`openstack server remove port`).",
@@ -275,6 +280,7 @@ def delete(request: Request, id: str) -> None:
         affected = revision.ports_changed([row])
         addresses.give_back([id])
         row.delete_instance()
+        floating.follow([id])
         return affected
 
     listing.tell(request, request.store.write(closure))

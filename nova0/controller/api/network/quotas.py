@@ -26,9 +26,7 @@ RESOURCE = Resource(
 )
 _LIMIT = {"type": "integer", "minimum": -1, "maximum": 2**31 - 1}
 _MISSING = {  # until a resource of that name is declared
-    "floatingip": v.missing("floating addresses"),
     "rbac_policy": v.missing("sharing with single projects"),
-    "router": v.missing("routers"),
     "subnetpool": v.missing("subnet pools"),
     "trunk": v.missing("trunks"),
 }

@@ -16,6 +16,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
 from nova0.controller.network import addresses, making, revision, sharing
 from nova0.controller.network.subnet_pools import allocate
+from nova0.controller.routing import external
 
 RESOURCE = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
 _POOL = v.obj({"start": v.IP, "end": v.IP}, ["start", "end"])
@@ -110,6 +111,7 @@ def create(request: Request) -> dict[str, Any]:
 def make(request: Request, item: dict[str, Any]) -> SubnetRow:
     """In a transaction, of a checked body."""
     network = listing.own(request, networks.get(request, item["network_id"]), "Network")
+    external.subnets_change(network.id, request.context)
     named = item.get("project_id") or item.get("tenant_id")
     project_id = listing.owner(request, item) if named else network.project_id
     limits.check(RESOURCE, project_id)
@@ -208,6 +210,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
 
     def closure() -> SubnetRow:
         row = listing.own(request, get(request, id), "Subnet")
+        external.subnets_change(row.network_id, request.context)
         if_match.check(request, row)
         cidr = IPv4Network(row.cidr)
         if "gateway_ip" in item and item["gateway_ip"] != row.gateway_ip:
@@ -238,6 +241,10 @@ def update(request: Request, id: str) -> dict[str, Any]:
 def _change_gateway(row: SubnetRow, cidr: IPv4Network, gateway: str | None, pools: list[addresses.Pool] | None) -> None:
     """`pools`: those that come with it, where they change too."""
     _check_gateway(cidr, gateway)
+    if row.gateway_ip and addresses.is_taken(row, row.gateway_ip):
+        raise errors.Conflict(
+            f"gateway_ip: the current one, {row.gateway_ip}, is in use by a router.", "GatewayIpInUse"
+        )
     if gateway is not None:
         if addresses.is_taken(row, gateway):
             raise errors.Conflict(f"gateway_ip: {gateway} is in use by a port.", "GatewayIpInUse")
@@ -251,6 +258,7 @@ def _change_gateway(row: SubnetRow, cidr: IPv4Network, gateway: str | None, pool
 def delete(request: Request, id: str) -> None:
     def closure() -> str:
         row = listing.own(request, get(request, id), "Subnet")
+        external.subnets_change(row.network_id, request.context)
         if_match.check(request, row)
         if FixedAddressRow.select().where(FixedAddressRow.subnet_id == id).exists():
             raise errors.Conflict(

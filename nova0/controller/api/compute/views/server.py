@@ -118,9 +118,9 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
     view = _common(request, row, spec, known)
     admin = request.context.is_admin
     for label, several in view["addresses"].items():
-        for shown, address in zip(several, _of_label(known.addresses.get(row.uuid, []), label), strict=True):
-            shown["OS-EXT-IPS:type"] = "fixed"
-            shown["OS-EXT-IPS-MAC:mac_addr"] = address.mac
+        for shown, (kind, mac) in zip(several, _of_label(known.addresses.get(row.uuid, []), label), strict=True):
+            shown["OS-EXT-IPS:type"] = kind
+            shown["OS-EXT-IPS-MAC:mac_addr"] = mac
     view["OS-EXT-AZ:availability_zone"] = _zone(row, known)
     view["config_drive"] = "True" if spec.config_drive else ""
     view["key_name"] = spec.keypair.name if spec.keypair else None
@@ -206,12 +206,15 @@ def host_id(project_id: str, host: str | None) -> str:
 def addresses_by_network(several: list[Address]) -> dict[str, list[dict[str, Any]]]:
     view: dict[str, list[dict[str, Any]]] = {}
     for address in several:
-        view.setdefault(address.network_name, []).append({"version": address.version, "addr": address.ip})
+        shown = [{"version": address.version, "addr": ip} for ip in (address.ip, *address.floating)]
+        view.setdefault(address.network_name, []).extend(shown)
     return view
 
 
-def _of_label(several: list[Address], label: str) -> list[Address]:
-    return [address for address in several if address.network_name == label]
+def _of_label(several: list[Address], label: str) -> list[tuple[str, str]]:
+    """Kind and MAC of each that `addresses_by_network` shows under a label."""
+    here = [address for address in several if address.network_name == label]
+    return [(kind, one.mac) for one in here for kind in ("fixed", *["floating"] * len(one.floating))]
 
 
 def _zone(row: InstanceRow, known: Gathered) -> str:
