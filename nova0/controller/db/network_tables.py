@@ -24,6 +24,8 @@ class NetworkRow(Table):
     gateway_mac = CharField()
     auto_allocated = BooleanField(default=False)  # made for a project that asked for just any
     zone_hints = JsonField(default=list)  # availability zones asked for; every network is in all
+    dns_domain = CharField(default="")  # with its last dot
+    qos_policy_id = CharField(null=True)  # for its ports that have none
     tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
@@ -54,11 +56,12 @@ class SubnetPoolRow(Table):
     name = CharField(default="")
     description = TextField(default="")
     project_id = CharField(index=True)
+    ip_version = IntegerField(default=4)
     prefixes = JsonField(default=list)  # CIDRs, merged and sorted
     min_prefixlen = IntegerField()
     default_prefixlen = IntegerField()
     max_prefixlen = IntegerField()
-    default_quota = IntegerField(null=True)  # addresses that one project may take
+    default_quota = IntegerField(null=True)  # addresses that one project may take; of IPv6, ranges of /64
     shared = BooleanField(default=False)
     is_default = BooleanField(default=False)
     tags = JoinedField(default=list)
@@ -80,6 +83,8 @@ class SubnetRow(Table):
     cidr = CharField()
     gateway_ip = CharField(null=True)
     enable_dhcp = BooleanField(default=True)
+    ipv6_address_mode = CharField(null=True)
+    ipv6_ra_mode = CharField(null=True)
     allocation_pools = JsonField(default=list)  # [{"start", "end"}]
     dns_nameservers = JsonField(default=list)
     host_routes = JsonField(default=list)  # [{"destination", "nexthop"}]
@@ -107,7 +112,10 @@ class PortRow(Table):
     device_owner = CharField(default="")
     status = CharField(default="DOWN")
     security_groups = JoinedField(default=list)  # ids
-    allowed_address_pairs = JsonField(default=list)
+    allowed_address_pairs = JsonField(default=list)  # [{"ip_address", "mac_address"}]
+    extra_dhcp_opts = JsonField(default=list)  # [{"opt_name", "opt_value", "ip_version"}]
+    dns_name = CharField(default="")
+    qos_policy_id = CharField(null=True)
     port_security_enabled = BooleanField(default=True)
     vnic_type = CharField(default="normal")
     binding_profile = JsonField(default=dict)
@@ -154,6 +162,60 @@ class FixedAddressRow(Table):
         indexes = ((("subnet_id", "ip_address"), True),)
 
 
+class QosPolicyRow(Table):
+    """Limits of bandwidth, for each port that has it or whose network has."""
+
+    id = CharField(primary_key=True, default=new_id)
+    name = CharField(default="")
+    description = TextField(default="")
+    project_id = CharField(index=True)
+    shared = BooleanField(default=False)
+    is_default = BooleanField(default=False)  # its project's new networks get it
+    rules = JsonField(default=list)  # [{"id", "direction", "max_kbps", "max_burst_kbps"}], at most one each way
+    tags = JoinedField(default=list)
+    revision = IntegerField(default=1)
+    created_at = FloatField(default=now)
+    updated_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "qos_policy"
+
+
+class AddressGroupRow(Table):
+    """Ranges that rules name together."""
+
+    id = CharField(primary_key=True, default=new_id)
+    name = CharField(default="")
+    description = TextField(default="")
+    project_id = CharField(index=True)
+    addresses = JsonField(default=list)  # CIDRs
+    revision = IntegerField(default=1)
+    created_at = FloatField(default=now)
+    updated_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "address_group"
+
+
+class DefaultRuleRow(Table):
+    """A rule that new security groups start with."""
+
+    id = CharField(primary_key=True, default=new_id)
+    description = TextField(default="")
+    direction = CharField()
+    ethertype = CharField(default="IPv4")
+    protocol = CharField(null=True)
+    port_range_min = IntegerField(null=True)
+    port_range_max = IntegerField(null=True)
+    remote_ip_prefix = CharField(null=True)
+    remote_group_id = CharField(null=True)  # "PARENT": the new group itself
+    used_in_default_sg = BooleanField(default=False)
+    used_in_non_default_sg = BooleanField(default=True)
+
+    class Meta:
+        table_name = "default_security_group_rule"
+
+
 class SecurityGroupRow(Table):
     id = CharField(primary_key=True, default=new_id)
     name = CharField()
@@ -181,6 +243,7 @@ class SecurityGroupRuleRow(Table):
     port_range_max = IntegerField(null=True)
     remote_ip_prefix = CharField(null=True)
     remote_group_id = CharField(null=True)
+    remote_address_group_id = CharField(null=True)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
