@@ -211,13 +211,15 @@ def listing(instance: Instance, files: Mapping[str, bytes], path: str) -> bytes 
 def _network(index: int, port: Port, address: FixedIpv4 | FixedIpv6) -> dict[str, Any]:
     interface = ipaddress.ip_interface(f"{address.ip}/{address.prefix_length}")
     anywhere = "::" if interface.version == 6 else "0.0.0.0"  # noqa: S104 (a route, not a socket)
-    own = [(ipaddress.ip_network(one.destination, strict=False), one.nexthop) for one in getattr(address, "routes", ())]
+    own = [(ipaddress.ip_network(one.destination, strict=False), one.nexthop) for one in address.routes]
     routes = [{"network": str(to.network_address), "netmask": str(to.netmask), "gateway": via} for to, via in own]
     if address.gateway and all(to.prefixlen for to, _ in own):
         routes.insert(0, {"network": anywhere, "netmask": anywhere, "gateway": address.gateway})
     return {
         "id": f"network{index}",
-        "type": f"ipv{interface.version}",
+        "type": f"ipv6_{address.mode}"
+        if isinstance(address, FixedIpv6) and address.mode
+        else f"ipv{interface.version}",
         "link": port.tap,
         "network_id": port.network_id,
         "ip_address": address.ip,

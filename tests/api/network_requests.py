@@ -1,5 +1,11 @@
 """What tests of the Network API ask for again and again, and how they look at a refusal."""
 
+import uuid
+
+from nova0.controller.db.network_tables import PortRow
+from nova0.controller.network import facade
+from nova0.objects import fields
+
 V2 = "/network/v2.0"
 
 
@@ -25,3 +31,15 @@ def make_port(http, network, **more):
 def refused(answer, code, word):
     assert answer.status_code == code, answer.text
     assert word in answer.json()["NeutronError"]["message"], answer.text
+
+
+def host_view(cloud, port):
+    """Its network as a host gets it that runs a guest with this port; it is one that hosts take."""
+
+    def closure():
+        server = PortRow.known("id", port["id"]).device_id or str(uuid.uuid4())
+        PortRow.change({"id": port["id"]}, device_id=server, device_owner="compute:nova")
+        facade.bind(server, "lab9")
+        return facade.view(port["network_id"], "lab9")
+
+    return fields.checked(cloud.store.write(closure))

@@ -81,7 +81,6 @@ def test_a_reader_looks_and_changes_nothing(cloud):
     [
         ({"cidr": "10.0.0.0/33"}, "cidr"),
         ({"cidr": "10.0.0.5/24"}, "10.0.0.0/24"),
-        ({"cidr": "fd00::/64", "ip_version": 6}, "IPv6"),
         ({"cidr": "10.0.0.0/31"}, "/30"),
         ({"cidr": "169.254.0.0/24"}, "guests"),
         ({"cidr": "0.0.0.0/8"}, "guests"),

@@ -82,7 +82,6 @@ def test_subnets_of_a_pool_never_overlap(cloud):
 @pytest.mark.parametrize(
     ("prefix", "more", "code", "word"),
     [
-        ("fd00::/48", {}, 400, "IPv6"),
         ("169.0.0.0/8", {}, 400, "metadata"),
         ("10.0.0.0/16", {"min_prefixlen": 24, "default_prefixlen": 20}, 400, "default_prefixlen"),
         ("10.0.0.0/16", {"shared": True}, 403, "shared"),

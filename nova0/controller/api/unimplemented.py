@@ -47,7 +47,7 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "local_ips": "local addresses",
         "log": "logs of packets",
         "metering": "metering",
-        "ndp_proxies": "IPv6",
+        "ndp_proxies": "proxies of neighbour discovery",
         "network-ip-availabilities": "counts of free addresses",
         "network_segment_ranges": "networks of several segments",
         "ports/*/bindings": "ports on several hosts",

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from ipaddress import IPv4Address, IPv4Network
-from socket import inet_aton
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_interface, ip_network
+from socket import AF_INET, AF_INET6, inet_pton
 
 import peewee
 
@@ -12,57 +12,89 @@ from nova0.controller import errors
 from nova0.controller.db.network_tables import FixedAddressRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 
+Range = IPv4Network | IPv6Network
 Pool = dict[str, str]  # {"start", "end"}
 Used = dict[str, set[int]]  # subnet id -> its addresses in use: read once where one transaction takes several
-NOT_FOR_GUESTS = {  # what a guest could not use; any other range may be in use elsewhere, also on its host
+NOT_FOR_GUESTS: dict[Range, str] = {  # what a guest could not use; any other range may be in use elsewhere, too
     IPv4Network("0.0.0.0/8"): "this network",
     IPv4Network("127.0.0.0/8"): "loopback",
     IPv4Network("169.254.0.0/16"): "the link itself, metadata too",
     IPv4Network("224.0.0.0/4"): "multicast",
     IPv4Network("240.0.0.0/4"): "broadcast and nothing else",
+    IPv6Network("::/8"): "loopback and addresses that stand for those of IPv4",
+    IPv6Network("fe80::/10"): "the link itself, metadata too",
+    IPv6Network("ff00::/8"): "multicast",
 }
 
 
-def range_for_guests(field: str, text: str) -> IPv4Network:
+def canonical(field: str, text: str) -> str:
+    """An address in a request, with its prefix length if it has one, in the one way it is kept. ApiError 400."""
+    try:
+        found = ip_interface(text)
+    except ValueError:
+        found = None
+    if found is None or "%" in text or getattr(found, "ipv4_mapped", None):
+        raise errors.BadRequest(f"{field}: {text} is not an address of IPv4 or IPv6.", "InvalidInput")
+    return str(found if "/" in text else found.ip)
+
+
+def range_for_guests(field: str, text: str) -> Range:
     """Of a CIDR in a request. ApiError 400."""
-    if ":" in text:
-        raise errors.BadRequest(f"{field}: nova0 has no IPv6 subnets yet; use an IPv4 range.", "InvalidInput")
     if "/" not in text:
         raise errors.BadRequest(f"{field}: {text} has no prefix length, e.g. /24.", "InvalidInput")
-    cidr = IPv4Network(text, strict=False)
-    if cidr.network_address != IPv4Address(text.partition("/")[0]):
+    cidr = ip_network(text, strict=False)
+    if cidr.network_address != ip_address(text.partition("/")[0]):
         raise errors.BadRequest(f"{field}: {text} has host bits set; did you mean {cidr}?", "InvalidInput")
     for kept, purpose in NOT_FOR_GUESTS.items():
-        if cidr.overlaps(kept):
-            message = f"{field}: {cidr} can't be given to guests: {kept} is for {purpose}. Use e.g. 10.20.0.0/24."
+        if cidr.version == kept.version and cidr.overlaps(kept):
+            example = "10.20.0.0/24" if cidr.version == 4 else "fd00:20::/64"
+            message = f"{field}: {cidr} can't be given to guests: {kept} is for {purpose}. Use e.g. {example}."
             raise errors.BadRequest(message, "InvalidInput")
     return cidr
 
 
-def default_gateway(cidr: IPv4Network) -> str | None:
+def _text(number: int, version: int) -> str:
+    return str(IPv4Address(number) if version == 4 else IPv6Address(number))
+
+
+def _hosts(cidr: Range) -> tuple[int, int]:
+    """The first and the last. IPv6 has no broadcast."""
+    return int(cidr.network_address) + 1, int(cidr.broadcast_address) - (cidr.version == 4)
+
+
+def is_host(cidr: Range, address: str) -> bool:
+    """Whether a machine in the range can have that address."""
+    first, last = _hosts(cidr)
+    found = ip_address(address)
+    return found.version == cidr.version and first <= int(found) <= last
+
+
+def default_gateway(cidr: Range) -> str | None:
     return str(cidr.network_address + 1) if cidr.num_addresses > 2 else None
 
 
-def default_pools(cidr: IPv4Network, gateway: str | None) -> list[Pool]:
+def default_pools(cidr: Range, gateway: str | None) -> list[Pool]:
     """All hosts of the subnet but its gateway, as one or two ranges."""
-    first, last = int(cidr.network_address) + 1, int(cidr.broadcast_address) - 1
+    first, last = _hosts(cidr)
     ranges = [(first, last)]
-    if gateway is not None and first <= int(IPv4Address(gateway)) <= last:
-        middle = int(IPv4Address(gateway))
+    if gateway is not None and is_host(cidr, gateway):
+        middle = int(ip_address(gateway))
         ranges = [(first, middle - 1), (middle + 1, last)]
-    return [{"start": str(IPv4Address(low)), "end": str(IPv4Address(high))} for low, high in ranges if low <= high]
+    version = cidr.version
+    return [{"start": _text(low, version), "end": _text(high, version)} for low, high in ranges if low <= high]
 
 
-def check_pools(cidr: IPv4Network, gateway: str | None, pools: list[Pool]) -> None:
+def check_pools(cidr: Range, gateway: str | None, pools: list[Pool]) -> None:
     """ApiError 400/409 naming the pool that is backwards, outside, overlapping, or holds the gateway."""
-    for pool in pools:
-        if ":" in pool["start"] + pool["end"]:
-            raise errors.BadRequest(f"allocation_pools: {pool['start']} is no IPv4 address.", "InvalidAllocationPool")
-    ranges = sorted((int(IPv4Address(pool["start"])), int(IPv4Address(pool["end"]))) for pool in pools)
-    first, last = int(cidr.network_address) + 1, int(cidr.broadcast_address) - 1
+    for address in (address for pool in pools for address in pool.values()):
+        if ip_address(address).version != cidr.version:
+            message = f"allocation_pools: {address} is no IPv{cidr.version} address."
+            raise errors.BadRequest(message, "InvalidAllocationPool")
+    ranges = sorted((int(ip_address(pool["start"])), int(ip_address(pool["end"]))) for pool in pools)
+    first, last = _hosts(cidr)
     before = -1
     for start, end in ranges:
-        shown = f"{IPv4Address(start)}-{IPv4Address(end)}"
+        shown = f"{_text(start, cidr.version)}-{_text(end, cidr.version)}"
         if start > end:
             raise errors.BadRequest(f"allocation_pools: {shown} ends before it starts.", "InvalidAllocationPool")
         if start < first or end > last:
@@ -71,7 +103,7 @@ def check_pools(cidr: IPv4Network, gateway: str | None, pools: list[Pool]) -> No
             )
         if start <= before:
             raise errors.Conflict(f"allocation_pools: {shown} overlaps another pool.", "OverlappingAllocationPools")
-        if gateway is not None and start <= int(IPv4Address(gateway)) <= end:
+        if gateway is not None and start <= int(ip_address(gateway)) <= end:
             raise errors.Conflict(
                 f"Gateway ip {gateway} conflicts with allocation pool {shown}.", "GatewayConflictWithAllocationPools"
             )
@@ -80,12 +112,23 @@ def check_pools(cidr: IPv4Network, gateway: str | None, pools: list[Pool]) -> No
 
 def used(subnet: SubnetRow) -> set[int]:
     found = DATABASE.rows("SELECT ip_address FROM fixed_address WHERE subnet_id = ?", (subnet.id,))
-    return {int.from_bytes(inet_aton(address)) for (address,) in found}  # there may be ten thousand
+    family = AF_INET if subnet.ip_version == 4 else AF_INET6
+    return {int.from_bytes(inet_pton(family, address)) for (address,) in found}  # there may be ten thousand
 
 
 def _ranges(subnet: SubnetRow) -> Iterator[tuple[int, int]]:
     for pool in subnet.allocation_pools:
-        yield int(IPv4Address(pool["start"])), int(IPv4Address(pool["end"]))
+        yield int(ip_address(pool["start"])), int(ip_address(pool["end"]))
+
+
+def pool_size(subnet: SubnetRow) -> int:
+    """How many addresses its pools have."""
+    return sum(high - low + 1 for low, high in _ranges(subnet))
+
+
+def in_pools(subnet: SubnetRow, address: str) -> bool:
+    """`address`: of the subnet's family."""
+    return any(low <= int(ip_address(address)) <= high for low, high in _ranges(subnet))
 
 
 def free_count(subnet: SubnetRow) -> int:
@@ -95,12 +138,12 @@ def free_count(subnet: SubnetRow) -> int:
 
 
 def lowest_free(subnet: SubnetRow, known: Used) -> str | None:
-    """Of its pools."""
+    """Of its pools; it looks at one more than are taken, however large they are."""
     if subnet.id not in known:
         known[subnet.id] = used(subnet)
     taken = known[subnet.id]
     found = next((one for low, high in _ranges(subnet) for one in range(low, high + 1) if one not in taken), None)
-    return None if found is None else str(IPv4Address(found))
+    return None if found is None else _text(found, subnet.ip_version)
 
 
 def subnet_for(wanted: str, subnets: list[SubnetRow], network_id: str) -> SubnetRow:
@@ -116,7 +159,7 @@ def subnet_for(wanted: str, subnets: list[SubnetRow], network_id: str) -> Subnet
 def holds(cidr: str, address: str) -> bool:
     """False for what is no address, too."""
     try:
-        return IPv4Address(address) in IPv4Network(cidr)
+        return ip_address(address) in ip_network(cidr)
     except ValueError:
         return False
 
@@ -146,18 +189,14 @@ def take(subnet: SubnetRow, port_id: str, wanted: str | None = None, known: Used
             f"IP address {wanted} already allocated in subnet {subnet.id}", "IpAddressAlreadyAllocated"
         ) from None
     if subnet.id in known:
-        known[subnet.id].add(int(IPv4Address(wanted)))
+        known[subnet.id].add(int(ip_address(wanted)))
     return wanted
 
 
 def check_usable(subnet: SubnetRow, wanted: str) -> None:
     """ApiError 400 when it is no host address of the subnet, or its gateway's."""
-    cidr = IPv4Network(subnet.cidr)
-    try:
-        address = IPv4Address(wanted)
-    except ValueError:
-        raise errors.BadRequest(f"fixed_ip: {wanted} is not an IPv4 address.", "InvalidInput") from None
-    if address not in cidr or address in (cidr.network_address, cidr.broadcast_address):
+    cidr = ip_network(subnet.cidr)
+    if "/" in wanted or not is_host(cidr, canonical("fixed_ip", wanted)):
         raise errors.BadRequest(
             f"IP address {wanted} is not a valid IP for the specified subnet {cidr}.", "InvalidIpForSubnet"
         )

@@ -7,17 +7,23 @@ import os
 from collections.abc import Sequence
 from typing import Any
 
+import peewee
+
 from nova0.controller import errors
-from nova0.controller.db.base_table import new_id
-from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
+from nova0.controller.db.base_table import new_id, now
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.network import addresses
+from nova0.controller.network.extensions import ipv6
 
 FIRST_VNI = 1001  # below: left to people who run VXLAN of their own on these hosts
-LAST_VNI = 2**24 - 1
+LAST_VNI = 2**23 - 1  # above: the links of routers
 _NEXT_VNI = "next_vni"
 _MAC_TRIES = 16
-Fixed = dict[str, Any]  # an address that is asked for: {"subnet_id"?, "ip_address"?}; without, the lowest free one
+_AT_ONCE = 250  # rows in one statement, which SQLite bounds
+_CONCERNED = ("network_id", "security_groups", "device_id", "device_owner")  # of a port: who is told of its change
+CLOUDS_OWN = "network:"  # how device_owner begins for ports of routers and floating addresses
+Fixed = dict[str, Any]  # what is asked for: {"subnet_id"?, "ip_address"?}; with neither, an address of each family
 
 
 def gateway_mac(network_id: str) -> str:
@@ -70,15 +76,84 @@ def port(
 
 
 def give_addresses(row: PortRow, fixed: Sequence[Fixed], known: addresses.Used | None = None) -> None:
-    """Those named first: else one of them might be given in place of any. ApiError 400/409."""
+    """Those named first: else one of them might be given in place of any. Last, unless none is asked for, those that
+    its guest makes itself. A port of the cloud's own gets one address for each entry and no more. ApiError 400/409."""
     subnets, known = subnets_of(row.network_id), {} if known is None else known
+    of_guest = not row.device_owner.startswith(CLOUDS_OWN)
+    automatic = [subnet for subnet in subnets if of_guest and ipv6.is_automatic(subnet)]
     for one in sorted(fixed, key=lambda one: not one.get("ip_address")):
         among = [subnet for subnet in subnets if one.get("subnet_id") in (None, subnet.id)]
         if one.get("subnet_id") and not among:
             message = f"fixed_ips: subnet {one['subnet_id']} is not on network {row.network_id}."
             raise errors.BadRequest(message, "InvalidInput")
-        if wanted := one.get("ip_address"):
-            addresses.take(addresses.subnet_for(wanted, among, row.network_id), row.id, wanted, known)
-        elif among:
-            with_room = (subnet for subnet in among[:-1] if addresses.lowest_free(subnet, known))
-            addresses.take(next(with_room, among[-1]), row.id, None, known)
+        if one.get("ip_address"):
+            wanted = addresses.canonical("fixed_ips", one["ip_address"])
+            subnet = addresses.subnet_for(wanted, among, row.network_id)
+            if subnet in automatic:
+                check_automatic(subnet, wanted, row.mac_address)
+            else:
+                addresses.take(subnet, row.id, wanted, known)
+        else:
+            for family in families([subnet for subnet in among if subnet not in automatic])[: 2 if of_guest else 1]:
+                _give_any(row, family, known)
+    for subnet in automatic if fixed else ():
+        addresses.take(subnet, row.id, ipv6.RFC2462.address(subnet.cidr, row.mac_address), known)
+
+
+def families(subnets: list[SubnetRow]) -> list[list[SubnetRow]]:
+    """Those of IPv4, then those of IPv6; a family that has none is left out."""
+    return [found for version in (4, 6) if (found := [one for one in subnets if one.ip_version == version])]
+
+
+def _give_any(row: PortRow, among: list[SubnetRow], known: addresses.Used) -> None:
+    subnet = next((subnet for subnet in among[:-1] if addresses.lowest_free(subnet, known)), among[-1])
+    wanted = ipv6.by_account(subnet, row.mac_address, row.project_id)
+    if ipv6.is_automatic(subnet):
+        wanted = ipv6.RFC2462.address(subnet.cidr, row.mac_address)
+    elif wanted and (not addresses.in_pools(subnet, wanted) or addresses.is_taken(subnet, wanted)):
+        wanted = None
+    addresses.take(subnet, row.id, wanted, known)
+
+
+def check_automatic(subnet: SubnetRow, wanted: str, mac: str | None) -> None:
+    """ApiError 400 unless a guest with that MAC (None: not known yet) makes this address itself in the subnet."""
+    if mac is None or ipv6.RFC2462.address(subnet.cidr, mac) != wanted:
+        raise errors.BadRequest(
+            f"IPv6 address {wanted} cannot be directly assigned to a port on subnet {subnet.id} as the subnet is "
+            "configured for automatic addresses.",
+            "AllocationOnAutoAddressSubnet",
+        )
+
+
+def give_automatic(subnet: SubnetRow) -> list[PortRow]:
+    """A new subnet in which guests make their addresses: each port of its network gets its own. Returns the ports."""
+    of_guests = (PortRow.network_id == subnet.network_id) & ~PortRow.device_owner.startswith(CLOUDS_OWN)
+    ports = list(PortRow.rows_of(PortRow.select().where(of_guests), ("id", "mac_address", *_CONCERNED)))
+    rows = [(subnet.id, ipv6.RFC2462.address(subnet.cidr, port.mac_address), port.id) for port in ports]
+    if any(address == subnet.gateway_ip for _, address, _ in rows):
+        mac = ipv6.RFC2462.mac(str(subnet.gateway_ip))
+        raise errors.Conflict(f"gateway_ip: {subnet.gateway_ip} is of the port with MAC {mac}.", "GatewayIpInUse")
+    columns = (FixedAddressRow.subnet_id, FixedAddressRow.ip_address, FixedAddressRow.port_id)
+    for start in range(0, len(rows), _AT_ONCE):
+        FixedAddressRow.insert_many(rows[start : start + _AT_ONCE], columns).execute()
+    PortRow.update(revision=PortRow.revision + 1, updated_at=now()).where(of_guests).execute()
+    return ports
+
+
+def take_back(subnet: SubnetRow) -> list[PortRow]:
+    """Its addresses, for it is to go. Returns the ports that had them. ApiError 409 unless all are addresses that
+    guests made themselves, and no server's port is left with none."""
+    table = FixedAddressRow
+    have = PortRow.id.in_(table.select(table.port_id).where(table.subnet_id == subnet.id))
+    other = peewee.fn.EXISTS(table.select().where(table.port_id == PortRow.id, table.subnet_id != subnet.id))
+    need = PortRow.device_owner.startswith(CLOUDS_OWN) | (PortRow.device_owner.startswith("compute:") & ~other)
+    if PortRow.select().where(have & need if ipv6.is_automatic(subnet) else have).exists():
+        raise errors.Conflict(
+            f"Unable to complete operation on subnet {subnet.id}: "
+            "One or more ports have an IP allocation from this subnet.",
+            "SubnetInUse",
+        )
+    ports = list(PortRow.rows_of(PortRow.select().where(have), _CONCERNED))
+    PortRow.update(revision=PortRow.revision + 1, updated_at=now()).where(have).execute()
+    table.delete().where(table.subnet_id == subnet.id).execute()
+    return ports

@@ -8,6 +8,7 @@ from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
 from nova0.controller.network import addresses, making, sharing
+from nova0.controller.network.extensions import ipv6
 
 Wanted = list[dict[str, Any]]  # [{"uuid" | "port", "fixed_ip"?, "tag"?}]
 
@@ -75,10 +76,16 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
     if wanted is not None:
         if count > 1:
             raise errors.BadRequest("Invalid fixed IP Address: one address can't be given to several servers.")
-        if addresses.is_taken(addresses.subnet_for(wanted, subnets, row.id), wanted):
+        wanted = entry["fixed_ip"] = addresses.canonical("fixed_ip", wanted)
+        subnet = addresses.subnet_for(wanted, subnets, row.id)
+        if ipv6.is_automatic(subnet):
+            making.check_automatic(subnet, wanted, None)
+        if addresses.is_taken(subnet, wanted):
             raise errors.BadRequest(f"Fixed IP address {wanted} is already in use.")
-    elif sum(map(addresses.free_count, subnets)) < count:
-        raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} wanted.")
+        return
+    for family in making.families([subnet for subnet in subnets if not ipv6.is_automatic(subnet)]):
+        if sum(map(addresses.free_count, family)) < count:
+            raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} wanted.")
 
 
 def _check_port(context: RequestContext, entry: dict[str, Any], count: int) -> None:

@@ -9,10 +9,11 @@ from typing import Any, NamedTuple
 from nova0.controller import errors, numbers
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import HostRow
-from nova0.controller.db.network_tables import NetworkRow, PortRow
+from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, making
+from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.groups import Compiler
 from nova0.objects import fields
 from nova0.objects.fields import guest_name, one_machines
@@ -25,7 +26,9 @@ from nova0.objects.network import (
     NetworkPieces,
     NetworkView,
     Port,
+    Route,
     Subnet,
+    Subnet6,
     in_piece,
 )
 
@@ -87,8 +90,8 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     order = 'ORDER BY "position", "port"."created_at", "port"."id"'
     read = _rows(_READ.format(host="NULL", here="NULL") + of_servers + order, instance_uuids)
     rows = [row for row in read if row.addresses]
-    known: dict[str, tuple[NetworkRow, tuple[Subnet, ...]]] = {
-        network_id: (NetworkRow.known("id", network_id), _subnets(network_id))
+    known: dict[str, tuple[NetworkRow, list[SubnetRow]]] = {
+        network_id: (NetworkRow.known("id", network_id), making.subnets_of(network_id))
         for network_id in {row.network_id for row in rows}
     }
     ports = _Ports(rows, rules=rules)
@@ -158,7 +161,7 @@ def _rows(statement: str, values: list[Any]) -> list[_Row]:
 
 
 def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
-    subnets = _subnets(network.id)
+    subnets = making.subnets_of(network.id)
     placed = [row for row in placed if row.addresses]
     here = [row for row in placed if row.here]
     active = [(row, row.host) for row in placed if row.host]
@@ -168,7 +171,8 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
         name=fields.name(network.name or ""),
         revision=network.revision,
         vni=network.vni,
-        subnets=subnets,
+        subnets=tuple(_subnet(row) for row in subnets if row.ip_version == 4),
+        subnets6=tuple(_subnet6(row) for row in subnets if row.ip_version == 6),
         gateway_mac=network.gateway_mac,
         mtu=network.mtu,
         ports=tuple(ports.of(row, network, subnets) for row in here) if subnets else (),
@@ -199,7 +203,7 @@ class _Ports:
         self._compiler = Compiler(group for groups in self._groups.values() for group in groups)
         self._hostnames = _hostnames({row.device_id for row in rows})
 
-    def of(self, row: _Row, network: NetworkRow, subnets: tuple[Subnet, ...]) -> Port:
+    def of(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
         groups = self._groups.get(row.id)
         return Port(
             id=row.id,
@@ -215,25 +219,27 @@ class _Ports:
         )
 
 
-def _subnets(network_id: str) -> tuple[Subnet, ...]:
-    return tuple(
-        Subnet(
-            cidr=row.cidr,
-            gateway=row.gateway_ip,
-            dhcp=row.enable_dhcp,
-            dns=tuple(row.dns_nameservers),
-            routes=tuple(HostRoute(**route) for route in row.host_routes),
-        )
-        for row in making.subnets_of(network_id)
+def _subnet(row: SubnetRow) -> Subnet:
+    routes = tuple(HostRoute(**route) for route in row.host_routes)
+    return Subnet(
+        cidr=row.cidr, gateway=row.gateway_ip, dhcp=row.enable_dhcp, dns=tuple(row.dns_nameservers), routes=routes
     )
 
 
-def _address(ip: str, subnets: tuple[Subnet, ...]) -> FixedIpv4 | FixedIpv6:
-    subnet = next((one for one in subnets[:-1] if addresses.holds(one.cidr, ip)), subnets[-1])
-    length = int(subnet.cidr.rpartition("/")[2])
-    if ":" in ip:
-        return FixedIpv6(ip=ip, prefix_length=length, gateway=subnet.gateway, dns=subnet.dns)
-    return FixedIpv4(ip=ip, prefix_length=length, gateway=subnet.gateway, dns=subnet.dns, routes=subnet.routes)
+def _subnet6(row: SubnetRow) -> Subnet6:
+    return Subnet6(cidr=row.cidr, gateway=row.gateway_ip, mode=ipv6.mode(row), dns=tuple(row.dns_nameservers))
+
+
+def _address(ip: str, subnets: list[SubnetRow]) -> FixedIpv4 | FixedIpv6:
+    six = ":" in ip
+    family = [one for one in subnets if (one.ip_version == 6) is six] or subnets
+    row = next((one for one in family[:-1] if addresses.holds(one.cidr, ip)), family[-1])
+    length, gateway, dns = int(row.cidr.rpartition("/")[2]), row.gateway_ip, tuple(row.dns_nameservers)
+    if six:
+        routes = tuple(Route(**route) for route in row.host_routes)
+        return FixedIpv6(ip=ip, prefix_length=length, gateway=gateway, dns=dns, routes=routes, mode=ipv6.mode(row))
+    own = tuple(HostRoute(**route) for route in row.host_routes)
+    return FixedIpv4(ip=ip, prefix_length=length, gateway=gateway, dns=dns, routes=own)
 
 
 def _hostnames(servers: set[str]) -> dict[str, str]:

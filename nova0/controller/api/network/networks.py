@@ -16,6 +16,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
 from nova0.controller.network import making, revision, sharing
+from nova0.controller.network.extensions import ipv6
 
 RESOURCE = Resource(
     name="network",
@@ -152,6 +153,13 @@ def _values(item: dict[str, Any]) -> dict[str, Any]:
     return {key: item[key] for key in columns if key in item}
 
 
+def check_mtu_for_ipv6(row: NetworkRow) -> None:
+    """ApiError 409 where it is too small."""
+    if row.mtu < ipv6.LEAST_MTU:
+        message = f"mtu: network {row.id} needs at least {ipv6.LEAST_MTU} for an IPv6 subnet, not {row.mtu}."
+        raise errors.Conflict(message, "NetworkMTUSubnetConflict")
+
+
 def _only_admin(request: Request, item: dict[str, Any]) -> None:
     for key, value in item.items():
         if not request.context.is_admin and ((key == "shared" and value) or key.startswith("provider:")):
@@ -173,6 +181,8 @@ def update(request: Request, id: str) -> dict[str, Any]:
             sharing.grant(row, sharing.EVERYBODY, row.project_id)
         for key, value in values.items():
             setattr(row, key, value)
+        if any(subnet.ip_version == 6 for subnet in making.subnets_of(id)):
+            check_mtu_for_ipv6(row)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
         return view(request, row, _subnets(id))

@@ -8,6 +8,7 @@ from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
+from nova0.controller.network import addresses
 from nova0.controller.network.groups import default_group
 
 _ADMIN_ONLY = ("binding:host_id", "binding:profile")
@@ -85,5 +86,6 @@ def not_under_a_guest(row: PortRow, item: dict[str, Any]) -> None:
             raise errors.Conflict(f"{key}: port {row.id} is in use by server {row.device_id}.", "PortInUse")
     if "fixed_ips" in item:
         have = {one.ip_address for one in FixedAddressRow.select().where(FixedAddressRow.port_id == row.id)}
-        if {one.get("ip_address") for one in item["fixed_ips"]} != have:
+        named = [one.get("ip_address") for one in item["fixed_ips"]]
+        if {address and addresses.canonical("fixed_ips", address) for address in named} != have:
             raise errors.Conflict(f"fixed_ips: port {row.id} is in use by server {row.device_id}.", "PortInUse")

@@ -18,6 +18,7 @@ from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, Port
 from nova0.controller.db.sql.pages import FALSE, all_of, any_of
 from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision
+from nova0.controller.network.extensions import ipv6
 
 RESOURCE = Resource(
     name="port",
@@ -31,7 +32,7 @@ RESOURCE = Resource(
     },
 )
 _FIXED = v.obj({"subnet_id": v.UUID, "ip_address": v.IP})
-_MOST_ADDRESSES = 5  # of a port, as Neutron's max_fixed_ips_per_port
+_MOST_ADDRESSES = 5  # that are asked for, as Neutron's max_fixed_ips_per_port
 _IDS = {"type": "array", "items": v.UUID, "maxItems": 64, "uniqueItems": True}
 _PLAIN = {**v.TEXT, "pattern": v.PRINTABLE}
 _CHANGEABLE = {
@@ -72,6 +73,13 @@ _UPDATE = v.obj(_CHANGEABLE)
 _ADDRESS_FILTERS_MOST = 16
 
 
+def _as_kept(address: str) -> str:
+    try:
+        return addresses.canonical("fixed_ips", address)
+    except errors.BadRequest:
+        return address
+
+
 def _addressed(asked: list[str]) -> Any:
     """SQL: a port has all of ip_address=..., ip_address_substr=..., subnet_id=..."""
     if len(asked) > _ADDRESS_FILTERS_MOST:
@@ -79,7 +87,7 @@ def _addressed(asked: list[str]) -> Any:
     table, conditions = FixedAddressRow, []
     for name, _, value in (one.partition("=") for one in asked):
         known = {
-            "ip_address": table.ip_address == value,
+            "ip_address": table.ip_address == _as_kept(value),
             "ip_address_substr": table.ip_address.contains(value),
             "subnet_id": table.subnet_id == value,
         }
@@ -236,7 +244,7 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
     for key in ("name", "description", "device_id", "device_owner", "admin_state_up", "port_security_enabled"):
         if key in item:
             setattr(row, key, item[key])
-    if "mac_address" in item and item["mac_address"] != row.mac_address:
+    if other_mac := item.get("mac_address", row.mac_address) != row.mac_address:
         row.mac_address = port_checks.free_mac(row.network_id, item["mac_address"])
     if "binding:profile" in item:
         row.binding_profile = item["binding:profile"] or {}
@@ -246,13 +254,19 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
     )
     if "fixed_ips" in item:
         _readdress(row, item["fixed_ips"])
+    elif other_mac and any(map(ipv6.is_automatic, making.subnets_of(row.network_id))):
+        _readdress(row, [{"ip_address": one.ip_address} for one in _fixed(row.id)])
 
 
 def _readdress(row: PortRow, fixed: list[dict[str, str]]) -> None:
-    """It keeps what it has of the addresses asked for, and of any others as many as are asked for without a name."""
-    named = [one.get("ip_address") for one in fixed]
-    spare = [one for one in _fixed(row.id) if one.ip_address not in named]
-    wanted = [dict(one) for one in fixed]
+    """It keeps what it has of the addresses asked for, and of any others as many as are asked for without a name.
+    Those that are made of its MAC are made again."""
+    automatic = {subnet.id for subnet in making.subnets_of(row.network_id) if ipv6.is_automatic(subnet)}
+    has = _fixed(row.id)
+    made = {one.ip_address: {"subnet_id": one.subnet_id} for one in has if one.subnet_id in automatic}
+    named = [_as_kept(one.get("ip_address", "")) for one in fixed]
+    spare = [one for one in has if one.ip_address not in named and one.subnet_id not in automatic]
+    wanted = [dict(made.get(address, one)) for address, one in zip(named, fixed, strict=True)]
     for one in sorted(wanted, key=lambda one: "subnet_id" not in one):
         kept = next((had for had in spare if one.get("subnet_id", had.subnet_id) == had.subnet_id), None)
         if kept and "ip_address" not in one:

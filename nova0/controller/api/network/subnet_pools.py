@@ -1,9 +1,8 @@
-"""Subnet pools: ranges from which subnets are cut, of IPv4."""
+"""Subnet pools: ranges from which subnets are cut, each of one family."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from ipaddress import IPv4Network
 from typing import Any
 
 from nova0.controller import errors
@@ -34,7 +33,7 @@ _PREFIXES = {"type": "array", "minItems": 1, "maxItems": MOST_PREFIXES, "items":
 _LENGTHS = ("min_prefixlen", "default_prefixlen", "max_prefixlen")
 _CHANGEABLE = {
     **listing.DESCRIBED,
-    **{name: {"type": "integer", "minimum": 8, "maximum": 32} for name in _LENGTHS},
+    **{name: {"type": "integer", "minimum": 8, "maximum": 128} for name in _LENGTHS},
     "prefixes": _PREFIXES,
     "default_quota": {"type": ["integer", "null"], "minimum": 0, "maximum": 2**31 - 1},
     "is_default": TRUTH,
@@ -44,12 +43,12 @@ _CREATE = v.obj(_CHANGEABLE | listing.OWNED | {"shared": TRUTH}, ["prefixes"])
 _UPDATE = v.obj(_CHANGEABLE)
 _SOME = v.obj({"prefixes": _PREFIXES}, ["prefixes"])
 _COLUMNS = (*_LENGTHS, "default_quota", "shared", "is_default")
-_FILTERS = listing.columns(SubnetPoolRow, *_COLUMNS) | {"ip_version": 4, "address_scope_id": None}
+_FILTERS = listing.columns(SubnetPoolRow, *_COLUMNS, "ip_version") | {"address_scope_id": None}
 
 
 def view(row: SubnetPoolRow) -> dict[str, Any]:
-    shown = {name: getattr(row, name) for name in (*_COLUMNS, "prefixes")}
-    return listing.common(row) | shown | {"ip_version": 4, "address_scope_id": None}
+    shown = {name: getattr(row, name) for name in (*_COLUMNS, "prefixes", "ip_version")}
+    return listing.common(row) | shown | {"address_scope_id": None}
 
 
 def get(request: Request, id: str) -> SubnetPoolRow:
@@ -57,9 +56,10 @@ def get(request: Request, id: str) -> SubnetPoolRow:
     return listing.get(request, SubnetPoolRow, id, RESOURCE.title, SubnetPoolRow.shared)
 
 
-def default(request: Request) -> SubnetPoolRow | None:
+def default(request: Request, ip_version: int = 4) -> SubnetPoolRow | None:
     """Inside a store closure: that for who names none, if the caller may use it."""
-    return listing.visible(request, SubnetPoolRow, SubnetPoolRow.shared).where(SubnetPoolRow.is_default).first()
+    usable = listing.visible(request, SubnetPoolRow, SubnetPoolRow.shared)
+    return usable.where(SubnetPoolRow.is_default, SubnetPoolRow.ip_version == ip_version).first()
 
 
 @route("GET", "/subnetpools", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
@@ -78,9 +78,11 @@ def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "subnetpool", _CREATE, "subnetpools")
 
     def one(item: dict[str, Any]) -> dict[str, Any]:
-        row = SubnetPoolRow(project_id=listing.owner(request, item), min_prefixlen=8, max_prefixlen=32)
+        version, least, most = (6, 64, 128) if ":" in item["prefixes"][0] else (4, 8, 32)
+        project_id = listing.owner(request, item)
+        row = SubnetPoolRow(project_id=project_id, ip_version=version, min_prefixlen=least, max_prefixlen=most)
         limits.check(RESOURCE, row.project_id)
-        _take(request, row, {"default_prefixlen": item.get("min_prefixlen", 8)} | item)
+        _take(request, row, {"default_prefixlen": item.get("min_prefixlen", least)} | item)
         row.save(force_insert=True)
         return view(row)
 
@@ -114,7 +116,7 @@ def add_prefixes(request: Request, id: str) -> dict[str, Any]:
 def remove_prefixes(request: Request, id: str) -> dict[str, Any]:
     def change(row: SubnetPoolRow) -> None:
         left, used = subnet_pools.merged(row.prefixes), subnet_pools.taken(row)
-        for gone in subnet_pools.merged(_checked(request.body["prefixes"])):
+        for gone in subnet_pools.merged(_checked(row, request.body["prefixes"])):
             if any(gone.overlaps(cidr) for cidr, _ in used):
                 message = f"prefixes: {gone} is in use by a subnet: delete that first."
                 raise errors.Conflict(message, "IllegalSubnetPoolPrefixUpdate")
@@ -154,24 +156,32 @@ def _take(request: Request, row: SubnetPoolRow, item: dict[str, Any]) -> None:
     for name in ("shared", "is_default"):
         if item.get(name, getattr(row, name)) != getattr(row, name) and not request.context.is_admin:
             raise errors.Forbidden(f"{name}: only an admin may set it.", "PolicyNotAuthorized")
-    if item.get("is_default") and (other := SubnetPoolRow.where("is_default AND id != ?", row.id)):
+    others = "is_default AND ip_version = ? AND id != ?"
+    if item.get("is_default") and (other := SubnetPoolRow.where(others, row.ip_version, row.id)):
         raise errors.BadRequest(f"is_default: subnet pool {other[0].id} is the default already.", "InvalidInput")
     for name in item.keys() & {*_COLUMNS, *listing.DESCRIBED}:
         setattr(row, name, item[name])
     if not row.min_prefixlen <= row.default_prefixlen <= row.max_prefixlen:
         message = "min_prefixlen, default_prefixlen and max_prefixlen must not become smaller, in this order."
         raise errors.BadRequest(message, "IllegalSubnetPoolPrefixBounds")
+    if row.ip_version == 4 and row.max_prefixlen > 32:
+        raise errors.BadRequest("max_prefixlen: a prefix of IPv4 has at most 32 bits.", "IllegalSubnetPoolPrefixBounds")
     if "prefixes" in item:
-        row.prefixes = [str(one) for one in subnet_pools.merged(_checked(item["prefixes"]))]
+        row.prefixes = [str(one) for one in subnet_pools.merged(_checked(row, item["prefixes"]))]
         if len(row.prefixes) > MOST_PREFIXES:
             raise errors.BadRequest(f"prefixes: a pool has at most {MOST_PREFIXES}.", "InvalidInput")
 
 
-def _checked(prefixes: list[str]) -> list[str]:
+def _checked(row: SubnetPoolRow, prefixes: list[str]) -> list[str]:
+    if any((":" in text) != (row.ip_version == 6) for text in prefixes):
+        raise errors.BadRequest(
+            "prefixes: Cannot mix IPv4 and IPv6 prefixes in a subnet pool.", "PrefixVersionMismatch"
+        )
     return [str(addresses.range_for_guests("prefixes", text)) for text in prefixes]
 
 
-def _without(prefix: IPv4Network, gone: IPv4Network) -> list[IPv4Network]:
+def _without(prefix: Any, gone: Any) -> list[addresses.Range]:
+    """Both are ranges of one family."""
     if not prefix.overlaps(gone):
         return [prefix]
     return list(prefix.address_exclude(gone)) if gone.subnet_of(prefix) else []

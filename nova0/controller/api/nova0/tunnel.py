@@ -43,9 +43,9 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
         row = InstanceRow.get_or_none(InstanceRow.uuid == server_id, InstanceRow.deleted_at.is_null())
         if row is None or not request.context.can_see(row.project_id):
             raise errors.NotFound.of("Instance", server_id)
-        ports = networks.ports_of(server_id)
+        ports = [port for port in networks.ports_of(server_id) if port.ip]
         if not row.host or not ports:
-            raise errors.Conflict(f"Instance {server_id} has no host or no address yet.")
+            raise errors.Conflict(f"Instance {server_id} has no host or no IPv4 address yet.")
         return row.host, ports[0].network_id, ports[0].ip
 
     host, network_id, ip = request.store.read(closure)
