@@ -405,7 +405,7 @@ def test_a_quota_holds(cloud):
 def test_only_what_is_true_is_advertised(cloud):
     aliases = {one["alias"] for one in cloud.demo.get(V2 + "/extensions").json()["extensions"]}
     assert "security-group" in aliases
-    assert not aliases & {"router", "external-net", "l3-ha", "trunk", "qos", "allowed-address-pairs", "extra_dhcp_opt"}
+    assert not aliases & {"router", "external-net", "l3-ha", "trunk"}
     assert cloud.demo.get(V2 + "/extensions/router").status_code == 404
     assert cloud.demo.get(V2 + "/floatingips?port_id=x").json() == {"floatingips": []}
     refused(cloud.demo.post(V2 + "/floatingips", {"floatingip": {}}), 404, "no floating addresses")

@@ -120,6 +120,10 @@ class World:
             "server_groups": [7], "roles": [[{"name": "reader"}]], "id": [unique("id")],
             "prefixes": [["10.78.0.0/16"]], "object_id": [self.network], "max_prefixlen": [28],
             "subnetpool_id": [self.made(NETWORK, "/subnetpools", "subnetpool", self.least("/subnetpools"))["id"]],
+            "dns_domain": ["walked.example."], "dns_name": ["walked"],
+            "qos_policy_id": [self.made(NETWORK, "/qos/policies", "policy", {})["id"]],
+            "allowed_address_pairs": [[{"ip_address": "10.9.0.0/24", "mac_address": "FA-16-3E-00-00-98"}], []],
+            "extra_dhcp_opts": [[{"opt_name": "mtu", "opt_value": "1400", "ip_version": 4}]],
             "host_routes": [[{"destination": "10.1.0.0/16", "nexthop": "10.78.0.7"}]],
             "os:scheduler_hints": [{"colour": "red"}], "type": ["ssh"],
         }  # fmt: skip

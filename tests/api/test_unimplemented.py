@@ -12,7 +12,7 @@ import pytest
         ("GET /network/v2.0/trunks", 404, "trunks"),
         ("POST /network/v2.0/routers", 404, "routers"),
         ("PUT /network/v2.0/routers/x/add_router_interface", 404, "routers"),
-        ("GET /network/v2.0/qos/policies", 404, "quality of service"),
+        ("GET /network/v2.0/qos/policies/x/dscp_marking_rules", 404, "QoS rules that mark packets"),
         ("GET /network/v2.0/address-scopes?name=x", 404, "address scopes"),
         ("GET /image/v2/cache", 404, "control of the image cache"),
         ("GET /v2.1/os-floating-ips", 501, "floating addresses"),

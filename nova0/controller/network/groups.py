@@ -21,6 +21,11 @@ def network_of(prefix: str) -> str:
     return str(ip_network(prefix, strict=False))
 
 
+def remote_of(text: str) -> str:
+    """An address or a range as hosts get it: without host bits, and a single address without a length."""
+    return network_of(text).removesuffix("/128" if ":" in text else "/32")
+
+
 def default_group(project_id: str) -> SecurityGroupRow:
     """The project's `default`: all egress, ingress only from itself. Made on first use."""
     row = SecurityGroupRow.get_or_none(name=DEFAULT, project_id=project_id)

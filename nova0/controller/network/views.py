@@ -13,11 +13,13 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, making
-from nova0.controller.network.extensions import ipv6
-from nova0.controller.network.groups import Compiler
+from nova0.controller.network.extensions import dns, ipv6, qos
+from nova0.controller.network.groups import Compiler, remote_of
 from nova0.objects import fields
 from nova0.objects.fields import guest_name, one_machines
 from nova0.objects.network import (
+    AddressPair,
+    DhcpOption,
     FixedIpv4,
     FixedIpv6,
     HostRoute,
@@ -35,12 +37,13 @@ from nova0.objects.network import (
 PIECE = 1000  # ports in a page of a host's networks
 EACH = 10  # ports that a network costs beside its own
 LARGE = 200  # ports of a network whose view is sent whole when a server is prepared
-AT_ONCE = 500  # values in one statement, which SQLite bounds
 LAST = "~"  # comes after every id
 Fit = Callable[[str, Callable[[], NetworkPiece]], list[NetworkPiece]]
 
 _READ = (  # written out: a network may hold thousands of ports, and every boot reads some
     'SELECT "port"."id", "mac_address", "device_id", "security_groups", "port_security_enabled", "network_id", '
+    '"project_id", "dns_name", "allowed_address_pairs", "extra_dhcp_opts", "qos_policy_id", '
+    '(SELECT "hostname" FROM "instance" WHERE "uuid" = "device_id"), '
     'COALESCE((SELECT {{joined}}("ip_address", \',\') FROM (SELECT "ip_address" FROM "fixed_address" '
     'WHERE "port_id" = "port"."id" ORDER BY "id") AS "own"), \'\'), {host}, {here} FROM "port" '
 )
@@ -51,7 +54,6 @@ _PLACED = (
     'WHERE "network_id" = ? AND "port"."id" > ? AND ("there"."host" IS NOT NULL OR "here"."host" IS NOT NULL) '
     'ORDER BY "port"."id" LIMIT ?'
 )
-_HOSTNAMES = 'SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN {}'
 _CARRIED = (
     'SELECT DISTINCT "network_id" FROM "port_binding" JOIN "port" ON "id" = "port_id" WHERE "host" = ? '
     'ORDER BY "network_id"'
@@ -71,6 +73,12 @@ class _Row(NamedTuple):
     groups: str  # JSON
     secured: int
     network_id: str
+    project_id: str
+    dns_name: str
+    pairs: str  # JSON
+    options: str  # JSON
+    policy_id: str | None
+    hostname: str | None  # of its server
     addresses: str  # with commas between them
     host: str | None  # where it is active
     here: str | None  # the host that asked, where it is bound there, active or not
@@ -94,7 +102,7 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
         network_id: (NetworkRow.known("id", network_id), making.subnets_of(network_id))
         for network_id in {row.network_id for row in rows}
     }
-    ports = _Ports(rows, rules=rules)
+    ports = _Ports(rows, [network for network, _ in known.values()], rules=rules)
     for row in rows:
         network, subnets = known[row.network_id]
         if subnets:
@@ -165,7 +173,8 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
     placed = [row for row in placed if row.addresses]
     here = [row for row in placed if row.here]
     active = [(row, row.host) for row in placed if row.host]
-    tunnels, ports = _tunnel_addresses({there for _, there in active}), _Ports(here)
+    tunnels, ports = _tunnel_addresses({there for _, there in active}), _Ports(here, [network])
+    names = dns.Names({network.project_id, *(row.project_id for row, _ in active)})
     return NetworkView(
         id=network.id,
         name=fields.name(network.name or ""),
@@ -175,6 +184,7 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
         subnets6=tuple(_subnet6(row) for row in subnets if row.ip_version == 6),
         gateway_mac=network.gateway_mac,
         mtu=network.mtu,
+        domain=names.domain(network),
         ports=tuple(ports.of(row, network, subnets) for row in here) if subnets else (),
         neighbours=tuple(
             Neighbour(
@@ -182,6 +192,9 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
                 addresses=tuple(row.addresses.split(",")),
                 host=there,
                 tunnel_address=tunnels.get(there, ""),
+                names=names.of_port(network, row.project_id, row.dns_name or row.hostname or ""),
+                port_security=bool(row.secured),
+                pairs=_pairs(row),
             )
             for row, there in active
         ),
@@ -198,10 +211,11 @@ def _tunnel_addresses(hosts: set[str]) -> dict[str, str]:
 class _Ports:
     """Makes the records of these ports: what several of them need is read once. Without `rules` they have none."""
 
-    def __init__(self, rows: list[_Row], *, rules: bool = True) -> None:
+    def __init__(self, rows: list[_Row], networks: list[NetworkRow], *, rules: bool = True) -> None:
         self._groups = {row.id: PortRow.security_groups.python_value(row.groups) for row in rows} if rules else {}
         self._compiler = Compiler(group for groups in self._groups.values() for group in groups)
-        self._hostnames = _hostnames({row.device_id for row in rows})
+        policies = {row.policy_id for row in rows} | {network.qos_policy_id for network in networks}
+        self._limits = qos.limits({policy for policy in policies if policy})
 
     def of(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
         groups = self._groups.get(row.id)
@@ -215,8 +229,23 @@ class _Ports:
             mtu=network.mtu,
             port_security=bool(row.secured),
             rules=self._compiler.rules(groups) if row.secured and groups is not None else (),
-            hostname=guest_name(self._hostnames.get(row.device_id) or ""),
+            hostname=guest_name(row.hostname or ""),
+            pairs=_pairs(row),
+            dhcp_options=tuple(
+                DhcpOption(name=one["opt_name"], value=one["opt_value"], version=one["ip_version"])
+                for one in PortRow.extra_dhcp_opts.python_value(row.options)
+            ),
+            limits=self._limits.get(row.policy_id or network.qos_policy_id, ()),
         )
+
+
+def _pairs(row: _Row) -> tuple[AddressPair, ...]:
+    if row.pairs == "[]":
+        return ()
+    kept = PortRow.allowed_address_pairs.python_value(row.pairs)
+    return tuple(
+        dict.fromkeys(AddressPair(mac=one["mac_address"], address=remote_of(one["ip_address"])) for one in kept)
+    )
 
 
 def _subnet(row: SubnetRow) -> Subnet:
@@ -240,13 +269,3 @@ def _address(ip: str, subnets: list[SubnetRow]) -> FixedIpv4 | FixedIpv6:
         return FixedIpv6(ip=ip, prefix_length=length, gateway=gateway, dns=dns, routes=routes, mode=ipv6.mode(row))
     own = tuple(HostRoute(**route) for route in row.host_routes)
     return FixedIpv4(ip=ip, prefix_length=length, gateway=gateway, dns=dns, routes=own)
-
-
-def _hostnames(servers: set[str]) -> dict[str, str]:
-    """server uuid -> its host name."""
-    uuids = list(servers)
-    found: dict[str, str] = {}
-    for start in range(0, len(uuids), AT_ONCE):
-        some = uuids[start : start + AT_ONCE]
-        found.update(DATABASE.execute_sql(_HOSTNAMES.format(placeholders(len(some))), some))
-    return found

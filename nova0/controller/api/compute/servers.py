@@ -22,6 +22,7 @@ from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.sql.pages import Position
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import migrations
+from nova0.controller.network import facade as networks
 from nova0.controller.operations import soft_delete
 
 PIECE = 250  # servers read from the store and shown at once
@@ -74,7 +75,7 @@ def update(request: Request, server_id: str) -> dict[str, Any]:
     if "pinned_availability_zone" in wanted:
         of_spec["zone"] = wanted["pinned_availability_zone"]
 
-    def closure() -> tuple[InstanceRow, views.Gathered]:
+    def closure() -> tuple[InstanceRow, views.Gathered, list[str]]:
         row = instances.get(server_id, request.context)
         preconditions.check("update", preconditions.UPDATE, row, request.context)
         if of_spec.get("zone") is not None:
@@ -85,9 +86,12 @@ def update(request: Request, server_id: str) -> dict[str, Any]:
         if columns:
             row.updated_at = now()
             row.save(only=[*columns, "updated_at"])
-        return row, views.gather(request, [row], one=True)
+        named = networks.rows_of(row.uuid) if "hostname" in changes else []
+        return row, views.gather(request, [row], one=True), networks.touch(port.network_id for port in named)
 
-    row, known = request.store.write(closure)
+    row, known, affected = request.store.write(closure)
+    if affected:
+        request.services.guests.networks_changed(affected)
     if {"name", "hostname"} & set(changes):
         request.services.guests.update_metadata(row.uuid)
     return {"server": views.updated(request, row, known)}

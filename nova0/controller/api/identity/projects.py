@@ -30,6 +30,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.identity import assignments
+from nova0.controller.network.extensions import dns
 from nova0.objects.states import TaskState
 
 SERVERS_GONE_S = 10.0
@@ -180,14 +181,14 @@ def create(request: Request) -> dict[str, Any]:
 def update(request: Request, project_id: str) -> dict[str, Any]:
     wanted = request.body["project"]
 
-    def closure() -> ProjectRow | DomainRow:
+    def closure() -> tuple[ProjectRow | DomainRow, list[str]]:
         row = _reached(request, "update_project", project_id, "manager")
         before = view(request, row)
         for key in _PLACE:
             if wanted.get(key, before[key]) != before[key]:
                 raise errors.ApiError(403 if key == "parent_id" else 400, f"{key} of a project can't be changed.")
         if isinstance(row, DomainRow):
-            return domains.change(row, _of_a_domain(wanted))
+            return domains.change(row, _of_a_domain(wanted)), []
         attributes.may_change(row, "project", wanted)
         if wanted.get("enabled") is False or wanted.get("name", row.name) != row.name:
             access.may_shut(request, "update_project", row.id)
@@ -195,9 +196,13 @@ def update(request: Request, project_id: str) -> dict[str, Any]:
             raise errors.Forbidden(f"Cannot disable project {row.id}: disable those in it first.")
         if wanted.get("enabled") and row.parent_id and not get(row.parent_id).enabled:
             raise errors.Forbidden(f"Cannot enable project {row.id}: enable its parent first.")
-        return _saved(request, row, wanted, False)
+        renamed = dns.project_renamed(row.id) if wanted.get("name", row.name) != row.name else []
+        return _saved(request, row, wanted, False), renamed
 
-    return {"project": view(request, request.store.write(closure))}
+    changed, networks = request.store.write(closure)
+    if networks:
+        request.services.guests.networks_changed(networks)  # its name is in those of its guests
+    return {"project": view(request, changed)}
 
 
 def _of_a_domain(wanted: dict[str, Any]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing
+from nova0.controller.api.network import if_match, limits, listing, qos_policies
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
@@ -16,7 +16,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
 from nova0.controller.network import making, revision, sharing
-from nova0.controller.network.extensions import ipv6
+from nova0.controller.network.extensions import dns, ipv6, qos
 
 RESOURCE = Resource(
     name="network",
@@ -25,6 +25,7 @@ RESOURCE = Resource(
     table=NetworkRow,
     quota=100,
     extensions={
+        "dns-integration": ("DNS Integration", "Ports have names, and networks a domain, which guests resolve."),
         "net-mtu": ("Network MTU", "Networks have an MTU."),
         "net-mtu-writable": ("Network MTU (writable)", "The MTU of a network can be set."),
         "provider": ("Provider Network", "The VXLAN number of a network, for admins."),
@@ -37,9 +38,9 @@ _CHANGEABLE = {
     "port_security_enabled": TRUTH,
     "mtu": {"type": "integer", "minimum": 576, "maximum": 9000},
     "router:external": v.missing("external networks (every network has a way out)", False),
-    "dns_domain": v.missing("names of guests in a DNS service", ""),
+    "dns_domain": v.TEXT,
     "is_default": v.missing("default external networks", False),
-    "qos_policy_id": v.missing("quality of service", ""),
+    "qos_policy_id": v.or_null(v.TEXT),
 }
 _CREATE = v.obj(
     _CHANGEABLE
@@ -58,6 +59,7 @@ _CREATE = v.obj(
 _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = {
     **listing.columns(NetworkRow, "admin_state_up", "mtu", "port_security_enabled"),
+    **listing.columns(NetworkRow, "dns_domain", "qos_policy_id"),
     **dict.fromkeys(("provider:network_type", "provider:physical_network", "provider:segmentation_id")),
     **dict.fromkeys(("ipv4_address_scope", "ipv6_address_scope")),
     "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
@@ -74,6 +76,8 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
         "router:external": row.external,
         "port_security_enabled": row.port_security_enabled,
         "mtu": row.mtu,
+        "dns_domain": row.dns_domain,
+        "qos_policy_id": row.qos_policy_id,
         "subnets": subnets,
         "availability_zones": ["nova"],
         "availability_zone_hints": row.zone_hints,
@@ -136,7 +140,8 @@ def make(request: Request, item: dict[str, Any]) -> NetworkRow:
     project_id = listing.owner(request, item)
     limits.check(RESOURCE, project_id)
     hints = item.get("availability_zone_hints", [])
-    row = making.network(project_id=project_id, zone_hints=hints, **_values(item))
+    policy_id = qos_policies.chosen(request, item) or qos.default_of(project_id)
+    row = making.network(project_id=project_id, zone_hints=hints, qos_policy_id=policy_id, **_values(item))
     if row.shared:
         sharing.grant(row, sharing.EVERYBODY, project_id)
     vni = item.get("provider:segmentation_id")
@@ -150,7 +155,8 @@ def make(request: Request, item: dict[str, Any]) -> NetworkRow:
 
 def _values(item: dict[str, Any]) -> dict[str, Any]:
     columns = ("name", "description", "mtu", "admin_state_up", "shared", "port_security_enabled")
-    return {key: item[key] for key in columns if key in item}
+    domain = {"dns_domain": dns.checked_domain(item["dns_domain"])} if "dns_domain" in item else {}
+    return {key: item[key] for key in columns if key in item} | domain
 
 
 def check_mtu_for_ipv6(row: NetworkRow) -> None:
@@ -181,6 +187,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
             sharing.grant(row, sharing.EVERYBODY, row.project_id)
         for key, value in values.items():
             setattr(row, key, value)
+        row.qos_policy_id = qos_policies.chosen(request, item, row.qos_policy_id)
         if any(subnet.ip_version == 6 for subnet in making.subnets_of(id)):
             check_mtu_for_ipv6(row)
         row.revision, row.updated_at = row.revision + 1, now()

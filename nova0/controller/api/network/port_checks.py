@@ -36,8 +36,8 @@ def not_a_servers(item: dict[str, Any], row: PortRow | None = None) -> None:
 
 def own_network(request: Request, network: NetworkRow, item: dict[str, Any]) -> None:
     """On a shared network a project may not weaken what its neighbours rely on."""
-    for key in ("port_security_enabled", "mac_address"):
-        if key in item and not request.context.can_see(network.project_id):
+    for key in ("port_security_enabled", "mac_address", "allowed_address_pairs"):
+        if item.get(key) not in (None, []) and not request.context.can_see(network.project_id):
             raise errors.Forbidden(f"{key}: only the network's owner may set it.", "PolicyNotAuthorized")
 
 

@@ -8,7 +8,7 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing, networks, port_checks
+from nova0.controller.api.network import if_match, limits, listing, networks, port_checks, port_extras, qos_policies
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
@@ -18,7 +18,7 @@ from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, Port
 from nova0.controller.db.sql.pages import FALSE, all_of, any_of
 from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision
-from nova0.controller.network.extensions import ipv6
+from nova0.controller.network.extensions import dns, ipv6
 
 RESOURCE = Resource(
     name="port",
@@ -27,6 +27,8 @@ RESOURCE = Resource(
     table=PortRow,
     quota=500,
     extensions={
+        "allowed-address-pairs": ("Allowed Address Pairs", "A port may use more addresses, which others may, too."),
+        "extra_dhcp_opt": ("Neutron Extra DHCP options", "DHCP options of single ports."),
         "binding": ("Port Binding", "Where a port is bound."),
         "port-security": ("Port Security", "Anti-spoofing that can be turned off for a port."),
     },
@@ -47,16 +49,16 @@ _CHANGEABLE = {
     "binding:host_id": {"type": ["string", "null"], "maxLength": 255},
     "binding:vnic_type": v.missing("ports on cards of their hosts", "normal"),
     "binding:profile": {**v.obj({}, extra=True), "type": ["object", "null"]},
-    "allowed_address_pairs": v.missing("more addresses of a port (allowed address pairs)", []),
+    "allowed_address_pairs": port_extras.PAIRS,
     "data_plane_status": v.missing("a port's state as others report it"),
     "device_profile": v.missing("accelerators"),
-    "dns_domain": v.missing("names of guests in a DNS service", ""),
-    "dns_name": v.missing("names of guests in a DNS service", ""),
-    "extra_dhcp_opts": v.missing("DHCP options of single ports", []),
+    "dns_domain": v.missing("domains of single ports (a network has one)", ""),
+    "dns_name": {"type": "string", "maxLength": 63, "pattern": "([A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)?"},
+    "extra_dhcp_opts": port_extras.OPTIONS,
     "hints": v.missing("hints for ports", {}),
     "mac_learning_enabled": v.missing("ports that learn addresses", False),
     "numa_affinity_policy": v.missing("NUMA policies of ports"),
-    "qos_policy_id": v.missing("quality of service", ""),
+    "qos_policy_id": v.or_null(v.TEXT),
     "trusted": v.missing("ports on cards of their hosts", False),
 }
 _CREATE = v.obj(
@@ -70,6 +72,7 @@ _CREATE = v.obj(
     ["network_id"],
 )
 _UPDATE = v.obj(_CHANGEABLE)
+_EXTRAS = {"allowed_address_pairs", "extra_dhcp_opts", "dns_name", "qos_policy_id"}
 _ADDRESS_FILTERS_MOST = 16
 
 
@@ -96,12 +99,14 @@ def _addressed(asked: list[str]) -> Any:
     return PortRow.id.in_(table.select(table.port_id).where(any_of(conditions)).group_by(table.port_id).having(each))
 
 
+_NETWORKS_POLICY = NetworkRow.select(NetworkRow.qos_policy_id).where(NetworkRow.id == PortRow.network_id)
 _FILTERS = {
     **listing.columns(PortRow, "network_id", "mac_address", "device_id", "device_owner", "status"),
-    **listing.columns(PortRow, "admin_state_up", "port_security_enabled"),
+    **listing.columns(PortRow, "admin_state_up", "port_security_enabled", "dns_name", "qos_policy_id"),
     **dict.fromkeys(("binding:host_id", "binding:vif_type")),
     "binding:vnic_type": PortRow.vnic_type,
     "security_groups": PortRow.security_groups.has_any,
+    "qos_network_policy_id": peewee.fn.COALESCE(_NETWORKS_POLICY, ""),
     "fixed_ips": _addressed,
 }
 _HOST = PortBindingRow.select(PortBindingRow.host).where(PortBindingRow.port_id == PortRow.id, PortBindingRow.active)
@@ -124,6 +129,9 @@ def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str
         "port_security_enabled": row.port_security_enabled,
         "fixed_ips": [{"subnet_id": one.subnet_id, "ip_address": one.ip_address} for one in fixed],
         "allowed_address_pairs": row.allowed_address_pairs,
+        "extra_dhcp_opts": row.extra_dhcp_opts,
+        "dns_name": row.dns_name,
+        "qos_policy_id": row.qos_policy_id,
         "binding:vnic_type": row.vnic_type,
     }
     if request.context.is_admin:
@@ -137,17 +145,27 @@ def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str
 
 
 def _views(request: Request, rows: list[PortRow]) -> list[dict[str, Any]]:
-    """What is shown of each, their addresses and hosts read together."""
+    """What is shown of each, their addresses, hosts and names read together."""
     ids = [row.id for row in rows]
     fixed: dict[str, list[FixedAddressRow]] = {}
     for one in FixedAddressRow.select().where(FixedAddressRow.port_id.in_(ids)).order_by(FixedAddressRow.id):
         commits_first()
         fixed.setdefault(one.port_id, []).append(one)
     hosts = bindings.hosts_of(ids) if request.context.is_admin else {}
+    names = dns.of_ports(rows)
+    limited = NetworkRow.select(NetworkRow.id, NetworkRow.qos_policy_id).where(NetworkRow.qos_policy_id.is_null(False))
+    policies = {one.id: one.qos_policy_id for one in limited.where(NetworkRow.id.in_({row.network_id for row in rows}))}
     shown = []
     for row in rows:
         commits_first()
-        shown.append(view(request, row, fixed.get(row.id, []), hosts.get(row.id, "")))
+        has = fixed.get(row.id, [])
+        assigned = [
+            {"ip_address": one.ip_address, "hostname": name.partition(".")[0], "fqdn": f"{name}."}
+            for name in names.get(row.id, ())[:1]
+            for one in has
+        ]
+        more = {"dns_assignment": assigned, "qos_network_policy_id": policies.get(row.network_id)}
+        shown.append(view(request, row, has, hosts.get(row.id, "")) | more)
     return shown
 
 
@@ -203,7 +221,7 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
     }
     if "mac_address" in item:
         values["mac_address"] = port_checks.free_mac(network.id, item["mac_address"])
-    return making.port(
+    row = making.port(
         network,
         fixed=item.get("fixed_ips", [{}]),
         known=known,
@@ -214,6 +232,24 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
         binding_profile=item.get("binding:profile") or {},
         **values,
     )
+    if item.keys() & _EXTRAS:
+        _take_extras(request, network, row, item)
+        row.save()
+    return row
+
+
+def _take_extras(request: Request, network: NetworkRow, row: PortRow, item: dict[str, Any]) -> None:
+    """Onto a row that the caller saves."""
+    if "allowed_address_pairs" in item:
+        row.allowed_address_pairs = port_extras.pairs(network, row.mac_address, item["allowed_address_pairs"] or [])
+    if row.allowed_address_pairs and not row.port_security_enabled:
+        raise errors.Conflict(
+            "allowed_address_pairs: Port Security must be enabled in order to have allowed address pairs on a port.",
+            "AddressPairAndPortSecurityRequired",
+        )
+    row.extra_dhcp_opts = port_extras.options(row.extra_dhcp_opts, item.get("extra_dhcp_opts") or [])
+    row.dns_name = item.get("dns_name", row.dns_name).lower()
+    row.qos_policy_id = qos_policies.chosen(request, item, row.qos_policy_id)
 
 
 @route("PUT", "/ports/<id>", needs="member", takes=listing.body("port", _UPDATE))
@@ -240,7 +276,8 @@ def update(request: Request, id: str) -> dict[str, Any]:
 
 
 def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
-    port_checks.own_network(request, NetworkRow.get(NetworkRow.id == row.network_id), item)
+    network = NetworkRow.known("id", row.network_id)
+    port_checks.own_network(request, network, item)
     for key in ("name", "description", "device_id", "device_owner", "admin_state_up", "port_security_enabled"):
         if key in item:
             setattr(row, key, item[key])
@@ -252,6 +289,7 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
     row.security_groups = port_checks.groups_for(
         request, row.project_id, [] if groups is None else groups, row.port_security_enabled
     )
+    _take_extras(request, network, row, item)
     if "fixed_ips" in item:
         _readdress(row, item["fixed_ips"])
     elif other_mac and any(map(ipv6.is_automatic, making.subnets_of(row.network_id))):

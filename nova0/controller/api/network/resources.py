@@ -5,6 +5,7 @@ Quotas, tags, extensions and the list of resources are made of these declaration
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
@@ -33,12 +34,12 @@ class Resource:
     @property
     def plural(self) -> str:
         """The key of a list in an answer."""
-        return self.path.replace("-", "_")
+        return self.path.rpartition("/")[2].replace("-", "_")
 
 
 def tables() -> dict[str, Any]:
     """What projects own, by what messages call it: `security groups`."""
-    return {one.plural.replace("_", " "): one.table for one in declared() if one.table is not None}
+    return {re.sub("[-_/]", " ", one.path): one.table for one in declared() if one.table is not None}
 
 
 @cache

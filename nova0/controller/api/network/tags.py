@@ -19,7 +19,7 @@ _TAGS = {"type": "array", "items": _TAG, "maxItems": 50, "uniqueItems": True}
 
 def _row(request: Request, kind: str, id: str) -> Any:
     for one in declared():
-        if one.path == kind and one.table is not None and hasattr(one.table, "tags"):
+        if one.path.rpartition("/")[2] == kind and one.table is not None and hasattr(one.table, "tags"):
             return listing.get(request, one.table, id, one.title)
     raise errors.ApiError(404, "The resource could not be found.")
 
@@ -38,37 +38,44 @@ def _change(request: Request, kind: str, id: str, change: Callable[[list[str]], 
 
 
 @route("GET", "/<kind>/<id>/tags", needs="reader")
+@route("GET", "/qos/<kind:re:policies>/<id>/tags", needs="reader")
 def index(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": request.store.read(lambda: _row(request, kind, id).tags)}
 
 
 @route("PUT", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
+@route("PUT", "/qos/<kind:re:policies>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
 def replace(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": _change(request, kind, id, lambda _: request.body["tags"])}
 
 
 @route("POST", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
+@route("POST", "/qos/<kind:re:policies>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
 def add_several(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": _change(request, kind, id, lambda tags: [*tags, *request.body["tags"]])}
 
 
 @route("DELETE", "/<kind>/<id>/tags", needs="member", success=204)
+@route("DELETE", "/qos/<kind:re:policies>/<id>/tags", needs="member", success=204)
 def clear(request: Request, kind: str, id: str) -> None:
     _change(request, kind, id, lambda _: [])
 
 
 @route("GET", "/<kind>/<id>/tags/<tag>", needs="reader", success=204)
+@route("GET", "/qos/<kind:re:policies>/<id>/tags/<tag>", needs="reader", success=204)
 def show(request: Request, kind: str, id: str, tag: str) -> None:
     if tag not in request.store.read(lambda: _row(request, kind, id).tags):
         raise errors.NotFound.of("Tag", tag, "TagNotFound")
 
 
 @route("PUT", "/<kind>/<id>/tags/<tag>", needs="member", success=201)
+@route("PUT", "/qos/<kind:re:policies>/<id>/tags/<tag>", needs="member", success=201)
 def add(request: Request, kind: str, id: str, tag: str) -> None:
     _change(request, kind, id, lambda tags: [*tags, tag])
 
 
 @route("DELETE", "/<kind>/<id>/tags/<tag>", needs="member", success=204)
+@route("DELETE", "/qos/<kind:re:policies>/<id>/tags/<tag>", needs="member", success=204)
 def remove(request: Request, kind: str, id: str, tag: str) -> None:
     def change(tags: list[str]) -> list[str]:
         if tag not in tags:

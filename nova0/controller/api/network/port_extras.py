@@ -1,0 +1,76 @@
+"""Allowed address pairs and DHCP options of a port: as they are sent, and as they are kept. Inside a store closure."""
+
+from __future__ import annotations
+
+from ipaddress import ip_network
+from typing import Any
+
+import msgspec
+
+from nova0.controller import errors
+from nova0.controller.api import validation as v
+from nova0.controller.db.network_tables import NetworkRow, PortRow
+from nova0.controller.network import addresses, making
+from nova0.objects import fields
+from nova0.objects.network import DhcpOption
+
+MOST_PAIRS = 10  # as Neutron's max_allowed_address_pair
+MOST_OPTIONS = 32  # more than an answer of DHCP has room for
+_PAIR = v.obj({"ip_address": v.CIDR, "mac_address": v.MAC}, ["ip_address"])
+_OPTION = v.obj(
+    {"opt_name": v.TEXT, "opt_value": v.or_null(v.TEXT), "ip_version": {"enum": [4, 6, "4", "6"]}},
+    ["opt_name", "opt_value"],
+)
+PAIRS = v.or_null({"type": "array", "items": _PAIR, "maxItems": 256})
+OPTIONS = v.or_null({"type": "array", "items": _OPTION, "maxItems": MOST_OPTIONS})
+
+
+def pairs(network: NetworkRow, own_mac: str, sent: list[dict[str, str]]) -> list[dict[str, str]]:
+    """One without a MAC has the port's own. ApiError 400, 409."""
+    if len(sent) > MOST_PAIRS:
+        message = f"allowed_address_pairs: The number of allowed address pair exceeds the maximum {MOST_PAIRS}."
+        raise errors.BadRequest(message, "AllowedAddressPairExhausted")
+    kept: list[dict[str, str]] = []
+    for one in sent:
+        address = addresses.canonical("allowed_address_pairs", one["ip_address"])
+        mac = v.plain_mac(one.get("mac_address", "")) or own_mac
+        if int(mac[:2], 16) & 1 or ip_network(address, strict=False).is_multicast:
+            message = f"allowed_address_pairs: nobody sends from a multicast address ({mac}, {address})."
+            raise errors.BadRequest(message, "InvalidInput")
+        pair = {"ip_address": address, "mac_address": mac}
+        if pair in kept:
+            message = f"allowed_address_pairs: Request contains duplicate address pair: {mac} {address}."
+            raise errors.BadRequest(message, "DuplicateAddressPairInRequest")
+        if mac != own_mac and _is_clouds(network, mac):
+            raise errors.Conflict(f"allowed_address_pairs: {mac} is a gateway's or a router's.", "MacAddressInUse")
+        kept.append(pair)
+    return kept
+
+
+def _is_clouds(network: NetworkRow, mac: str) -> bool:
+    ports = PortRow.where("network_id = ? AND mac_address = ?", network.id, mac)
+    return mac == network.gateway_mac or any(port.device_owner.startswith(making.CLOUDS_OWN) for port in ports)
+
+
+def options(had: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Those that it had, with those that are sent put in; one without a value is taken out. ApiError 400."""
+    kept = {(one["opt_name"], one["ip_version"]): one["opt_value"] for one in had}
+    for one in sent:
+        name, value = one["opt_name"], one["opt_value"]
+        try:
+            fields.checked(DhcpOption(name=name, value=value or ""))
+        except msgspec.ValidationError:
+            raise errors.BadRequest(
+                f"extra_dhcp_opts: {name!r}: opt_name takes 1 to 64 small letters, digits and hyphens, opt_value "
+                'printable ASCII without ", # and \\.',
+                "InvalidInput",
+            ) from None
+        kept[name, int(one.get("ip_version", 4))] = value
+    found = [
+        {"opt_name": name, "opt_value": value, "ip_version": version}
+        for (name, version), value in kept.items()
+        if value is not None
+    ]
+    if len(found) > MOST_OPTIONS:
+        raise errors.BadRequest(f"extra_dhcp_opts: a port has at most {MOST_OPTIONS}.", "InvalidInput")
+    return found

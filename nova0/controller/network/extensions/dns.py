@@ -1,0 +1,116 @@
+"""The names under which ports are found: NAME.PROJECT.nova0.internal, and NAME below their network's own domain.
+
+Nobody gets a name that is another's: no two projects have one label, no network's domain lies among theirs, and it
+names only the ports of the network's owner. Inside a store closure.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller import errors
+from nova0.controller.db.base_table import placeholders
+from nova0.controller.db.network_tables import NetworkRow, PortRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.network import revision
+
+LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
+_DOMAIN = rf"{LABEL}(?:\.{LABEL})*"
+_MOST = 253  # characters of a name
+_AT_ONCE = 500  # values in one statement, which SQLite bounds
+_NO_LABEL = re.compile(r"[^a-z0-9-]+")
+
+declare(
+    [
+        cfg.StrOpt(
+            "dns_suffix",
+            default="nova0.internal",
+            regex=rf"\A{_DOMAIN}\Z",
+            max_length=_MOST - 2 * 64,
+            help="Guests find each other as NAME.PROJECT. and this; .internal is kept for private use. In lower case, "
+            "without a last dot.",
+        )
+    ]
+)
+
+
+def _label(text: str) -> str:
+    return _NO_LABEL.sub("-", text.lower())[:63].strip("-")
+
+
+def _project_label(project_id: str, name: str = "", domain_id: str = "") -> str:
+    """Its name where that is a label, and so no other project's; else what is left of it, "--" and a mark of its id."""
+    if domain_id == "default" and name == _label(name) and "--" not in name:
+        return name
+    return f"{_label(name[:48]) or 'project'}--{hashlib.sha256(project_id.encode()).hexdigest()[:8]}"
+
+
+def _is_clouds(domain: str) -> bool:
+    return f".{domain}".endswith(f".{CONF.dns_suffix}")
+
+
+def checked_domain(text: str) -> str:
+    """A network's `dns_domain` as it is kept. ApiError 400."""
+    bare = text.lower().removesuffix(".")
+    if text and not (text.endswith(".") and re.fullmatch(_DOMAIN, bare) and len(bare) <= _MOST - 2):
+        raise errors.BadRequest(f"dns_domain: {text} is no domain with a last dot, as example.org.", "InvalidInput")
+    if _is_clouds(bare):
+        raise errors.BadRequest(f"dns_domain: the names below {CONF.dns_suffix} are those of projects.", "InvalidInput")
+    return text.lower()
+
+
+def hostnames(servers: Iterable[str]) -> dict[str, str]:
+    """server uuid -> its host name."""
+    return dict(_among('SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN ', servers))
+
+
+def _among(statement: str, values: Iterable[str]) -> list[tuple[str, str]]:
+    each = list(set(values))
+    pieces = (each[start : start + _AT_ONCE] for start in range(0, len(each), _AT_ONCE))
+    return [row for some in pieces for row in DATABASE.rows(statement + placeholders(len(some)), some)]
+
+
+class Names:
+    """Of the ports and networks of these projects, whose names are read together."""
+
+    def __init__(self, project_ids: set[str]) -> None:
+        labels = {id: _project_label(id) for id in project_ids}
+        for row in _among('SELECT "id", "name", "domain_id" FROM "project" WHERE "id" IN ', project_ids):
+            labels[row[0]] = _project_label(*row)
+        self._domains = {id: f"{label}.{CONF.dns_suffix}" for id, label in labels.items()}
+
+    def domain(self, network: NetworkRow) -> str:
+        """In which its guests look for short names."""
+        own: str = network.dns_domain.removesuffix(".")
+        return own if own and not _is_clouds(own) else self._domains[network.project_id]
+
+    def of_port(self, network: NetworkRow, project_id: str, name: str) -> tuple[str, ...]:
+        """`name`: its `dns_name`, else its server's host name. None where no label is left of that."""
+        label = _label(name.partition(".")[0])
+        domains = [self._domains[project_id]] if label else []
+        if label and network.dns_domain and project_id == network.project_id:
+            domains.insert(0, self.domain(network))
+        return tuple(f"{label}.{domain}" for domain in dict.fromkeys(domains) if len(label) + len(domain) < _MOST)
+
+
+def of_ports(ports: list[PortRow]) -> dict[str, tuple[str, ...]]:
+    """port id -> its names; for a page of ports."""
+    servers = {port.id: port.device_id for port in ports if port.device_owner.startswith("compute:")}
+    known = hostnames(servers.values())
+    named = [(port, name) for port in ports if (name := port.dns_name or known.get(servers.get(port.id, "")))]
+    ids = list({port.network_id for port, _ in named})
+    networks = {row.id: row for row in NetworkRow.where(f'"id" IN {placeholders(len(ids))}', *ids)} if ids else {}
+    names = Names({port.project_id for port, _ in named})
+    return {port.id: names.of_port(networks[port.network_id], port.project_id, name) for port, name in named}
+
+
+def project_renamed(project_id: str) -> list[str]:
+    """Touches the networks that have its label in a name, and returns their ids."""
+    used = PortRow.select(PortRow.network_id).where(PortRow.project_id == project_id)
+    rows = NetworkRow.select(NetworkRow.id).where((NetworkRow.project_id == project_id) | NetworkRow.id.in_(used))
+    return revision.touch(row.id for row in rows)
