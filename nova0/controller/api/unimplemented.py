@@ -35,12 +35,10 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "cache": "control of the image cache",
     },
     "network": {
-        "address-groups": "groups of addresses",
         "address-scopes": "address scopes",
         "agents": "changes of agents here; `nova0 agents` shows them",
         "bgp-peers": "BGP",
         "bgp-speakers": "BGP",
-        "default-security-group-rules": "templates of security groups",
         "flavors": "flavors of network services",
         "floatingip_pools": _FLOATING,
         "floatingips": _FLOATING,

@@ -28,7 +28,7 @@ from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.expiry import times as expiry
 from nova0.controller.flavors import flavors
 from nova0.controller.hosts import zones
-from nova0.controller.network import requested
+from nova0.controller.network import groups, requested
 from nova0.controller.quota import check
 from nova0.objects import fields, numa
 from nova0.objects.flavor import Flavor
@@ -243,4 +243,6 @@ def _security_groups(context: RequestContext, asked: tuple[str, ...]) -> list[st
                 f"Multiple security_group matches found for name '{group}', use an ID to be more specific."
             )
         raise BadRequest(f"Unable to find security_group with name or id '{group}'")
+    if len(asked) > 1:
+        groups.ids_of(list(asked), context.project_id)  # refuses those that no port can have together
     return list(dict.fromkeys(asked))

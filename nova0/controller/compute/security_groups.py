@@ -9,6 +9,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.network import revision
+from nova0.controller.network.groups import check_alike
 
 
 def find(name_or_id: str, project_id: str) -> SecurityGroupRow:
@@ -39,6 +40,7 @@ def add(server: str, context: RequestContext, name_or_id: str) -> list[str]:
     group = find(name_or_id, row.project_id)
     changed = [port for port in _ports(row) if group.id not in port.security_groups]
     for port in changed:
+        check_alike([*port.security_groups, group.id])
         _set(port, [*port.security_groups, group.id])
     return _changed(changed, group.id)
 

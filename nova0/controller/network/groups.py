@@ -5,13 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import lru_cache
 from ipaddress import ip_network
+from socket import AF_INET, AF_INET6, inet_pton
+from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.db.base_table import placeholders
+from nova0.controller.db.network_tables import AddressGroupRow, DefaultRuleRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.network import revision
 from nova0.objects.network import Rule
 
 DEFAULT = "default"
+PARENT = "PARENT"  # as the remote group of a default rule: the group that gets the rule
+COPIED = ("description", "direction", "ethertype", "protocol", "port_range_min", "port_range_max", "remote_ip_prefix")
 AT_ONCE = 500  # groups read in one statement, which SQLite bounds
 
 
@@ -23,32 +28,30 @@ def network_of(prefix: str) -> str:
 
 def remote_of(text: str) -> str:
     """An address or a range as hosts get it: without host bits, and a single address without a length."""
-    return network_of(text).removesuffix("/128" if ":" in text else "/32")
+    return _bare(network_of(text))
+
+
+def _bare(cidr: str) -> str:
+    return cidr.removesuffix("/128" if ":" in cidr else "/32")
 
 
 def default_group(project_id: str) -> SecurityGroupRow:
-    """The project's `default`: all egress, ingress only from itself. Made on first use."""
+    """The project's `default`, made on first use: unless an admin says otherwise, all egress, ingress from itself."""
     row = SecurityGroupRow.get_or_none(name=DEFAULT, project_id=project_id)
-    if row is None:
-        row = SecurityGroupRow.create(name=DEFAULT, project_id=project_id, description="Default security group")
-        allow_egress(row)
-        for ethertype in ("IPv4", "IPv6"):
-            SecurityGroupRuleRow.create(
-                security_group_id=row.id,
-                project_id=project_id,
-                direction="ingress",
-                ethertype=ethertype,
-                remote_group_id=row.id,
-            )
-    return row
+    return row or make(name=DEFAULT, project_id=project_id, description="Default security group")
 
 
-def allow_egress(row: SecurityGroupRow) -> None:
-    """What every new group starts with."""
-    for ethertype in ("IPv4", "IPv6"):
+def make(**values: Any) -> SecurityGroupRow:
+    """A group with the rules that new ones of its kind start with."""
+    row = SecurityGroupRow.create(**values)
+    for rule in DefaultRuleRow.where("used_in_default_sg" if row.name == DEFAULT else "used_in_non_default_sg"):
         SecurityGroupRuleRow.create(
-            security_group_id=row.id, project_id=row.project_id, direction="egress", ethertype=ethertype
+            security_group_id=row.id,
+            project_id=row.project_id,
+            remote_group_id=row.id if rule.remote_group_id == PARENT else None,
+            **{name: getattr(rule, name) for name in COPIED},
         )
+    return row
 
 
 def ids_of(names_or_ids: list[str], project_id: str) -> list[str]:
@@ -68,7 +71,43 @@ def ids_of(names_or_ids: list[str], project_id: str) -> list[str]:
         if len(exact) > 1:
             raise errors.Conflict(f"Multiple security groups found matching '{wanted}'. Use an ID to be more specific.")
         found.append(exact[0].id)
+    check_alike(found)
     return list(dict.fromkeys(found))
+
+
+def check_alike(group_ids: list[str]) -> None:
+    """Of one port. ApiError 409 where some keep track of connections and some don't."""
+    if len(group_ids) > 1 and 0 < len(_stateless(group_ids)) < len(set(group_ids)):
+        raise errors.Conflict(
+            "Cannot apply both stateful and stateless security groups on the same port at the same time.",
+            "SecurityGroupConflict",
+        )
+
+
+def _stateless(group_ids: list[str]) -> set[str]:
+    rows = SecurityGroupRow.where(f'NOT "stateful" AND "id" IN {placeholders(len(group_ids))}', *group_ids)
+    return {row.id for row in rows}
+
+
+def _outermost(remotes: Iterable[str]) -> tuple[str, ...]:
+    """Each once, and none that lies in another: a set of ranges in the kernel takes no overlaps. Neighbours are not
+    merged, so that a member that comes or goes is one element."""
+    each = sorted(set(remotes))
+    if not any("/" in one for one in each):
+        return tuple(each)
+    kept, reached = [], (0, 0)
+    for bits, first, length, one in sorted(map(_span, each)):
+        if (bits, first) >= reached:
+            kept.append(one)
+            reached = (bits, first + (1 << bits - length))
+    return tuple(kept)
+
+
+def _span(remote: str) -> tuple[int, int, int, str]:
+    """The bits of its family, its first address, the length of its prefix, and itself."""
+    address, _, length = remote.partition("/")
+    family, bits = (AF_INET6, 128) if ":" in address else (AF_INET, 32)
+    return bits, int.from_bytes(inet_pton(family, address)), int(length or bits), remote
 
 
 class Compiler:
@@ -79,7 +118,12 @@ class Compiler:
         self._rules: dict[str, tuple[Rule, ...]] = {}
         self._whole: dict[tuple[str, ...], tuple[Rule, ...]] = {}
         self._members: dict[str, tuple[str, ...]] = {}
+        self._stateless: set[str] = set()
         self._read(group_ids)
+
+    def is_stateful(self, group_ids: list[str]) -> bool:
+        """Of groups that it has read."""
+        return self._stateless.isdisjoint(group_ids)
 
     def rules(self, group_ids: list[str]) -> tuple[Rule, ...]:
         key = tuple(group_ids)
@@ -94,17 +138,30 @@ class Compiler:
             some = new[start : start + AT_ONCE]
             table = SecurityGroupRuleRow
             rows = list(table.select().where(table.security_group_id.in_(some)).order_by(table.id))
-            remote = {row.remote_group_id for row in rows if row.remote_group_id} - self._members.keys()
-            self._members |= {group: tuple(sorted(found)) for group, found in revision.addresses_in(remote).items()}
+            self._read_members(rows)
+            self._stateless |= _stateless(some)
             self._rules |= {group_id: () for group_id in some}
             for row in rows:
                 self._rules[row.security_group_id] += (self._compiled(row),)
 
+    def _read_members(self, rules: list[SecurityGroupRuleRow]) -> None:
+        """Pairs of members count, but none of all addresses: it would open every port that trusts the group."""
+        remote = {rule.remote_group_id for rule in rules if rule.remote_group_id} - self._members.keys()
+        found = revision.addresses_in(remote) if remote else {}
+        for group_id, address in revision.pairs_in(remote) if remote else ():
+            if not address.endswith("/0"):
+                found[group_id].append(remote_of(address))
+        named = {rule.remote_address_group_id for rule in rules if rule.remote_address_group_id} - self._members.keys()
+        for row in AddressGroupRow.select().where(AddressGroupRow.id.in_(named)) if named else ():
+            found[row.id] = [_bare(one) for one in row.addresses]
+        self._members |= {group_id: _outermost(members) for group_id, members in found.items()}
+
     def _compiled(self, row: SecurityGroupRuleRow) -> Rule:
         remotes: tuple[str, ...] = ()
-        if row.remote_group_id:
+        remote_id = row.remote_group_id or row.remote_address_group_id
+        if remote_id:
             six = row.ethertype == "IPv6"
-            remotes = tuple(one for one in self._members[row.remote_group_id] if (":" in one) is six)
+            remotes = tuple(one for one in self._members.get(remote_id, ()) if (":" in one) is six)
         elif row.remote_ip_prefix:
             remotes = (network_of(row.remote_ip_prefix),)
         return Rule(
@@ -114,5 +171,6 @@ class Compiler:
             port_min=row.port_range_min,
             port_max=row.port_range_max,
             remotes=remotes,
-            any_remote=not row.remote_group_id and not row.remote_ip_prefix,
+            any_remote=not remote_id and not row.remote_ip_prefix,
+            remote_id=remote_id,
         )

@@ -20,6 +20,10 @@ from nova0.controller.db.sql.connection import DATABASE
 _MEMBERS = (  # written out: a group may have thousands, and every boot reads them
     'SELECT "key", "ip_address" FROM "port_security_groups" JOIN "fixed_address" ON "port_id" = "owner" WHERE "key" IN'
 )
+_PAIRS = (
+    'SELECT "key", "allowed_address_pairs" FROM "port_security_groups" JOIN "port" ON "id" = "owner" '
+    'WHERE "allowed_address_pairs" != \'[]\' AND "key" IN'
+)
 
 
 def touch(network_ids: Iterable[str]) -> list[str]:
@@ -55,6 +59,13 @@ def addresses_in(group_ids: Iterable[str]) -> dict[str, list[str]]:
     for group_id, address in DATABASE.execute_sql(f"{_MEMBERS} {placeholders(len(found))}", list(found)):
         found[group_id].append(address)
     return found
+
+
+def pairs_in(group_ids: set[str]) -> list[tuple[str, str]]:
+    """(group, address or range) of the allowed address pairs of the ports that carry these groups."""
+    rows = DATABASE.execute_sql(f"{_PAIRS} {placeholders(len(group_ids))}", list(group_ids))
+    read = PortRow.allowed_address_pairs.python_value
+    return [(group_id, pair["ip_address"]) for group_id, pairs in rows for pair in read(pairs)]
 
 
 def networks_using(group_ids: Iterable[str]) -> set[str]:

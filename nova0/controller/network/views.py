@@ -230,6 +230,7 @@ class _Ports:
             port_security=bool(row.secured),
             rules=self._compiler.rules(groups) if row.secured and groups is not None else (),
             hostname=guest_name(row.hostname or ""),
+            stateful=self._compiler.is_stateful(groups or []),
             pairs=_pairs(row),
             dhcp_options=tuple(
                 DhcpOption(name=one["opt_name"], value=one["opt_value"], version=one["ip_version"])

@@ -150,7 +150,7 @@ def page(
     table, query = selected.model, request.query
     attributes = {
         **{key: getattr(table, key, None) for key in TIMED},
-        **{"tenant_id": table.project_id, "revision_number": getattr(table, "revision", None)},
+        **{"tenant_id": getattr(table, "project_id", None), "revision_number": getattr(table, "revision", None)},
         **{key: partial(_tagged, table, key) for key in TAG_FILTERS},
         **attributes,
     }

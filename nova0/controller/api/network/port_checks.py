@@ -9,7 +9,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
 from nova0.controller.network import addresses
-from nova0.controller.network.groups import default_group
+from nova0.controller.network.groups import check_alike, default_group
 
 _ADMIN_ONLY = ("binding:host_id", "binding:profile")
 
@@ -57,6 +57,7 @@ def groups_for(request: Request, project_id: str, wanted: list[str] | None, secu
     for id in wanted:
         if id not in known:
             raise errors.NotFound.of("Security group", id, "SecurityGroupNotFound")
+    check_alike(wanted)
     return wanted
 
 

@@ -7,12 +7,12 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing
+from nova0.controller.api.network import address_groups, if_match, limits, listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
-from nova0.controller.network import revision
+from nova0.controller.network import addresses, revision
 from nova0.controller.network.groups import network_of
 from nova0.controller.numbers import whole
 
@@ -24,27 +24,24 @@ RESOURCE = Resource(
     quota=100,
 )
 _PORT = {"type": ["integer", "null"], "minimum": -999_999_999, "maximum": 999_999_999}
-_CREATE = v.obj(
-    listing.OWNED
-    | {
-        "security_group_id": listing.TEXT,
-        "direction": {"enum": ["ingress", "egress"]},
-        "ethertype": {"enum": ["IPv4", "IPv6", "ipv4", "ipv6", None]},
-        "protocol": {"type": ["string", "integer", "null"], "maxLength": 40, "minimum": -1, "maximum": 999},
-        "port_range_min": _PORT,
-        "port_range_max": _PORT,
-        "remote_ip_prefix": {"anyOf": [v.CIDR, {"type": "null"}]},
-        "remote_group_id": {"type": ["string", "null"], "maxLength": 255},
-        "remote_address_group_id": v.missing("groups of addresses"),
-        "description": listing.DESCRIBED["description"] | {"type": ["string", "null"]},
-    },
-    ["security_group_id", "direction"],
-)
+_ID = {"type": ["string", "null"], "maxLength": 255}
+ALLOWS = {
+    "direction": {"enum": ["ingress", "egress"]},
+    "ethertype": {"enum": ["IPv4", "IPv6", "ipv4", "ipv6", None]},
+    "protocol": {"type": ["string", "integer", "null"], "maxLength": 40, "minimum": -1, "maximum": 999},
+    "port_range_min": _PORT,
+    "port_range_max": _PORT,
+    "remote_ip_prefix": {"anyOf": [v.CIDR, {"type": "null"}]},
+    "remote_group_id": _ID,
+    "remote_address_group_id": _ID,
+    "description": listing.DESCRIBED["description"] | {"type": ["string", "null"]},
+}
+_CREATE = v.obj(listing.OWNED | {"security_group_id": listing.TEXT} | ALLOWS, ["security_group_id", "direction"])
 _DEFAULTS = SecurityGroupRow.select(SecurityGroupRow.id).where(SecurityGroupRow.name == "default")
 _FILTERS = {
     **listing.columns(SecurityGroupRuleRow, "security_group_id", "direction", "ethertype", "protocol"),
     **listing.columns(SecurityGroupRuleRow, "port_range_min", "port_range_max", "remote_ip_prefix", "remote_group_id"),
-    "remote_address_group_id": None,
+    "remote_address_group_id": SecurityGroupRuleRow.remote_address_group_id,
     "belongs_to_default_sg": listing.whether(SecurityGroupRuleRow.security_group_id.in_(_DEFAULTS)),
 }
 _NUMBERS = {
@@ -70,7 +67,7 @@ def view(row: SecurityGroupRuleRow) -> dict[str, Any]:
         "port_range_max": row.port_range_max,
         "remote_ip_prefix": row.remote_ip_prefix,
         "remote_group_id": row.remote_group_id,
-        "remote_address_group_id": None,
+        "remote_address_group_id": row.remote_address_group_id,
         "normalized_cidr": row.remote_ip_prefix and network_of(row.remote_ip_prefix),
         "belongs_to_default_sg": False,
     }
@@ -133,24 +130,25 @@ def _create(request: Request, item: dict[str, Any], known: dict[str, Known]) -> 
         if item.get(name, group.project_id) != group.project_id:
             raise errors.BadRequest(f"{name}: a rule belongs to the project of its group, {group.project_id}.")
     limits.check(RESOURCE, group.project_id)
-    values = _values(item)
+    values = checked(item)
     if values["remote_group_id"]:
         listing.get(request, SecurityGroupRow, values["remote_group_id"], "Security group")
+    if values["remote_address_group_id"]:
+        address_groups.get(request, values["remote_address_group_id"])
     if group.id not in known:
         known[group.id] = _allowed_by(group.id)
-    meaning = _meaning(*(values[column] for column in _MEANT))
-    other = known[group.id].get(meaning)
+    other = known[group.id].get(meaning(values))
     if other is not None:
         raise errors.Conflict(f"Security group rule already exists. Rule id is {other}.", "SecurityGroupRuleExists")
     row: SecurityGroupRuleRow = SecurityGroupRuleRow.create(
-        security_group_id=group.id, project_id=group.project_id, description=item.get("description") or "", **values
+        security_group_id=group.id, project_id=group.project_id, **values
     )
-    known[group.id][meaning] = row.id
+    known[group.id][meaning(values)] = row.id
     return row
 
 
 _MEANT = (
-    *("direction", "ethertype", "remote_group_id"),
+    *("direction", "ethertype", "remote_group_id", "remote_address_group_id"),
     *("protocol", "port_range_min", "port_range_max", "remote_ip_prefix"),
 )
 
@@ -160,27 +158,17 @@ def _allowed_by(group_id: str) -> Known:
     rows: Any = table.select(table.id, *(getattr(table, column) for column in _MEANT)).where(
         table.security_group_id == group_id
     )
-    return {_meaning(*values): id_ for id_, *values in rows.tuples()}
+    return {meaning(values): values["id"] for values in rows.dicts()}
 
 
-def _meaning(
-    direction: str,
-    ethertype: str,
-    remote_group_id: str | None,
-    protocol: str | None,
-    port_range_min: int | None,
-    port_range_max: int | None,
-    remote_ip_prefix: str | None,
-) -> tuple[Any, ...]:
+def meaning(rule: dict[str, Any]) -> tuple[Any, ...]:
     """What a rule allows, however it is written: a protocol by name or number, all ports or none, every address.
     Only IPv6 has number 58, and means it by "icmp", too."""
+    *plain, protocol, low, high, prefix = (rule[column] for column in _MEANT)
     number = _number(protocol)
-    ports = (port_range_min, port_range_max)
-    if number in _WITH_PORTS and ports in _ALL_PORTS:
-        ports = (None, None)
-    network = network_of(remote_ip_prefix) if remote_ip_prefix else None
-    where = None if network in _EVERYWHERE else network
-    return direction, ethertype, remote_group_id, 1 if number == 58 else number, ports, where
+    ports = (None, None) if number in _WITH_PORTS and (low, high) in _ALL_PORTS else (low, high)
+    network = network_of(prefix) if prefix else None
+    return *plain, 1 if number == 58 else number, ports, None if network in _EVERYWHERE else network
 
 
 def _number(protocol: str | None) -> int | None:
@@ -188,7 +176,7 @@ def _number(protocol: str | None) -> int | None:
     return None if protocol is None else _NUMBERS[protocol] if protocol in _NUMBERS else int(protocol)
 
 
-def _values(item: dict[str, Any]) -> dict[str, Any]:
+def checked(item: dict[str, Any]) -> dict[str, Any]:
     """The rule as it is kept. ApiError 400 naming the field that does not fit the others."""
     ethertype = {"ipv4": "IPv4", "ipv6": "IPv6"}[(item.get("ethertype") or "IPv4").lower()]
     protocol = _protocol(item.get("protocol"))
@@ -198,12 +186,13 @@ def _values(item: dict[str, Any]) -> dict[str, Any]:
         )
     low, high = _ports(protocol, item.get("port_range_min"), item.get("port_range_max"))
     prefix, group = item.get("remote_ip_prefix"), item.get("remote_group_id")
-    if prefix and group:
+    if sum(map(bool, (prefix, group, item.get("remote_address_group_id")))) > 1:
         raise errors.BadRequest(
-            "Only one of remote_ip_prefix or remote_group_id may be provided.", "SecurityGroupMultipleRemoteEntites"
+            "Only one of remote_ip_prefix or remote_group_id or remote_address_group_id may be provided.",
+            "SecurityGroupMultipleRemoteEntites",
         )
     if prefix:
-        address = ipaddress.ip_interface(prefix)
+        address = ipaddress.ip_interface(addresses.canonical("remote_ip_prefix", prefix))
         if f"IPv{address.version}" != ethertype:
             raise errors.BadRequest(
                 f"Conflicting value ethertype {ethertype} for CIDR {prefix}: remote_ip_prefix is IPv{address.version}.",
@@ -218,6 +207,8 @@ def _values(item: dict[str, Any]) -> dict[str, Any]:
         "port_range_max": high,
         "remote_ip_prefix": prefix or None,
         "remote_group_id": group or None,
+        "remote_address_group_id": item.get("remote_address_group_id") or None,
+        "description": item.get("description") or "",
     }
 
 

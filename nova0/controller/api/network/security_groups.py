@@ -9,6 +9,7 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, limits, listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.security_group_rules import view as rule_view
+from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
@@ -21,12 +22,15 @@ RESOURCE = Resource(
     title="Security group",
     table=SecurityGroupRow,
     quota=10,
-    extensions={"security-group": ("security-group", "Security groups.")},
+    extensions={
+        "security-group": ("security-group", "Security groups."),
+        "stateful-security-group": ("Stateful security group", "Groups that keep no track of connections."),
+    },
 )
 _FIELDS = {
     "name": v.NAME,
     "description": listing.DESCRIBED["description"],
-    "stateful": v.missing("groups that keep no track of connections", True),
+    "stateful": TRUTH,
 }
 _CREATE = v.obj(_FIELDS | listing.OWNED, ["name"])
 _UPDATE = v.obj(_FIELDS)
@@ -106,9 +110,7 @@ def _create(request: Request, item: dict[str, Any]) -> SecurityGroupRow:
         raise errors.Conflict("Default security group already exists.", "SecurityGroupDefaultAlreadyExists")
     groups.default_group(project_id)
     limits.check(RESOURCE, project_id)
-    row = SecurityGroupRow.create(name=item["name"], description=item.get("description", ""), project_id=project_id)
-    groups.allow_egress(row)
-    return row
+    return groups.make(project_id=project_id, **{name: item[name] for name in _FIELDS if name in item})
 
 
 @route("PUT", "/security-groups/<id>", needs="member", takes=listing.body("security_group", _UPDATE))
@@ -121,7 +123,9 @@ def update(request: Request, id: str) -> dict[str, Any]:
         if groups.DEFAULT in (row.name, item.get("name")) and item.get("name", row.name) != row.name:
             raise errors.Conflict("Updating default security group not allowed.", "SecurityGroupCannotUpdateDefault")
         servers = revision.servers_in(id) if item.get("name", row.name) != row.name else []
-        for key in ("name", "description"):
+        if item.get("stateful", row.stateful) != row.stateful and revision.count_in(id):
+            raise errors.Conflict(f"stateful: Security Group {id} in use: it can't change.", "SecurityGroupInUse")
+        for key in _FIELDS:
             if key in item:
                 setattr(row, key, item[key])
         row.revision, row.updated_at = row.revision + 1, now()

@@ -41,6 +41,8 @@ def rule_view(rule: SecurityGroupRuleRow, remotes: dict[str, SecurityGroupRow]) 
         "ip_protocol": rule.protocol,
         "from_port": low,
         "to_port": high,
-        "ip_range": {} if rule.remote_group_id else {"cidr": rule.remote_ip_prefix or everywhere},
+        "ip_range": {}
+        if rule.remote_group_id or rule.remote_address_group_id
+        else {"cidr": rule.remote_ip_prefix or everywhere},
         "group": {"name": remote.name, "tenant_id": remote.project_id} if remote else {},
     }
