@@ -124,3 +124,24 @@ def test_hosts_know_how_guests_learn_their_addresses(cloud):
     view = host_view(cloud, port)
     assert [one.mode for one in view.subnets6] == ["slaac", None, "dhcpv6-stateful", None]
     assert [(one.mode, len(one.routes)) for one in view.ports[0].addresses] == [("slaac", 1), (None, 0)]
+
+
+def test_an_admin_sees_how_many_addresses_there_are(cloud):
+    network = make_network(cloud.demo)
+    make_subnet(cloud.demo, network)
+    make_subnet(cloud.demo, network, "fd00:8::/48", ip_version=6)
+    make_port(cloud.demo, network)
+    place = V2 + "/network-ip-availabilities"
+    shown = cloud.admin.get(f"{place}/{network['id']}").json()["network_ip_availability"]
+    assert (shown["total_ips"], shown["used_ips"]) == (253 + 2**80 - 2, 2)
+    [four] = cloud.admin.get(f"{place}?network_id={network['id']}&ip_version=4").json()["network_ip_availabilities"]
+    assert (four["total_ips"], [one["cidr"] for one in four["subnet_ip_availability"]]) == (253, ["10.20.0.0/24"])
+    assert cloud.demo.get(place).status_code == 403
+
+
+def test_other_networks_than_tunnels_are_refused_by_name(cloud):
+    for values, word in (
+        ({"provider:network_type": "vlan"}, "nova0 has no"),
+        ({"provider:segmentation_id": 2**23}, "provider:segmentation_id"),
+    ):
+        refused(cloud.admin.post(V2 + "/networks", {"network": values}), 400, word)

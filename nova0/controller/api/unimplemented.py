@@ -46,7 +46,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "log": "logs of packets",
         "metering": "metering",
         "ndp_proxies": "proxies of neighbour discovery",
-        "network-ip-availabilities": "counts of free addresses",
         "network_segment_ranges": "networks of several segments",
         "qos/alias_bandwidth_limit_rules": "QoS rules apart from their policies",
         "qos/policies/*/dscp_marking_rules": "QoS rules that mark packets",

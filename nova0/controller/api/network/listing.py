@@ -141,12 +141,19 @@ def columns(table: Any, *names: str) -> dict[str, Any]:
 
 
 def page(
-    request: Request, name: str, selected: Any, attributes: dict[str, Any], views: Callable[[list[Any]], Iterable[View]]
+    request: Request,
+    name: str,
+    selected: Any,
+    attributes: dict[str, Any],
+    views: Callable[[list[Any]], Iterable[View]],
+    *,
+    id: str = "id",
 ) -> View:
     """The answer to a list of the select's rows, filtered, sorted and cut in SQL. `views` runs in the transaction.
 
     `attributes` are what may be filtered and sorted by beside those of `common`. Each is a column, an expression that
-    gives text, a value that all rows show, or a function from the values asked for to a condition."""
+    gives text, a value that all rows show, or a function from the values asked for to a condition. `id`: under
+    which name a view has that of its row."""
     table, query = selected.model, request.query
     attributes = {
         **{key: getattr(table, key, None) for key in TIMED},
@@ -166,7 +173,7 @@ def page(
         texts = {}
         for view in views(rows):
             commits_first()
-            texts[view["id"]] = msgspec.Raw(msgspec.json.encode(only_fields(request, view)))
+            texts[view[id]] = msgspec.Raw(msgspec.json.encode(only_fields(request, view)))
         return texts, position
 
     shown: dict[str, msgspec.Raw] = {}
