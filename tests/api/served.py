@@ -61,8 +61,8 @@ class FakeGuests:
     def diagnostics(self, host: str, instance_uuid: str) -> Any:
         raise NotSupported(f"{host} is made up")
 
-    def update_metadata(self, instance_uuid: str) -> None:
-        self.described.append(instance_uuid)
+    def update_metadata(self, *instance_uuids: str) -> None:
+        self.described.extend(instance_uuids)
 
     def networks_changed(self, network_ids: list[str]) -> None:
         self.changed.append(network_ids)

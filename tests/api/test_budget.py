@@ -304,6 +304,7 @@ def test_no_change_of_what_thousands_use_keeps_the_loop_or_the_store(crowd):
     demo, network, subnet, port, group = crowd.store.read(first)
     server = crowd.servers[0]
     rule = {"security_group_id": group, "direction": "ingress", "ethertype": "IPv4", "remote_group_id": group}
+    slaac = {"network_id": network, "cidr": "fd00::/64", "ip_version": 6, "ipv6_address_mode": "slaac"}
     limits = {"instances": 20_000, "cores": 20_000, "ram": 20_000_000}
     asked = [
         ("PUT", f"/network/v2.0/networks/{network}", {"network": {"name": "other", "shared": True}}),
@@ -311,6 +312,7 @@ def test_no_change_of_what_thousands_use_keeps_the_loop_or_the_store(crowd):
         ("DELETE", f"/network/v2.0/networks/{network}", None),
         ("PUT", f"/network/v2.0/subnets/{subnet}", {"subnet": {"dns_nameservers": ["9.9.9.9"]}}),
         ("DELETE", f"/network/v2.0/subnets/{subnet}", None),
+        ("POST", "/network/v2.0/subnets", {"subnet": slaac}),
         ("POST", "/network/v2.0/security-group-rules", {"security_group_rule": rule | {"protocol": "tcp"}}),
         ("DELETE", f"/network/v2.0/security-groups/{group}", None),
         ("PUT", f"/network/v2.0/security-groups/{group}", {"security_group": {"description": "other"}}),

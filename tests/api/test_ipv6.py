@@ -9,7 +9,10 @@ import pytest
 from network_requests import V2, host_view, make_network, make_port, make_subnet, refused
 
 from nova0.config import CONF
+from nova0.controller.conductor import instance_view
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.network.extensions import ipv6
+from nova0.objects import metadata
 
 SLAAC = {"ip_version": 6, "ipv6_address_mode": "slaac", "ipv6_ra_mode": "slaac"}
 
@@ -145,3 +148,20 @@ def test_other_networks_than_tunnels_are_refused_by_name(cloud):
         ({"provider:segmentation_id": 2**23}, "provider:segmentation_id"),
     ):
         refused(cloud.admin.post(V2 + "/networks", {"network": values}), 400, word)
+
+
+def test_a_server_shows_its_addresses_and_its_guest_reads_them(cloud, compute):
+    network = make_network(cloud.demo, "both")
+    make_subnet(cloud.demo, network, "fd00:9::/64", **SLAAC)
+    make_subnet(cloud.demo, network, "fd00:a::/64", ip_version=6)
+    make_subnet(cloud.demo, network)
+    server = compute.boot("six", networks=[{"uuid": network["id"]}])
+    shown = cloud.demo.get(f"/v2.1/servers/{server}").json()["server"]["addresses"]["both"]
+    assert [one["version"] for one in shown] == [4, 6, 6]
+    instance = cloud.store.read(lambda: instance_view.instance_of(InstanceRow.known("uuid", server), "c"))
+    described = metadata.network_data(instance)["networks"]
+    assert [one["type"] for one in described] == ["ipv4", "ipv6_dhcpv6-stateful", "ipv6_slaac"]
+    assert [one["ip_address"] for one in described] == [one["addr"] for one in shown]
+    assert described[2]["routes"] == [{"network": "::", "netmask": "::", "gateway": "fd00:9::1"}]
+    named = compute.boot("named", networks=[{"uuid": network["id"], "fixed_ip": "FD00:A::0099"}])
+    assert "fd00:a::99" in cloud.demo.get(f"/v2.1/servers/{named}/ips").text

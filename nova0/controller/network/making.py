@@ -13,6 +13,7 @@ from nova0.controller import errors
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses
 from nova0.controller.network.extensions import ipv6
 
@@ -20,6 +21,7 @@ FIRST_VNI = 1001  # below: left to people who run VXLAN of their own on these ho
 LAST_VNI = 2**23 - 1  # above: the links of routers
 _NEXT_VNI = "next_vni"
 _MAC_TRIES = 16
+_GIVE = 'INSERT INTO "fixed_address" ("subnet_id", "ip_address", "port_id") VALUES '
 _AT_ONCE = 250  # rows in one statement, which SQLite bounds
 _CONCERNED = ("network_id", "security_groups", "device_id", "device_owner")  # of a port: who is told of its change
 CLOUDS_OWN = "network:"  # how device_owner begins for ports of routers and floating addresses
@@ -133,9 +135,9 @@ def give_automatic(subnet: SubnetRow) -> list[PortRow]:
     if any(address == subnet.gateway_ip for _, address, _ in rows):
         mac = ipv6.RFC2462.mac(str(subnet.gateway_ip))
         raise errors.Conflict(f"gateway_ip: {subnet.gateway_ip} is of the port with MAC {mac}.", "GatewayIpInUse")
-    columns = (FixedAddressRow.subnet_id, FixedAddressRow.ip_address, FixedAddressRow.port_id)
     for start in range(0, len(rows), _AT_ONCE):
-        FixedAddressRow.insert_many(rows[start : start + _AT_ONCE], columns).execute()
+        some = rows[start : start + _AT_ONCE]
+        DATABASE.execute_sql(_GIVE + ", ".join(["(?, ?, ?)"] * len(some)), [value for row in some for value in row])
     PortRow.update(revision=PortRow.revision + 1, updated_at=now()).where(of_guests).execute()
     return ports
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from ipaddress import IPv6Address, IPv6Network
+from socket import AF_INET6, inet_ntop, inet_pton
 from typing import Literal, NamedTuple, cast
 
 from oslo_config import cfg
@@ -41,7 +42,8 @@ class Backend(NamedTuple):
 
     def address(self, cidr: str, mac: str, project_id: str = "") -> str:
         """In `cidr`, whose prefix has at most 64 bits."""
-        return str(IPv6Network(cidr).network_address + self.forth(int(mac.replace(":", ""), 16), project_id))
+        prefix = inet_pton(AF_INET6, cidr.partition("/")[0])[:8]  # not by ipaddress: a subnet may need ten thousand
+        return inet_ntop(AF_INET6, prefix + self.forth(int(mac.replace(":", ""), 16), project_id).to_bytes(8))
 
     def mac(self, address: str) -> str:
         """Of which the address was made."""
