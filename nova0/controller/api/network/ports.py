@@ -30,6 +30,7 @@ RESOURCE = Resource(
         "allowed-address-pairs": ("Allowed Address Pairs", "A port may use more addresses, which others may, too."),
         "extra_dhcp_opt": ("Neutron Extra DHCP options", "DHCP options of single ports."),
         "binding": ("Port Binding", "Where a port is bound."),
+        "ip-substring-filtering": ("IP address substring filtering", "Ports are found by a part of an address."),
         "port-security": ("Port Security", "Anti-spoofing that can be turned off for a port."),
     },
 )
