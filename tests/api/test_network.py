@@ -81,7 +81,6 @@ def test_a_reader_looks_and_changes_nothing(cloud):
     [
         ({"cidr": "10.0.0.0/33"}, "cidr"),
         ({"cidr": "10.0.0.5/24"}, "10.0.0.0/24"),
-        ({"cidr": "fd00::/64", "ip_version": 6}, "IPv6"),
         ({"cidr": "10.0.0.0/31"}, "/30"),
         ({"cidr": "169.254.0.0/24"}, "guests"),
         ({"cidr": "0.0.0.0/8"}, "guests"),
@@ -406,7 +405,7 @@ def test_a_quota_holds(cloud):
 def test_only_what_is_true_is_advertised(cloud):
     aliases = {one["alias"] for one in cloud.demo.get(V2 + "/extensions").json()["extensions"]}
     assert "security-group" in aliases
-    assert not aliases & {"l3-ha", "trunk", "qos", "allowed-address-pairs", "extra_dhcp_opt"}
+    assert not aliases & {"l3-ha", "trunk"}
     assert cloud.demo.get(V2 + "/extensions/trunk").status_code == 404
     refused(cloud.demo.post(V2 + "/networks", {"network": {"router:external": True}}), 403, "router:external")
 

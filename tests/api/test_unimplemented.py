@@ -11,7 +11,7 @@ import pytest
         ("PUT /identity/v3/domains/x/config", 501, "configuration of single domains"),
         ("GET /network/v2.0/trunks", 404, "trunks"),
         ("PUT /network/v2.0/routers/x/add_external_gateways", 404, "routers with several gateways"),
-        ("GET /network/v2.0/qos/policies", 404, "quality of service"),
+        ("GET /network/v2.0/qos/policies/x/dscp_marking_rules", 404, "QoS rules that mark packets"),
         ("GET /network/v2.0/address-scopes?name=x", 404, "address scopes"),
         ("GET /image/v2/cache", 404, "control of the image cache"),
         ("GET /v2.1/os-volumes/detail", 501, "block storage"),

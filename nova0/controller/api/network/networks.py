@@ -8,7 +8,7 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing
+from nova0.controller.api.network import if_match, limits, listing, qos_policies
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
@@ -16,6 +16,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
 from nova0.controller.network import making, revision, sharing
+from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.routing import external
 
 RESOURCE = Resource(
@@ -26,6 +27,7 @@ RESOURCE = Resource(
     quota=100,
     extensions={
         "external-net": ("Neutron external network", "Networks for gateways of routers and floating IPs."),
+        "dns-integration": ("DNS Integration", "Ports have names, and networks a domain, which guests resolve."),
         "net-mtu": ("Network MTU", "Networks have an MTU."),
         "net-mtu-writable": ("Network MTU (writable)", "The MTU of a network can be set."),
         "provider": ("Provider Network", "The VXLAN number of a network, for admins."),
@@ -38,9 +40,9 @@ _CHANGEABLE = {
     "port_security_enabled": TRUTH,
     "mtu": {"type": "integer", "minimum": 576, "maximum": 9000},
     "router:external": TRUTH,
-    "dns_domain": v.missing("names of guests in a DNS service", ""),
     "is_default": TRUTH,
-    "qos_policy_id": v.missing("quality of service", ""),
+    "dns_domain": v.TEXT,
+    "qos_policy_id": v.or_null(v.TEXT),
 }
 _CREATE = v.obj(
     _CHANGEABLE
@@ -59,6 +61,7 @@ _CREATE = v.obj(
 _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = {
     **listing.columns(NetworkRow, "admin_state_up", "is_default", "mtu", "port_security_enabled"),
+    **listing.columns(NetworkRow, "dns_domain", "qos_policy_id"),
     **dict.fromkeys(("provider:network_type", "provider:physical_network", "provider:segmentation_id")),
     **dict.fromkeys(("ipv4_address_scope", "ipv6_address_scope")),
     "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
@@ -76,6 +79,8 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
         "is_default": row.is_default,
         "port_security_enabled": row.port_security_enabled,
         "mtu": row.mtu,
+        "dns_domain": row.dns_domain,
+        "qos_policy_id": row.qos_policy_id,
         "subnets": subnets,
         "availability_zones": ["nova"],
         "availability_zone_hints": row.zone_hints,
@@ -142,7 +147,8 @@ def make(request: Request, item: dict[str, Any]) -> NetworkRow:
     project_id = listing.owner(request, item)
     limits.check(RESOURCE, project_id)
     hints = item.get("availability_zone_hints", [])
-    row = making.network(project_id=project_id, zone_hints=hints, **_values(item))
+    policy_id = qos_policies.chosen(request, item) or qos.default_of(project_id)
+    row = making.network(project_id=project_id, zone_hints=hints, qos_policy_id=policy_id, **_values(item))
     if row.shared:
         sharing.grant(row, sharing.EVERYBODY, project_id)
     vni = item.get("provider:segmentation_id")
@@ -169,7 +175,15 @@ def _set_external(request: Request, row: NetworkRow, item: dict[str, Any]) -> No
 
 def _values(item: dict[str, Any]) -> dict[str, Any]:
     columns = ("name", "description", "mtu", "admin_state_up", "shared", "port_security_enabled")
-    return {key: item[key] for key in columns if key in item}
+    domain = {"dns_domain": dns.checked_domain(item["dns_domain"])} if "dns_domain" in item else {}
+    return {key: item[key] for key in columns if key in item} | domain
+
+
+def check_mtu_for_ipv6(row: NetworkRow) -> None:
+    """ApiError 409 where it is too small."""
+    if row.mtu < ipv6.LEAST_MTU:
+        message = f"mtu: network {row.id} needs at least {ipv6.LEAST_MTU} for an IPv6 subnet, not {row.mtu}."
+        raise errors.Conflict(message, "NetworkMTUSubnetConflict")
 
 
 def _only_admin(request: Request, item: dict[str, Any]) -> None:
@@ -194,6 +208,9 @@ def update(request: Request, id: str) -> dict[str, Any]:
         _set_external(request, row, item)
         for key, value in values.items():
             setattr(row, key, value)
+        row.qos_policy_id = qos_policies.chosen(request, item, row.qos_policy_id)
+        if any(subnet.ip_version == 6 for subnet in making.subnets_of(id)):
+            check_mtu_for_ipv6(row)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
         return view(request, row, _subnets(id))

@@ -8,7 +8,8 @@ from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
-from nova0.controller.network.groups import default_group
+from nova0.controller.network import addresses
+from nova0.controller.network.groups import check_alike, default_group
 
 _ADMIN_ONLY = ("binding:host_id", "binding:profile")
 
@@ -35,8 +36,8 @@ def not_a_servers(item: dict[str, Any], row: PortRow | None = None) -> None:
 
 def own_network(request: Request, network: NetworkRow, item: dict[str, Any]) -> None:
     """On a shared network a project may not weaken what its neighbours rely on."""
-    for key in ("port_security_enabled", "mac_address"):
-        if key in item and not request.context.can_see(network.project_id):
+    for key in ("port_security_enabled", "mac_address", "allowed_address_pairs"):
+        if item.get(key) not in (None, []) and not request.context.can_see(network.project_id):
             raise errors.Forbidden(f"{key}: only the network's owner may set it.", "PolicyNotAuthorized")
 
 
@@ -56,6 +57,7 @@ def groups_for(request: Request, project_id: str, wanted: list[str] | None, secu
     for id in wanted:
         if id not in known:
             raise errors.NotFound.of("Security group", id, "SecurityGroupNotFound")
+    check_alike(wanted)
     return wanted
 
 
@@ -85,5 +87,6 @@ def not_under_a_guest(row: PortRow, item: dict[str, Any]) -> None:
             raise errors.Conflict(f"{key}: port {row.id} is in use by server {row.device_id}.", "PortInUse")
     if "fixed_ips" in item:
         have = {one.ip_address for one in FixedAddressRow.select().where(FixedAddressRow.port_id == row.id)}
-        if {one.get("ip_address") for one in item["fixed_ips"]} != have:
+        named = [one.get("ip_address") for one in item["fixed_ips"]]
+        if {address and addresses.canonical("fixed_ips", address) for address in named} != have:
             raise errors.Conflict(f"fixed_ips: port {row.id} is in use by server {row.device_id}.", "PortInUse")

@@ -8,7 +8,7 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing, networks, port_checks
+from nova0.controller.api.network import if_match, limits, listing, networks, port_checks, port_extras, qos_policies
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
@@ -18,6 +18,7 @@ from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, Port
 from nova0.controller.db.sql.pages import FALSE, all_of, any_of
 from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision, sharing
+from nova0.controller.network.extensions import dns, ipv6
 from nova0.controller.routing import floating, own_ports
 
 RESOURCE = Resource(
@@ -27,12 +28,15 @@ RESOURCE = Resource(
     table=PortRow,
     quota=500,
     extensions={
+        "allowed-address-pairs": ("Allowed Address Pairs", "A port may use more addresses, which others may, too."),
+        "extra_dhcp_opt": ("Neutron Extra DHCP options", "DHCP options of single ports."),
         "binding": ("Port Binding", "Where a port is bound."),
+        "ip-substring-filtering": ("IP address substring filtering", "Ports are found by a part of an address."),
         "port-security": ("Port Security", "Anti-spoofing that can be turned off for a port."),
     },
 )
 _FIXED = v.obj({"subnet_id": v.UUID, "ip_address": v.IP})
-_MOST_ADDRESSES = 5  # of a port, as Neutron's max_fixed_ips_per_port
+_MOST_ADDRESSES = 5  # that are asked for, as Neutron's max_fixed_ips_per_port
 _IDS = {"type": "array", "items": v.UUID, "maxItems": 64, "uniqueItems": True}
 _PLAIN = {**v.TEXT, "pattern": v.PRINTABLE}
 _CHANGEABLE = {
@@ -47,16 +51,16 @@ _CHANGEABLE = {
     "binding:host_id": {"type": ["string", "null"], "maxLength": 255},
     "binding:vnic_type": v.missing("ports on cards of their hosts", "normal"),
     "binding:profile": {**v.obj({}, extra=True), "type": ["object", "null"]},
-    "allowed_address_pairs": v.missing("more addresses of a port (allowed address pairs)", []),
+    "allowed_address_pairs": port_extras.PAIRS,
     "data_plane_status": v.missing("a port's state as others report it"),
     "device_profile": v.missing("accelerators"),
-    "dns_domain": v.missing("names of guests in a DNS service", ""),
-    "dns_name": v.missing("names of guests in a DNS service", ""),
-    "extra_dhcp_opts": v.missing("DHCP options of single ports", []),
+    "dns_domain": v.missing("domains of single ports (a network has one)", ""),
+    "dns_name": {"type": "string", "maxLength": 63, "pattern": "([A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)?"},
+    "extra_dhcp_opts": port_extras.OPTIONS,
     "hints": v.missing("hints for ports", {}),
     "mac_learning_enabled": v.missing("ports that learn addresses", False),
     "numa_affinity_policy": v.missing("NUMA policies of ports"),
-    "qos_policy_id": v.missing("quality of service", ""),
+    "qos_policy_id": v.or_null(v.TEXT),
     "trusted": v.missing("ports on cards of their hosts", False),
 }
 _CREATE = v.obj(
@@ -70,7 +74,15 @@ _CREATE = v.obj(
     ["network_id"],
 )
 _UPDATE = v.obj(_CHANGEABLE)
+_EXTRAS = {"allowed_address_pairs", "extra_dhcp_opts", "dns_name", "qos_policy_id"}
 _ADDRESS_FILTERS_MOST = 16
+
+
+def _as_kept(address: str) -> str:
+    try:
+        return addresses.canonical("fixed_ips", address)
+    except errors.BadRequest:
+        return address
 
 
 def _addressed(asked: list[str]) -> Any:
@@ -80,7 +92,7 @@ def _addressed(asked: list[str]) -> Any:
     table, conditions = FixedAddressRow, []
     for name, _, value in (one.partition("=") for one in asked):
         known = {
-            "ip_address": table.ip_address == value,
+            "ip_address": table.ip_address == _as_kept(value),
             "ip_address_substr": table.ip_address.contains(value),
             "subnet_id": table.subnet_id == value,
         }
@@ -89,12 +101,14 @@ def _addressed(asked: list[str]) -> Any:
     return PortRow.id.in_(table.select(table.port_id).where(any_of(conditions)).group_by(table.port_id).having(each))
 
 
+_NETWORKS_POLICY = NetworkRow.select(NetworkRow.qos_policy_id).where(NetworkRow.id == PortRow.network_id)
 _FILTERS = {
     **listing.columns(PortRow, "network_id", "mac_address", "device_id", "device_owner", "status"),
-    **listing.columns(PortRow, "admin_state_up", "port_security_enabled"),
+    **listing.columns(PortRow, "admin_state_up", "port_security_enabled", "dns_name", "qos_policy_id"),
     **dict.fromkeys(("binding:host_id", "binding:vif_type")),
     "binding:vnic_type": PortRow.vnic_type,
     "security_groups": PortRow.security_groups.has_any,
+    "qos_network_policy_id": peewee.fn.COALESCE(_NETWORKS_POLICY, ""),
     "fixed_ips": _addressed,
 }
 _HOST = PortBindingRow.select(PortBindingRow.host).where(PortBindingRow.port_id == PortRow.id, PortBindingRow.active)
@@ -117,6 +131,9 @@ def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str
         "port_security_enabled": row.port_security_enabled,
         "fixed_ips": [{"subnet_id": one.subnet_id, "ip_address": one.ip_address} for one in fixed],
         "allowed_address_pairs": row.allowed_address_pairs,
+        "extra_dhcp_opts": row.extra_dhcp_opts,
+        "dns_name": row.dns_name,
+        "qos_policy_id": row.qos_policy_id,
         "binding:vnic_type": row.vnic_type,
     }
     if request.context.is_admin:
@@ -130,17 +147,27 @@ def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str
 
 
 def _views(request: Request, rows: list[PortRow]) -> list[dict[str, Any]]:
-    """What is shown of each, their addresses and hosts read together."""
+    """What is shown of each, their addresses, hosts and names read together."""
     ids = [row.id for row in rows]
     fixed: dict[str, list[FixedAddressRow]] = {}
     for one in FixedAddressRow.select().where(FixedAddressRow.port_id.in_(ids)).order_by(FixedAddressRow.id):
         commits_first()
         fixed.setdefault(one.port_id, []).append(one)
     hosts = bindings.hosts_of(ids) if request.context.is_admin else {}
+    names = dns.of_ports(rows)
+    limited = NetworkRow.select(NetworkRow.id, NetworkRow.qos_policy_id).where(NetworkRow.qos_policy_id.is_null(False))
+    policies = {one.id: one.qos_policy_id for one in limited.where(NetworkRow.id.in_({row.network_id for row in rows}))}
     shown = []
     for row in rows:
         commits_first()
-        shown.append(view(request, row, fixed.get(row.id, []), hosts.get(row.id, "")))
+        has = fixed.get(row.id, [])
+        assigned = [
+            {"ip_address": one.ip_address, "hostname": name.partition(".")[0], "fqdn": f"{name}."}
+            for name in names.get(row.id, ())[:1]
+            for one in has
+        ]
+        more = {"dns_assignment": assigned, "qos_network_policy_id": policies.get(row.network_id)}
+        shown.append(view(request, row, has, hosts.get(row.id, "")) | more)
     return shown
 
 
@@ -197,7 +224,7 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
     }
     if "mac_address" in item:
         values["mac_address"] = port_checks.free_mac(network.id, item["mac_address"])
-    return making.port(
+    row = making.port(
         network,
         fixed=item.get("fixed_ips", [{}]),
         known=known,
@@ -208,6 +235,24 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
         binding_profile=item.get("binding:profile") or {},
         **values,
     )
+    if item.keys() & _EXTRAS:
+        _take_extras(request, network, row, item)
+        row.save()
+    return row
+
+
+def _take_extras(request: Request, network: NetworkRow, row: PortRow, item: dict[str, Any]) -> None:
+    """Onto a row that the caller saves."""
+    if "allowed_address_pairs" in item:
+        row.allowed_address_pairs = port_extras.pairs(network, row.mac_address, item["allowed_address_pairs"] or [])
+    if row.allowed_address_pairs and not row.port_security_enabled:
+        raise errors.Conflict(
+            "allowed_address_pairs: Port Security must be enabled in order to have allowed address pairs on a port.",
+            "AddressPairAndPortSecurityRequired",
+        )
+    row.extra_dhcp_opts = port_extras.options(row.extra_dhcp_opts, item.get("extra_dhcp_opts") or [])
+    row.dns_name = item.get("dns_name", row.dns_name).lower()
+    row.qos_policy_id = qos_policies.chosen(request, item, row.qos_policy_id)
 
 
 @route("PUT", "/ports/<id>", needs="member", takes=listing.body("port", _UPDATE))
@@ -236,11 +281,12 @@ def update(request: Request, id: str) -> dict[str, Any]:
 
 
 def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
-    port_checks.own_network(request, NetworkRow.get(NetworkRow.id == row.network_id), item)
+    network = NetworkRow.known("id", row.network_id)
+    port_checks.own_network(request, network, item)
     for key in ("name", "description", "device_id", "device_owner", "admin_state_up", "port_security_enabled"):
         if key in item:
             setattr(row, key, item[key])
-    if "mac_address" in item and item["mac_address"] != row.mac_address:
+    if other_mac := item.get("mac_address", row.mac_address) != row.mac_address:
         row.mac_address = port_checks.free_mac(row.network_id, item["mac_address"])
     if "binding:profile" in item:
         row.binding_profile = item["binding:profile"] or {}
@@ -248,15 +294,22 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
     row.security_groups = port_checks.groups_for(
         request, row.project_id, [] if groups is None else groups, row.port_security_enabled
     )
+    _take_extras(request, network, row, item)
     if "fixed_ips" in item and row.device_owner not in own_ports.OWNERS:
         _readdress(row, item["fixed_ips"])
+    elif other_mac and any(map(ipv6.is_automatic, making.subnets_of(row.network_id))):
+        _readdress(row, [{"ip_address": one.ip_address} for one in _fixed(row.id)])
 
 
 def _readdress(row: PortRow, fixed: list[dict[str, str]]) -> None:
-    """It keeps what it has of the addresses asked for, and of any others as many as are asked for without a name."""
-    named = [one.get("ip_address") for one in fixed]
-    spare = [one for one in _fixed(row.id) if one.ip_address not in named]
-    wanted = [dict(one) for one in fixed]
+    """It keeps what it has of the addresses asked for, and of any others as many as are asked for without a name.
+    Those that are made of its MAC are made again."""
+    automatic = {subnet.id for subnet in making.subnets_of(row.network_id) if ipv6.is_automatic(subnet)}
+    has = _fixed(row.id)
+    made = {one.ip_address: {"subnet_id": one.subnet_id} for one in has if one.subnet_id in automatic}
+    named = [_as_kept(one.get("ip_address", "")) for one in fixed]
+    spare = [one for one in has if one.ip_address not in named and one.subnet_id not in automatic]
+    wanted = [dict(made.get(address, one)) for address, one in zip(named, fixed, strict=True)]
     for one in sorted(wanted, key=lambda one: "subnet_id" not in one):
         kept = next((had for had in spare if one.get("subnet_id", had.subnet_id) == had.subnet_id), None)
         if kept and "ip_address" not in one:
