@@ -21,6 +21,8 @@ MADE = {
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2
     "nova0/controller/identity/passwords.py": 2,  # the operator's
     "nova0/host/network/dnsmasq.py": 1,  # of labels that stand beside it
+    "nova0/controller/network/extensions/dns.py": 1,  # the same
+    "nova0/objects/fields.py": 1,  # of the parts of an address
 }
 LINES = {"nova0/host/image/tiny/packages.py"}  # reads apt's answer to the machine that builds an image
 OURS = {"nova0/mesh/calls/describing.py"}  # reads annotations of the code itself

@@ -8,7 +8,7 @@ from nova0.mesh.bus import Status
 
 def test_a_host_that_was_shown_as_up_is_alive_for_the_scheduler():
     member = SimpleNamespace(host="lab1", topics=(), status=Status.UP, quarantine="", beat_age_s=0, detail="")
-    liveness = HostLiveness(SimpleNamespace(on_member=lambda callback: None, members=lambda: [member]))
+    liveness = HostLiveness(SimpleNamespace(host="lab1", on_member=lambda callback: None, members=lambda: [member]))
     assert liveness.alive() == set()
     member.topics = ("compute",)  # of which the mesh tells nobody
     assert liveness.status_of("lab1").alive

@@ -17,33 +17,13 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.local.local_agent import LocalAgent
 from nova0.mesh.mesh_api import MeshAPI
 from nova0.objects import fields
-from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
-from nova0.objects.flavor import Flavor
 from nova0.objects.host import (
-    GuestInfo,
-    Hardware,
-    HeldGuest,
     HostState,
-    LocalAction,
-    MigrationMode,
-    MigrationProgress,
-    SelfFence,
-    Trouble,
-    UnassignedGuest,
 )
-from nova0.objects.image import ImageHolders, ImageRef
-from nova0.objects.instance import GuestCpu, Instance, Keypair, Rescue
+from nova0.objects.instance import Instance
 from nova0.objects.network import (
-    FixedIpv4,
-    FixedIpv6,
-    HostRoute,
-    Neighbour,
-    NetworkPiece,
-    NetworkPieces,
     NetworkView,
-    Port,
     Rule,
-    Subnet,
 )
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
@@ -51,12 +31,6 @@ from nova0.rpcapi.images import ImagesAPI
 from nova0.rpcapi.network import NetworkAPI
 from nova0.rpcapi.notifications import NotificationsAPI
 
-RECORDS = (
-    *(Flavor, HostState, Trouble, GuestInfo, UnassignedGuest, HeldGuest, ImageRef, ImageHolders, Keypair, Instance),
-    *(Rule, HostRoute, Subnet, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
-    *(Hardware, GuestCpu, MigrationMode, MigrationProgress, LocalAction, SelfFence),
-    *(Rescue, Diagnostics, DiskCounters, NicCounters),
-)
 SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI)
 # free by their nature, and nothing but a value of JSON on their way to a guest or a person
 FREE = {
@@ -68,6 +42,21 @@ FREE = {
     "HostState.cpu_info",
 }
 STEERING = ["a\nb", "a\n", "\na", "a\rb", "a\0b", "a\x1b[2Jb", "\x7f"]
+
+
+def _records(method):
+    waiting, found = [*method.arguments.values(), method.returns], set()
+    while waiting:
+        kind = waiting.pop()
+        if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and kind not in found:
+            found.add(kind)
+            waiting += typing.get_type_hints(kind, include_extras=True).values()
+        waiting += [part for part in typing.get_args(kind) if part is not Ellipsis and not isinstance(part, str)]
+    return found
+
+
+CARRIED = {kind for surface in SURFACES for method in surface.methods().values() for kind in _records(method)}
+RECORDS = sorted((kind for kind in CARRIED if kind.__name__ not in ("Ticket", "FileOffer")), key=lambda k: k.__name__)
 
 
 def texts(annotation, path):
@@ -112,19 +101,7 @@ def test_no_text_of_a_record_or_call_takes_what_ends_a_line_or_steers_a_terminal
 
 def test_every_surface_of_the_application_is_walked_here():
     assert set(SURFACES) | {MeshAPI, LocalAgent} == set(surfaces())
-    told = {kind.__name__ for surface in SURFACES for m in surface.methods().values() for kind in _records(m)}
-    assert told - {"Ticket", "FileOffer"} <= {record.__name__ for record in RECORDS}
-
-
-def _records(method):
-    waiting, found = [*method.arguments.values(), method.returns], set()
-    while waiting:
-        kind = waiting.pop()
-        if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and kind not in found:
-            found.add(kind)
-            waiting += typing.get_type_hints(kind, include_extras=True).values()
-        waiting += [part for part in typing.get_args(kind) if part is not Ellipsis and not isinstance(part, str)]
-    return found
+    assert {Instance, NetworkView, Rule, HostState} <= set(RECORDS)
 
 
 def test_addresses_are_what_the_standard_library_takes():

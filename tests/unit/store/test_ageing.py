@@ -278,6 +278,7 @@ def test_a_store_of_an_earlier_version_shrinks_too(tmp_path):
     old.execute("VACUUM")
     assert old.execute("PRAGMA auto_vacuum").fetchone()[0] == 0
     old.close()
+    empty = path.stat().st_size
     store = stores.open_store(path)
     try:
         store.write(lambda: [an_image(f"i{n}", 100, properties={"x": "y" * 50_000}) for n in range(100)] and None)
@@ -286,7 +287,7 @@ def test_a_store_of_an_earlier_version_shrinks_too(tmp_path):
         aged(store)
         ageing.give_back(store)
         store.maintain(store._overwritten)
-        assert full > 5_000_000 > 1_000_000 > path.stat().st_size
+        assert full - empty > 4_000_000 > 200_000 > path.stat().st_size - empty
     finally:
         store.close()
 
