@@ -1,7 +1,7 @@
 #!/bin/sh
 # What udhcpc calls: addresses, MTU, routes (option 121 replaces the router option, RFC 3442), DNS.
 case $1 in
-deconfig) ip addr flush dev "$interface" ;;
+deconfig) ip -4 addr flush dev "$interface" ;;
 bound | renew)
   [ -n "$mtu" ] && ip link set "$interface" mtu "$mtu"
   ip addr replace "$ip/${mask:-24}" dev "$interface"
@@ -19,7 +19,10 @@ bound | renew)
     ip route replace default via "${router%% *}" dev "$interface" metric $metric
   fi
   if [ -n "$dns" ]; then
-    for server in $dns; do echo "nameserver $server"; done >/etc/resolv.conf
+    {
+      [ -n "$domain" ] && echo "search $domain"
+      for server in $dns; do echo "nameserver $server"; done
+    } >/etc/resolv.conf
   fi
   ;;
 esac
