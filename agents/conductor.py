@@ -58,6 +58,7 @@ class ConductorAgent(ConductorAPI):
     def __init__(self, controller: Controller) -> None:
         self.controller, self.store = controller, controller.store
         self._comparing: set[str] = set()  # hosts
+        self._shared = networks.Shared()
         self._started_at = time.monotonic()
 
     def may_start(self, uuid: str, generation: int) -> int:
@@ -172,7 +173,7 @@ class ConductorAgent(ConductorAPI):
 
     def networks_after(self, after: str) -> NetworkPieces:
         host = self._host()
-        return self.store.read(lambda: networks.pieces_for(host, after, _fit))
+        return self.store.read(lambda: networks.pieces_for(host, after, _fit, self._shared))
 
     def routers_after(self, after: str | None) -> RouterViews:
         host = self._host()
@@ -319,4 +320,4 @@ def _pieces(items: list[T], most: int) -> Iterator[list[T]]:
 
 
 def _fit(network_id: str, make: Callable[[], NetworkPiece]) -> list[NetworkPiece]:
-    return fitting.each("network", [network_id], str, lambda id: fitting_piece(make()))
+    return fitting.each("network", [network_id], str, lambda id: make(), fitting_piece)

@@ -27,7 +27,7 @@ class NetworkAgent(NetworkAPI):
 
     def router_changed(self, router_id: str, candidates: tuple[str, ...]) -> None:
         if self.networks.host in candidates or router_id in self.networks.driver.routers():
-            self.networks.refresh_soon()
+            self.networks.refresh_soon(only_routers=True)
 
     def apply(self, view: NetworkView) -> None:
         self.networks.apply(view)

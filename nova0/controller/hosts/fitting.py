@@ -11,9 +11,10 @@ from functools import lru_cache
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from nova0.objects import fields
-from nova0.objects.network import NetworkPiece
+from nova0.objects.network import NetworkPiece, NetworkView
 
 LOG = logging.getLogger(__name__)
 REFUSED = (msgspec.MsgspecError, ValueError, TypeError)
@@ -21,24 +22,35 @@ T = TypeVar("T", bound=msgspec.Struct)
 R = TypeVar("R")
 
 
-def fitting_piece(piece: NetworkPiece) -> NetworkPiece:
-    """The piece without neighbours that its host would refuse. Raises msgspec.ValidationError where that is not all:
-    a port of that host left out would be unplugged."""
-    try:
-        return fields.checked(piece)
-    except REFUSED:
-        view = piece.view
-        kept = tuple(one for one in view.neighbours if _fits(one))
+def fitting_view(view: NetworkView) -> NetworkView:
+    """The view without neighbours that a host would refuse."""
+    if _fits(view):
+        return view
+    kept = tuple(one for one in view.neighbours if _fits(one))
+    if len(kept) < len(view.neighbours):
         _tell_once(f"network {view.id}", f"{len(view.neighbours) - len(kept)} of its ports elsewhere are left out")
-        return fields.checked(msgspec.structs.replace(piece, view=msgspec.structs.replace(view, neighbours=kept)))
+    return replace(view, neighbours=kept)
 
 
-def each(what: str, rows: Iterable[R], name: Callable[[R], str], make: Callable[[R], T]) -> list[T]:
+def fitting_piece(piece: NetworkPiece) -> NetworkPiece:
+    """Of a view whose neighbours fit. Raises msgspec.ValidationError where the rest does not: a port of that host left
+    out would be unplugged."""
+    fields.checked(replace(piece, view=replace(piece.view, neighbours=())))
+    return piece
+
+
+def each(
+    what: str,
+    rows: Iterable[R],
+    name: Callable[[R], str],
+    make: Callable[[R], T],
+    check: Callable[[T], T] = fields.checked,
+) -> list[T]:
     """What can be made of the rows and fits; of the others a line in the log, once, and nothing else."""
     made: list[T] = []
     for row in rows:
         try:
-            made.append(fields.checked(make(row)))
+            made.append(check(make(row)))
         except REFUSED as error:
             _tell_once(f"{what} {name(row)}", f"{type(error).__name__}: {error}")
     return made

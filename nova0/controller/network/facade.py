@@ -19,6 +19,7 @@ from nova0.controller.network.server_ports import (
     rows_of,
 )
 from nova0.controller.network.views import (
+    Shared,
     is_large,
     pieces_for,
     ports_of,
@@ -28,6 +29,7 @@ from nova0.controller.network.views import (
 )
 
 __all__ = [
+    "Shared",
     "activate",
     "activate_binding",
     "add_port",

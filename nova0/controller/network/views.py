@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
+
+from msgspec.structs import replace
 
 from nova0.controller import errors, numbers
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.hosts import host_records
+from nova0.controller.hosts import fitting, host_records
 from nova0.controller.network import addresses, making
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
@@ -39,6 +42,9 @@ PIECE = 1000  # ports in a page of a host's networks
 EACH = 10  # ports that a network costs beside its own
 LARGE = 200  # ports of a network whose view is sent whole when a server is prepared
 LAST = "~"  # comes after every id
+LAST_ID = "ffffffff-ffff-ffff-ffff-ffffffffffff"
+SHARED_S = 1.0
+T = TypeVar("T")
 Fit = Callable[[str, Callable[[], NetworkPiece]], list[NetworkPiece]]
 
 _READ = (  # written out: a network may hold thousands of ports, and every boot reads some
@@ -46,15 +52,11 @@ _READ = (  # written out: a network may hold thousands of ports, and every boot 
     '"project_id", "dns_name", "allowed_address_pairs", "extra_dhcp_opts", "qos_policy_id", '
     '(SELECT "hostname" FROM "instance" WHERE "uuid" = "device_id"), '
     'COALESCE((SELECT {{joined}}("ip_address", \',\') FROM (SELECT "ip_address" FROM "fixed_address" '
-    'WHERE "port_id" = "port"."id" ORDER BY "id") AS "own"), \'\'), {host}, {here} FROM "port" '
+    'WHERE "port_id" = "port"."id" ORDER BY "id") AS "own"), \'\'), {host} FROM "port" '
 )
-_PLACED = (
-    _READ.format(host='"there"."host"', here='"here"."host"')
-    + 'LEFT JOIN "port_binding" "there" ON "there"."port_id" = "port"."id" AND "there"."active" '
-    'LEFT JOIN "port_binding" "here" ON "here"."port_id" = "port"."id" AND "here"."host" = ? '
-    'WHERE "network_id" = ? AND "port"."id" > ? AND ("there"."host" IS NOT NULL OR "here"."host" IS NOT NULL) '
-    'ORDER BY "port"."id" LIMIT ?'
-)
+_BOUND = _READ.format(host='"host"') + 'JOIN "port_binding" ON "port_id" = "port"."id" WHERE "network_id" = ? AND '
+_ACTIVE = _BOUND + '"active" AND "port"."id" > ? ORDER BY "port"."id" LIMIT ?'
+_HERE = _BOUND + '"host" = ? AND "port"."id" > ? AND "port"."id" <= ? ORDER BY "port"."id"'
 _SOME_BOUND = (
     'SELECT COUNT(*) FROM (SELECT 1 FROM "port" JOIN "port_binding" ON "port_id" = "id" AND "active" '
     'WHERE "network_id" = ? LIMIT ?) AS "some"'
@@ -77,8 +79,25 @@ class _Row(NamedTuple):
     policy_id: str | None
     hostname: str | None  # of its server
     addresses: str  # with commas between them
-    host: str | None  # where it is active
-    here: str | None  # the host that asked, where it is bound there, active or not
+    host: str  # where it is bound
+
+
+class Shared:
+    """What is the same in the views of all hosts. After a change each of them asks, so it is made once for a revision
+    of its network, and kept for a second at most. Only for closures that read: a revision that is rolled back comes
+    again."""
+
+    def __init__(self) -> None:
+        self._made: dict[Hashable, Any] = {}
+        self._until = 0.0
+
+    def of(self, network: NetworkRow, what: Hashable, make: Callable[[], T]) -> T:
+        if time.monotonic() > self._until:
+            self._made, self._until = {}, time.monotonic() + SHARED_S
+        made, key = self._made, (network.id, network.revision, what)
+        if key not in made:
+            made[key] = make()
+        return made[key]  # type: ignore[no-any-return]
 
 
 def ports_of(instance_uuid: str) -> list[Port]:
@@ -93,13 +112,13 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     servers = placeholders(len(instance_uuids))
     of_servers = f'WHERE "device_id" IN {servers} AND substr("device_owner", 1, 8) = \'compute:\' '
     order = 'ORDER BY "position", "port"."created_at", "port"."id"'
-    read = _rows(_READ.format(host="NULL", here="NULL") + of_servers + order, instance_uuids)
+    read = _rows(_READ.format(host="NULL") + of_servers + order, instance_uuids)
     rows = [row for row in read if row.addresses]
     known: dict[str, tuple[NetworkRow, list[SubnetRow]]] = {
         network_id: (NetworkRow.known("id", network_id), making.subnets_of(network_id))
         for network_id in {row.network_id for row in rows}
     }
-    ports = _Ports(rows, [network for network, _ in known.values()], rules=rules)
+    ports = _Ports(rows, [network for network, _ in known.values()], Compiler if rules else None)
     for row in rows:
         network, subnets = known[row.network_id]
         if subnets:
@@ -118,19 +137,23 @@ def views_for(host: str) -> list[NetworkView]:
     return [view(network_id, host) for network_id in carried_by(host)]
 
 
-def pieces_for(host: str, after: str, fit: Fit = lambda network_id, make: [make()]) -> NetworkPieces:
+def pieces_for(
+    host: str, after: str, fit: Fit = lambda network_id, make: [make()], shared: Shared | None = None
+) -> NetworkPieces:
     """The page after `after` ("" for the first) of what `host` must carry: about PIECE ports and neighbours. `fit`
     gets each network's id and who makes its piece, and gives the piece, or none to leave it out."""
     at, _, after_port = after.partition(" ")
     pieces: list[NetworkPiece] = []
-    left = PIECE
+    left, shared = PIECE, shared or Shared()
     for network_id in carried_by(host):
         if network_id < at or (network_id == at and after_port == LAST):
             continue
         if left <= 0:
             break
-        rows = _placed(network_id, host, after_port if network_id == at else "", left)
-        pieces += fit(network_id, partial(_piece, network_id, host, rows))
+        network, first = NetworkRow.known("id", network_id), after_port if network_id == at else ""
+        rows = shared.of(network, (first, left), partial(_rows, _ACTIVE, [network_id, first, left]))
+        span = (first, rows[-1].id if len(rows) == left else LAST_ID)
+        pieces += fit(network_id, partial(_piece, network, host, rows, span, shared))
         if len(rows) == left:
             return NetworkPieces(pieces=tuple(pieces), after=f"{network_id} {rows[-1].id}")
         left -= len(rows) + EACH
@@ -140,8 +163,8 @@ def pieces_for(host: str, after: str, fit: Fit = lambda network_id, make: [make(
     return NetworkPieces(pieces=tuple(pieces), after=f"{at} {after_port}")
 
 
-def _piece(network_id: str, host: str, rows: list[_Row]) -> NetworkPiece:
-    return in_piece(_view(NetworkRow.known("id", network_id), host, rows))
+def _piece(network: NetworkRow, host: str, active: list[_Row], span: tuple[str, str], shared: Shared) -> NetworkPiece:
+    return in_piece(_view(network, host, active, span, shared))
 
 
 def view(network_id: str, host: str) -> NetworkView:
@@ -149,7 +172,7 @@ def view(network_id: str, host: str) -> NetworkView:
     network = NetworkRow.one("id", network_id)
     if network is None:
         raise errors.NotFound.of("Network", network_id)
-    return _view(network, host, _placed(network_id, host))
+    return _view(network, host, _rows(_ACTIVE, [network_id, "", numbers.MOST]), ("", LAST_ID), Shared())
 
 
 def is_large(network_id: str) -> bool:
@@ -157,21 +180,22 @@ def is_large(network_id: str) -> bool:
     return int(DATABASE.execute_sql(_SOME_BOUND, (network_id, LARGE + 1)).fetchone()[0]) > LARGE
 
 
-def _placed(network_id: str, host: str, after: str = "", most: int = numbers.MOST) -> list[_Row]:
-    """Its ports that are active on some host or bound to this one, by id."""
-    return _rows(_PLACED, [host, network_id, after, most])
-
-
 def _rows(statement: str, values: list[Any]) -> list[_Row]:
     return [_Row._make(row) for row in DATABASE.execute_sql(statement.format(joined=DATABASE.string_agg), values)]
 
 
-def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
-    subnets = making.subnets_of(network.id)
-    placed = [row for row in placed if row.addresses]
-    here = [row for row in placed if row.here]
-    active = [(row, row.host) for row in placed if row.host]
-    tunnels, ports = host_records.tunnel_addresses({there for _, there in active}), _Ports(here, [network])
+def _view(network: NetworkRow, host: str, active: list[_Row], span: tuple[str, str], shared: Shared) -> NetworkView:
+    """With the ports whose ids are above the first of `span` and up to the second; `active` are those of all hosts."""
+    subnets = shared.of(network, "subnets", partial(making.subnets_of, network.id))
+    here = [row for row in _rows(_HERE, [network.id, host, *span]) if row.addresses and subnets]
+    ports = _Ports(here, [network], lambda groups: shared.of(network, groups, partial(Compiler, groups)))
+    common = shared.of(network, span, lambda: fitting.fitting_view(_common(network, subnets, active)))
+    return replace(common, ports=tuple(ports.of(row, network, subnets) for row in here))
+
+
+def _common(network: NetworkRow, subnets: list[SubnetRow], rows: list[_Row]) -> NetworkView:
+    active = [(row, row.host) for row in rows if row.addresses]
+    tunnels = host_records.tunnel_addresses({there for _, there in active})
     router_ports, routing_hosts = routing_of(network.id)
     names = dns.Names({network.project_id, *(row.project_id for row, _ in active)})
     return NetworkView(
@@ -186,7 +210,6 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
         gateway_mac=network.gateway_mac,
         mtu=network.mtu,
         domain=names.domain(network),
-        ports=tuple(ports.of(row, network, subnets) for row in here) if subnets else (),
         neighbours=tuple(
             Neighbour(
                 mac=row.mac,
@@ -203,11 +226,14 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
 
 
 class _Ports:
-    """Makes the records of these ports: what several of them need is read once. Without `rules` they have none."""
+    """Makes the records of these ports: what several of them need is read once. `rules` gives the compiler for
+    all their groups; without it they have none."""
 
-    def __init__(self, rows: list[_Row], networks: list[NetworkRow], *, rules: bool = True) -> None:
+    def __init__(
+        self, rows: list[_Row], networks: list[NetworkRow], rules: Callable[[frozenset[str]], Compiler] | None
+    ) -> None:
         self._groups = {row.id: PortRow.security_groups.python_value(row.groups) for row in rows} if rules else {}
-        self._compiler = Compiler(group for groups in self._groups.values() for group in groups)
+        self._compiler = (rules or Compiler)(frozenset(group for groups in self._groups.values() for group in groups))
         policies = {row.policy_id for row in rows} | {network.qos_policy_id for network in networks}
         self._limits = qos.limits({policy for policy in policies if policy})
 

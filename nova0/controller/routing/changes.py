@@ -15,6 +15,12 @@ def changed(*router_ids: str | None) -> None:
     """The views of these differ now: their networks are touched, and hosts notified after the commit."""
     for router_id in set(filter(None, router_ids)):
         touch(networks_of(router_id))
+    translation_changed(*router_ids)
+
+
+def translation_changed(*router_ids: str | None) -> None:
+    """Only their floating addresses differ, which no network's view has."""
+    for router_id in set(filter(None, router_ids)):
         notify(Topic.ROUTERS, router_id)
 
 

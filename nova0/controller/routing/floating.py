@@ -50,7 +50,7 @@ def remove(row: FloatingIpRow) -> None:
     ForwardingRow.delete().where(ForwardingRow.floating_ip_id == row.id).execute()
     own_ports.remove(row.own_port_id)
     row.delete_instance()
-    changes.changed(row.router_id)
+    changes.translation_changed(row.router_id)
 
 
 def associate(row: FloatingIpRow, port: PortRow, fixed_ip: str | None) -> None:
@@ -80,7 +80,7 @@ def disassociate(row: FloatingIpRow) -> None:
 
 
 def _lead(row: FloatingIpRow, router_id: str | None, port_id: str | None, fixed_ip: str | None) -> None:
-    changes.changed(row.router_id, router_id)
+    changes.translation_changed(row.router_id, router_id)
     row.router_id, row.port_id, row.fixed_ip = router_id, port_id, fixed_ip
     row.host, row.generation = _host(row), changes.next_generation()
 

@@ -81,7 +81,7 @@ class Networks:
         self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
         self._lock = RLock()  # the driver sees one request at a time
-        self._asked = Event()
+        self._asked, self._views_wanted = Event(), False
         self._members: Callable[[], frozenset[str]] | None = None  # for the driver
         self._members_changed = Event()
         self._shielder: gevent.Greenlet | None = None
@@ -173,8 +173,9 @@ class Networks:
                 if self.metadata is not None:
                     self.metadata.stop(network_id)
 
-    def refresh_soon(self) -> None:
+    def refresh_soon(self, *, only_routers: bool = False) -> None:
         """Have the desired state fetched soon; many requests at once become one."""
+        self._views_wanted |= not only_routers
         self._asked.set()
 
     def refresh(self) -> None:
@@ -264,6 +265,16 @@ class Networks:
                 LOG.exception("%s: settling who answers for external addresses", self.host)
                 gevent.sleep(RETRY_S[0])
 
+    def _refresh_routers(self) -> bool:
+        """Whether that was all: not where other routers run here now, or on other networks."""
+        routers = self._fetch_routers()
+        with self._lock, self._disk("routers"):
+            if {one.id: one.ports for one in routers} != {one.id: one.ports for one in self.driver.routers().values()}:
+                return False
+            self.driver.route(routers)
+        self._electing.set()
+        return True
+
     def _serve(self, network_id: str) -> None:
         if self.metadata is not None:
             self.metadata.serve(network_id, self.driver.namespace(network_id))
@@ -273,8 +284,10 @@ class Networks:
         while True:
             asked = self._asked.wait(pause_s)
             self._asked.clear()
+            views_wanted, self._views_wanted = self._views_wanted, False
             try:
-                self.refresh()
+                if views_wanted or pause_s is not None or not self._refresh_routers():
+                    self.refresh()
                 pause_s = None
             except Exception as error:  # noqa: BLE001 - the keeper outlives every failure and tells its first
                 level = logging.WARNING if pause_s is None else logging.DEBUG
