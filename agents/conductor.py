@@ -29,18 +29,29 @@ from nova0.controller.operations import shelve, soft_delete  # noqa: F401  (they
 from nova0.controller.routing import tending
 from nova0.controller.routing import views as routers
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.wireguard import underlay, vpns
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
 from nova0.native import let_others
 from nova0.objects.diagnostics import Nics
 from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
 from nova0.objects.fields import checked
-from nova0.objects.host import GuestInfo, HostState, LocalAction, SelfFence, UnassignedGuest
+from nova0.objects.host import (
+    GuestInfo,
+    HostState,
+    LocalAction,
+    SelfFence,
+    UnassignedGuest,
+    UnderlayPeer,
+    VpnState,
+    VpnView,
+)
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkPieces, RouterViews
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
+from nova0.rpcapi.network import NetworkAPI
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -69,7 +80,9 @@ class ConductorAgent(ConductorAPI):
         if state.host != host:
             raise NotAllowed(f"{host} may not report for {state.host}")
         self._fits(state)
-        reported = self.store.write(lambda: reports.host_reported(state))
+        is_new_peer, reported = self.store.write(lambda: (underlay.is_new(state), reports.host_reported(state)))
+        if is_new_peer:
+            self.controller.bus.stub(NetworkAPI).underlay_changed()
         if reported is Reported.NEW:
             log.info("host %s is new: %s vCPUs, %s MiB, %s GiB", host, state.vcpus, state.memory_mb, state.disk_gb)
             self.controller.scheduler.stale(host)
@@ -187,6 +200,19 @@ class ConductorAgent(ConductorAPI):
         settled = departure.leave(self.controller.context, host)
         log.warning("host %s left the cluster: %d servers end in ERROR", host, len(settled))
         return settled
+
+    def vpns(self) -> list[VpnView]:
+        host = self._host()
+        return self.store.read(lambda: vpns.views_for(host))
+
+    def report_vpns(self, states: list[VpnState]) -> None:
+        host = self._host()
+        if self.store.read(lambda: vpns.news(host, states)):
+            self.store.write(lambda: vpns.reported(host, states))
+
+    def underlay_peers(self) -> list[UnderlayPeer]:
+        evicted = self.controller.bus.evicted_hosts()
+        return self.store.read(lambda: underlay.peers(evicted))
 
     def power_changed(self, uuid: str, generation: int, power_state: PowerState, reason: str = "") -> None:
         host = self._host()

@@ -32,6 +32,14 @@ class NetworkAgent(NetworkAPI):
     def apply(self, view: NetworkView) -> None:
         self.networks.apply(view)
 
+    def vpns_changed(self, host: str) -> None:
+        if host == self.networks.host:
+            self.networks.refresh_soon()
+
+    def underlay_changed(self) -> None:
+        if self.networks.driver.underlay is not None:
+            self.networks.refresh_soon()
+
     def connect(self, network_id: str, ip: str, port: int) -> str:
         return self.networks.connect(network_id, ip, port)
 

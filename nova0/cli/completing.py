@@ -136,4 +136,5 @@ KINDS: dict[str, Callable[[], list[str]]] = {
     "IMAGE": _images,
     "KEY": _keys,
     "HOST": _hosts,
+    "PROJECT": lambda: [one["name"] for one in _cloud().get("identity", "/auth/projects")["projects"]],
 }

@@ -128,6 +128,7 @@ class NetworkTeller:
         self._waiting: set[str] = set()
         self._routers: set[str] = set()
         self._mailbox = Mailbox(self._router_changed)
+        self._vpns = Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host))
         self._wakeup = Event()
         self._greenlet: gevent.Greenlet | None = None
 
@@ -143,12 +144,14 @@ class NetworkTeller:
 
     def start(self) -> None:
         self._store.subscribe(Topic.ROUTERS, self._mailbox.post)
+        self._store.subscribe(Topic.VPNS, self._vpns.post)
         self._greenlet = gevent.spawn(self._run)
 
     def stop(self) -> None:
         if self._greenlet is not None:
             self._greenlet.kill()
         self._mailbox.close()
+        self._vpns.close()
 
     def _run(self) -> None:
         while True:

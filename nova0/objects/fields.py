@@ -92,6 +92,8 @@ Remote = Annotated[
         max_length=49,
     ),
 ]
+WIREGUARD_KEY = "[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]="  # 32 bytes in base64, in their one spelling
+WireGuardKey = Annotated[str, Meta(pattern=_whole(WIREGUARD_KEY), max_length=44)]
 Direction = Annotated[str, Meta(pattern=r"\A(?:ingress|egress)\Z")]
 Ethertype = Annotated[str, Meta(pattern=r"\AIPv[46]\Z")]
 PrefixLength = Annotated[int, Meta(ge=0, le=32)]  # of IPv4

@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Meta
 
 from nova0.objects.fields import (
+    Address,
     AddressOrNone,
     Cidr4,
     Count,
@@ -17,14 +18,17 @@ from nova0.objects.fields import (
     Generation,
     HostName,
     Instant,
+    Ipv4,
     Line,
     Measure,
     Name,
+    PortNumber,
     Ratio,
     Seconds,
     Size,
     StorageId,
     Uuid,
+    WireGuardKey,
     Word,
     one_machines,
 )
@@ -42,6 +46,8 @@ MOST_NOTES = 64
 MOST_TROUBLES = 64
 MOST_SELF_FENCED = 4096
 MOST_VOTERS = 6
+MOST_VPNS, MOST_VPN_CLIENTS = 100, 64  # of one host, of one VPN
+VPN_MTU = 1420  # what WireGuard carries over IPv4 or IPv6 of 1500
 MOST_LOCAL_ACTIONS = 32  # of one guest that wait to be reported: the newest
 
 
@@ -84,6 +90,21 @@ class Hardware(msgspec.Struct, frozen=True, kw_only=True):
         return pinned if pinned and pinned in self.machine_types and same_kind and asked != newest else newest
 
 
+class UnderlayEnd(msgspec.Struct, frozen=True, kw_only=True):
+    """A host's end of the encrypted underlay: its WireGuard key, and where that listens."""
+
+    public_key: WireGuardKey
+    address: Address
+    port: PortNumber
+
+
+class UnderlayPeer(msgspec.Struct, frozen=True, kw_only=True):
+    """`host`: whose certificate reported that end."""
+
+    host: HostName
+    end: UnderlayEnd
+
+
 class HostState(msgspec.Struct, kw_only=True):
     """A compute host's capacity and nature; what is used comes from the store's claims, not from here. `_mb` is MiB,
     `_gb` GiB; a ratio is how much may be promised for each one there is.
@@ -113,6 +134,7 @@ class HostState(msgspec.Struct, kw_only=True):
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
     ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
+    underlay: UnderlayEnd | None = None  # None: its tunnels are clear text
     cpu_info: Described = {}
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)
@@ -217,3 +239,28 @@ class HeldGuest(msgspec.Struct, frozen=True, kw_only=True):
     addresses: Annotated[list[AddressOrNone], Meta(max_length=MOST)] = []
     kept: Word = ""  # why the store does not place it here, where this host keeps it in doubt
     since: Instant | None = None  # seconds since the epoch, when the store said so
+
+
+class VpnClient(msgspec.Struct, frozen=True, kw_only=True):
+    public_key: WireGuardKey
+    address: Ipv4
+
+
+class VpnView(msgspec.Struct, frozen=True, kw_only=True):
+    """A VPN server as its host must run it; its port is in the view of its network."""
+
+    id: Uuid
+    revision: Generation
+    network_id: Uuid
+    port_id: Uuid
+    listen_port: PortNumber
+    clients: Annotated[tuple[VpnClient, ...], Meta(max_length=MOST_VPN_CLIENTS)] = ()
+
+
+class VpnState(msgspec.Struct, frozen=True, kw_only=True):
+    """What its host made of that revision of a VPN: it runs with this key, or for that reason not at all."""
+
+    id: Uuid
+    revision: Generation
+    public_key: WireGuardKey | None = None
+    error: Line = ""

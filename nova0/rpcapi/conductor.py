@@ -12,11 +12,15 @@ from nova0.objects.fields import Base64, Count, Generation, HostName, Line, Page
 from nova0.objects.host import (
     MOST_LOCAL_ACTIONS,
     MOST_VOTERS,
+    MOST_VPNS,
     GuestInfo,
     HostState,
     LocalAction,
     SelfFence,
     UnassignedGuest,
+    UnderlayPeer,
+    VpnState,
+    VpnView,
 )
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPieces, RouterViews
@@ -93,6 +97,18 @@ class ConductorAPI(Surface):
         servers end in ERROR with a fault that says so, and it is forgotten. Asked again it goes on where it was.
         Returns the uuids of those servers. Raises NotAllowed for the controller's own machine, Busy while a
         guest migrates live from or to it."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def vpns(self) -> Annotated[list[VpnView], Meta(max_length=MOST_VPNS)]:  # type: ignore[empty-body]
+        """All VPN servers that the calling host must run."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def report_vpns(self, states: Annotated[list[VpnState], Meta(max_length=MOST_VPNS)]) -> None:
+        """What became of them; those of other hosts are ignored."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def underlay_peers(self) -> list[UnderlayPeer]:  # type: ignore[empty-body]
+        """The hosts that encrypt their tunnels and are not evicted, as each reported itself."""
 
     @cast(allow=HOST)
     def power_changed(self, uuid: Uuid, generation: Generation, power_state: PowerState, reason: Line = "") -> None:

@@ -27,6 +27,14 @@ class NetworkAPI(Surface):
     def apply(self, view: NetworkView) -> None:
         """Make the host carry exactly this view (unless a newer one is applied). Raises NetworkError."""
 
+    @cast(allow=CONTROLLER)
+    def vpns_changed(self, host: HostName) -> None:
+        """That host asks `ConductorAPI.vpns` again."""
+
+    @cast(allow=CONTROLLER)
+    def underlay_changed(self) -> None:
+        """Whoever encrypts its tunnels asks `ConductorAPI.underlay_peers` again."""
+
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def connect(self, network_id: Uuid, ip: Ipv4, port: PortNumber) -> Line:  # type: ignore[empty-body]
         """Prove that a TCP port of a guest answers; returns the first line it says (ssh banner)."""

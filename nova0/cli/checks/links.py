@@ -15,7 +15,7 @@ QUESTION = struct.pack(">6H", 0, 0, 1, 0, 0, 0) + b"\x06_nova0\x04_tcp\x05local\
 def check(look: Look) -> list[Finding]:
     findings = [multicast()]
     if look.networks:
-        findings += [_bridge(look), _br_netfilter(look), _forwarding(look), *_firewalls(look), _tunnel_privacy()]
+        findings += [_bridge(look), _br_netfilter(look), _forwarding(look), *_firewalls(look)]
     return findings
 
 
@@ -103,12 +103,3 @@ def _firewalls(look: Look) -> list[Finding]:
         Finding("firewall", WARNING, f"chain {chain} drops what is forwarded: guests are cut off", ALLOW)
         for chain in foreign_drops()
     ]
-
-
-def _tunnel_privacy() -> Finding:
-    return Finding(
-        "tunnels",
-        WARNING,
-        "VXLAN between hosts is clear text",
-        "keep hosts on a network of their own, or put an encrypted one below (WireGuard, IPsec)",
-    )

@@ -7,6 +7,7 @@ from collections import Counter
 
 import msgspec
 
+from nova0.cli.checks import tunnels
 from nova0.cli.failure import Failure
 from nova0.drivers.findings import WARNING, Finding, Look
 from nova0.objects.host import HostState
@@ -21,8 +22,9 @@ def check(look: Look) -> list[Finding]:
     try:
         with access.snapshot(look.state_path) as store:
             rows = store.rows("SELECT host, state FROM host ORDER BY host")
+        hosts = len(rows)
     except (Failure, OSError):
-        rows = _own(look)
+        rows, hosts = _own(look)
     found, states = [], []
     for host, state in rows:
         try:
@@ -37,6 +39,8 @@ def check(look: Look) -> list[Finding]:
             remedy = f"mend what {host} reports (see its log), and it comes back; gone for good: nova0 evict {host}"
             what = f"{host}: its report cannot be read ({error}): no server goes there"
             found.append(Finding("hosts", WARNING, what, remedy))
+    if hosts > 1 and (look.networks or any(state.underlay for state in states)):
+        found += tunnels.privacy(states)
     return found + unlike(states) + unprotected(states)
 
 
@@ -82,14 +86,15 @@ def _names(hosts: list[HostState]) -> str:
     return ", ".join(host.host for host in hosts[:MOST]) + (" and more" if len(hosts) > MOST else "")
 
 
-def _own(look: Look) -> list[tuple[str, bytes]]:
-    """This host and its state, as its process says; nothing where none runs."""
+def _own(look: Look) -> tuple[list[tuple[str, bytes]], int]:
+    """This host and its state, and how many hosts there are, as its process says; nothing where none runs."""
     from nova0.mesh import local_client
     from nova0.mesh.errors import MeshError
 
     try:
         with local_client.connect(str(look.state_path / "run/mesh-host.sock")) as node:
-            host = node.members()[0]["host"]
-            return [(host, msgspec.json.encode(node.call(f"compute@{host}", "host_state")))]
+            members = node.members()
+            host, hosts = members[0]["host"], {one["host"] for one in members if "host" in one["roles"]}
+            return [(host, msgspec.json.encode(node.call(f"compute@{host}", "host_state")))], len(hosts)
     except MeshError:
-        return []
+        return [], 0

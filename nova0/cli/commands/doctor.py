@@ -26,7 +26,19 @@ def run(args: argparse.Namespace) -> int:
     from dataclasses import asdict
     from pathlib import Path
 
-    from nova0.cli.checks import guests, images, links, membership, packages, proxies, records, reports, room, store
+    from nova0.cli.checks import (
+        guests,
+        images,
+        links,
+        membership,
+        packages,
+        proxies,
+        records,
+        reports,
+        room,
+        store,
+        tunnels,
+    )
     from nova0.cli.machine import processes, role, settings
     from nova0.cli.output import show_json, show_table
     from nova0.drivers.findings import BLOCKS, Look, refusal
@@ -52,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
         findings = driver.diagnose(look)
     except DriverError as error:
         findings = [refusal("driver", error.message)]
-    subjects = (packages, links, room, proxies, membership, guests, store, images, records, reports)
+    subjects = (packages, tunnels, links, room, proxies, membership, guests, store, images, records, reports)
     findings += [finding for subject in subjects for finding in subject.check(look)]
     if args.json:
         show_json([asdict(finding) for finding in findings])

@@ -25,6 +25,7 @@ from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
 
@@ -144,6 +145,7 @@ def _forget(host: str) -> None:
         claims.free(claim.instance_uuid, host)
         networks.drop_binding(claim.instance_uuid, host)
     allocations.forget_host(host)
+    vpns.forget_host(host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
     notify(Topic.HOSTS)

@@ -76,6 +76,7 @@ class Topic(Enum):
     HOSTS = "hosts"  # a host's row or aggregates changed; with its name, or None for any
     NOTIFICATIONS = "notifications"  # the outbox has more
     AT_REST = "at_rest"  # the task of a server has ended; with its uuid, or None for any
+    VPNS = "vpns"  # those of a host have changed; with its name
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
 

@@ -17,6 +17,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.routing.tables import RouterRow
+from nova0.controller.wireguard import underlay
 
 FIRST_VNI = 1001  # below: left to people who run VXLAN of their own on these hosts
 LAST_VNI = 2**23 - 1  # above: the links of routers
@@ -38,6 +39,8 @@ def gateway_mac(network_id: str) -> str:
 def network(**values: Any) -> NetworkRow:
     """A network with a VNI no other has; numbers are not used again soon, as hosts may still clean up old ones."""
     network_id = new_id()
+    if "mtu" not in values and (mtu := underlay.network_mtu()):
+        values["mtu"] = mtu
     return NetworkRow.create(id=network_id, vni=next_vni(), gateway_mac=gateway_mac(network_id), **values)
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -28,6 +28,7 @@ from nova0.host.metadata import vendor_data
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
+from nova0.host.network.wireguard import underlay
 from nova0.host.operations.adopt import Adoption
 from nova0.host.operations.running import keep_posted_password
 from nova0.host.virt.driver_loader import load_driver
@@ -82,6 +83,11 @@ class ComputeHost:
     def __init__(self, bus: Bus, settings: Settings) -> None:
         self.bus, self.settings, self.host = bus, settings, bus.host
         self.notes: list[str] = []
+        self._underlay: underlay.Underlay | None = None
+        if CONF.encrypt_underlay and settings.tunnel_address:
+            where = (settings.state_dir, settings.tunnel_address, CONF.underlay_port)
+            self._underlay = underlay.Underlay(self.host, settings.cluster_id, *where, evicted=bus.evicted_hosts)
+            self.settings = replace(settings, tunnel_address=underlay.tunnel_address(settings.cluster_id, self.host))
 
     def open(self) -> list[str]:
         """Measure and open everything; returns notes for people. Comparison with the store begins when a
@@ -110,6 +116,7 @@ class ComputeHost:
             in_use=lambda: self.guests.networks_in_use(),
             metadata=metadata,
             fetch_routers=lambda: fetch_routers(self.conductor()),
+            conductor=self.conductor,
         )
         self.guests = Guests(
             host=self.host,
@@ -136,6 +143,7 @@ class ComputeHost:
             tunnel_address=s.tunnel_address,
             notes=self.notes,
             ranges=network_driver.ranges,
+            underlay=lambda: network_driver.underlay.end if network_driver.underlay else None,
             shared=self.guests.shared,
             troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles(),
             need_fencing=self.self_fence.need_fencing,
@@ -212,7 +220,9 @@ class ComputeHost:
             raise NetworkError(f"{self.host}: network_driver={wanted}: no such driver: use auto, linux or none")
         from nova0.host.network.linux import LinuxNetworkDriver
 
-        return LinuxNetworkDriver(self.host, s.cluster_id, s.state_dir, s.tunnel_address, guest_nat=CONF.guest_nat)
+        return LinuxNetworkDriver(
+            self.host, s.cluster_id, s.state_dir, s.tunnel_address, guest_nat=CONF.guest_nat, underlay=self._underlay
+        )
 
     def _metadata_server(self) -> MetadataServer:
         server = MetadataServer(self.host, lambda network, address: self.guests.instance_at(network, address))

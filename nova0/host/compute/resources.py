@@ -18,7 +18,7 @@ from nova0.host.virt.driver import Driver
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
-from nova0.objects.host import MOST, MOST_NOTES, MOST_TROUBLES, SERVICE_VERSION, HostState, Trouble
+from nova0.objects.host import MOST, MOST_NOTES, MOST_TROUBLES, SERVICE_VERSION, HostState, Trouble, UnderlayEnd
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -81,8 +81,9 @@ class Resources:
         troubles: Callable[[], list[Trouble]] = list,
         need_fencing: Callable[[], int] = int,
         ranges: Callable[[], list[str]] = list,
+        underlay: Callable[[], UnderlayEnd | None] = lambda: None,
     ) -> None:
-        self._ranges = ranges
+        self._ranges, self._underlay = ranges, underlay
         self._driver, self._conductor = driver, conductor
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
         self._load, self._troubles = load or HostMetrics(), troubles
@@ -114,6 +115,7 @@ class Resources:
             address=measured.address or self._address,
             tunnel_address=measured.tunnel_address or self._tunnel_address,
             ranges=measured.ranges or self._ranges()[:MOST],
+            underlay=self._underlay(),
             reserved_memory_mb=measured.reserved_memory_mb or CONF.reserved_host_memory_mb,
             reserved_disk_gb=measured.reserved_disk_gb or -(-CONF.reserved_host_disk_mb // 1024),
             reserved_vcpus=measured.reserved_vcpus or CONF.reserved_host_cpus,

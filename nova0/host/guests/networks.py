@@ -66,7 +66,8 @@ def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
 
 class Networks:
     """`fetch` and `fetch_routers` ask the controller for the whole desired state; `in_use` tells the networks that
-    instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist."""
+    instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist.
+    `conductor` is asked for VPNs and the underlay's peers."""
 
     def __init__(
         self,
@@ -76,7 +77,9 @@ class Networks:
         in_use: Callable[[], set[str]],
         metadata: MetadataServer | None,
         fetch_routers: Callable[[], list[RouterView]] = list,
+        conductor: Callable[[], ConductorAPI] | None = None,
     ) -> None:
+        self._conductor, self._asking = conductor, RLock()
         self._fetch_routers, self._electing = fetch_routers, Event()
         self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
@@ -168,7 +171,7 @@ class Networks:
             routed = {port.network_id for router in self.driver.routers().values() for port in router.ports}
             if network_ids & routed:
                 self.refresh_soon()  # maybe its routers are needed no more
-            for network_id in network_ids - self._in_use() - routed:
+            for network_id in network_ids - self._in_use() - routed - self.driver.vpn_networks():
                 self.driver.forget(network_id)
                 if self.metadata is not None:
                     self.metadata.stop(network_id)
@@ -183,6 +186,10 @@ class Networks:
         answer (nothing is changed then), NetworkError after trying all when some network failed."""
         views, routers = self._fetch(), self._fetch_routers()
         failed: list[str] = []
+        try:
+            self._refresh_underlay()
+        except NetworkError as error:
+            failed.append(error.message)
         for view in views:
             try:
                 self._apply(view)
@@ -197,6 +204,10 @@ class Networks:
         except NetworkError as error:
             failed.append(error.message)
         self._electing.set()
+        try:
+            self._refresh_vpns()
+        except NetworkError as error:
+            failed.append(error.message)
         routed = {port.network_id for router in routers for port in router.ports}
         self.forget_unused(set(self.driver.carried()) - {view.id for view in views} - routed)
         if failed:
@@ -238,6 +249,21 @@ class Networks:
         except OSError as error:
             remedy = "free space on this host, then ask again" if atomic_file.is_full(error) else "see this host's log"
             raise NetworkError(f"{self.host}: {what}: {error}: {remedy}") from error
+
+    def _refresh_underlay(self) -> None:
+        if self._conductor is not None and self.driver.underlay is not None:
+            peers = self._conductor().underlay_peers()
+            with self._lock, self._disk("the encrypted underlay"):
+                self.driver.underlay.apply(peers)
+
+    def _refresh_vpns(self) -> None:
+        if self._conductor is not None:
+            with self._asking:  # an older list, applied later, would remove a new VPN with its key
+                vpns = self._conductor().vpns()
+                with self._lock, self._disk("VPNs"):
+                    states = self.driver.run_vpns(vpns)
+            if states:
+                self._conductor().report_vpns(states)
 
     def _shield_on(self) -> None:
         while True:

@@ -172,6 +172,8 @@ def _ours(links: list[dict[str, Any]], cluster_id: str) -> dict[str, Device]:
 
 def _device(link: dict[str, Any], kind: str = "", id_: str = "") -> Device:
     about = link.get("linkinfo", {})
+    if "local6" in about.get("info_data", {}):  # a tunnel's own end has one name in both families
+        about["info_data"]["local"] = about["info_data"]["local6"]
     return Device(
         name=link["ifname"],
         kind=kind,

@@ -31,14 +31,16 @@ from nova0.host.network.namespace import Namespace
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.routers import devices
 from nova0.host.network.routers.routers import Routers
+from nova0.host.network.wireguard.underlay import Underlay
+from nova0.host.network.wireguard.vpns import Vpns
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of, one_line
-from nova0.objects.host import Trouble
+from nova0.objects.host import Trouble, VpnState, VpnView
 from nova0.objects.network import NetworkView, Port, RouterView, kept_view
 
 LOG = logging.getLogger(__name__)
 MEMBERS = "members"  # a file: addresses of the cluster's machines as last received, good until they come again
-HOST, ROUTERS = "", "routers"  # in place of a network's id
+HOST, ROUTERS, UNDERLAY = "", "routers", "underlay"  # in place of a network's id
 
 
 class LinuxNetworkDriver(NetworkDriver):
@@ -54,8 +56,10 @@ class LinuxNetworkDriver(NetworkDriver):
         tunnel_address: str = "",
         *,
         guest_nat: str = packets.INTERNET,
+        underlay: Underlay | None = None,
     ) -> None:
         super().__init__()
+        self.underlay = underlay
         self.host, self.cluster_id = host, cluster_id
         self.tunnel_address, self.guest_nat = tunnel_address, guest_nat
         self.directory = state_dir / "networks"
@@ -70,6 +74,7 @@ class LinuxNetworkDriver(NetworkDriver):
         self._seen = links.Seen()  # what was on the host when the kernel last reported a change
         self._firewall = Firewall(host, cluster_id)
         self._routers = Routers(devices.Devices(host, cluster_id, tunnel_address), self._gateways, self._views)
+        self._vpns = Vpns(host, cluster_id, self.directory, self._views, self.plug)
         self._doubted: set[str] = set()  # networks whose gateway's rules may not be as they were loaded
         self._new: set[str] = set()  # networks with a new namespace, until their gateway is built in it
         self._broken: dict[str, str] = {}  # networks, or HOST, that could not be mended, and why
@@ -77,6 +82,10 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def open(self) -> None:
         requirements.check(self.host)
+        if self.underlay is None:
+            self._sweep_underlay()
+        else:
+            self.underlay.open()
         self.directory.mkdir(parents=True, exist_ok=True)
         self._kernel_events = self._firewall.events = KernelEvents(nft.table_name(self.cluster_id))
         self._seen = links.look(self.host, self.cluster_id)
@@ -95,6 +104,7 @@ class LinuxNetworkDriver(NetworkDriver):
             with contextlib.suppress(OSError):
                 self._members = ipv4_of((self.directory / MEMBERS).read_text().split())
             self._routers.open(self._seen)
+            self._vpns.open()
             if self._views or self._routers.views:
                 try:
                     self._load_rules()
@@ -154,6 +164,13 @@ class LinuxNetworkDriver(NetworkDriver):
         with self._lock:
             self._routers.elect()
             return self._routers.is_electing
+
+    def run_vpns(self, vpns: Sequence[VpnView]) -> list[VpnState]:
+        with self._lock:
+            return self._vpns.apply(vpns)
+
+    def vpn_networks(self) -> set[str]:
+        return {vpn.network_id for vpn in self._vpns.views.values()}
 
     def ranges(self) -> list[str]:
         return sorted({str(lan.own.network) for lan in devices.lans(self._seen)})
@@ -228,7 +245,7 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def troubles(self) -> list[Trouble]:
         remedy = "mend what it names: it is tried again every few seconds"
-        broken = (self._broken | self._routers.broken).values()
+        broken = (self._broken | self._routers.broken | self._vpns.broken).values()
         return [Trouble(what=one_line(f"can't be mended: {why}"), remedy=remedy) for why in broken] + [
             Trouble(
                 what=f"the floating address {ip} is in use by {mac}", remedy="take it from that machine, or the pool"
@@ -261,13 +278,15 @@ class LinuxNetworkDriver(NetworkDriver):
         """Take everything of this cluster off the machine, also what there is no record of; needs no `open`.
         Returns a line for each thing removed. Forwarding is turned off again if it was nova0 that turned it on."""
         with self._lock:
+            self._vpns.apply([])
+            underlay = self._sweep_underlay()
             here = links.devices(self.host, self.cluster_id).values()
             self._routers.open(links.look(self.host, self.cluster_id))
             self._routers.apply([])
             kept = [path.name for path in self.directory.glob("*") if path.is_dir()]
             networks = sorted({device.id for device in here if device.kind != "port"} | set(kept))
             strays = Dhcp.strays(self.directory)
-            removed = [f"{device.kind} {device.name}" for device in here]
+            removed = [f"{device.kind} {device.name}" for device in here] + underlay
             rules = nft.loaded(self.cluster_id)
             for network_id in networks:
                 if self._dhcp(network_id).pid() is not None:
@@ -286,6 +305,8 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def tend(self) -> bool:
         with self._lock:
+            if self.underlay is not None:
+                self._alone(UNDERLAY, "its encrypted underlay", self.underlay.tend)
             doubted, self._doubted = self._doubted, set()
             ruled, moved = self._namespaces.changed()
             ruled |= doubted
@@ -299,15 +320,22 @@ class LinuxNetworkDriver(NetworkDriver):
                 mend = partial(self._mend, view, look=look, rules=view.id in ruled)
                 self._alone(view.id, f"network {view.name}", mend)
             self._alone(ROUTERS, "its routers", partial(self._routers.tend, look))
+            self._vpns.tend()
             self._alone(HOST, "its firewall", partial(self._mend_host, changed=look))
             return look
 
     def close(self) -> None:
         self._namespaces.close()
         self._routers.close()
+        self._vpns.close()
+        if self.underlay is not None:
+            self.underlay.close()
         if self._kernel_events is not None:
             self._kernel_events.close()
             self._kernel_events = self._firewall.events = None
+
+    def _sweep_underlay(self) -> list[str]:
+        return Underlay(self.host, self.cluster_id, self.directory.parent).sweep()
 
     def _alone(self, subject: str, name: str, mend: Callable[[], None]) -> None:
         """What can't be mended is logged once, and tried again; it keeps nothing else waiting."""

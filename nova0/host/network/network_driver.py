@@ -10,13 +10,15 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 
 from nova0.host.network.namespace import Namespace
-from nova0.objects.host import Trouble
+from nova0.host.network.wireguard.underlay import Underlay
+from nova0.objects.host import Trouble, VpnState, VpnView
 from nova0.objects.network import NetworkView, Port, RouterView
 
 
 class NetworkDriver(ABC):
     def __init__(self) -> None:
         self.on_rebuilt: Callable[[str], None] = lambda network_id: None  # whose namespace may be another one
+        self.underlay: Underlay | None = None  # where its tunnels are encrypted
 
     @abstractmethod
     def open(self) -> None:
@@ -42,6 +44,15 @@ class NetworkDriver(ABC):
         """Take a step in settling with other hosts who answers for external addresses; to be called every tenth of a
         second for as long as it returns True, and again after `route` and `tend`."""
         return False
+
+    def run_vpns(self, vpns: Sequence[VpnView]) -> list[VpnState]:
+        """Run exactly these VPN servers, on networks that are carried; returns what became of them."""
+        error = "its host makes no network devices (network_driver none, as with fake servers): use one that does"
+        return [VpnState(id=vpn.id, revision=vpn.revision, error=error) for vpn in vpns]
+
+    def vpn_networks(self) -> set[str]:
+        """The networks that its VPN servers are on."""
+        return set()
 
     def ranges(self) -> list[str]:
         """The IPv4 networks that the machine itself is on."""

@@ -46,7 +46,7 @@ def addresses_of(names: tuple[str, ...] = ()) -> list[str]:
     found = []
     for adapter in ifaddr.get_adapters():
         for address in adapter.ips:
-            if not names and _leads_nowhere(address):
+            if not names and (_leads_nowhere(address) or adapter.name.startswith("n0w")):  # that carries only VXLAN
                 continue
             if isinstance(address.ip, str):
                 plain = text = address.ip

@@ -74,6 +74,9 @@ class FakeConductor(ConductorAPI):
     def routers_after(self, after: str | None) -> RouterViews:
         return RouterViews(routers=())
 
+    def vpns(self) -> list:
+        return []
+
     def networks_after(self, after: str) -> NetworkPieces:
         marks = ["", *(f"{view.id} {uuids.UUID(int=number)}" for number, view in enumerate(self.views))]
         first = marks.index(after)

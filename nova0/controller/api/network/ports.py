@@ -20,6 +20,7 @@ from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6
 from nova0.controller.routing import floating, own_ports
+from nova0.controller.wireguard import vpns
 
 RESOURCE = Resource(
     name="port",
@@ -263,6 +264,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
         row = _get(request, id)
         if_match.check(request, row)
         own_ports.check_update(row, item)
+        vpns.check_update(row, item)
         before = list(row.security_groups)
         port_checks.only_admin(request, item)
         port_checks.not_under_a_guest(row, item)
@@ -332,6 +334,7 @@ def delete(request: Request, id: str) -> None:
             )
         affected = revision.ports_changed([row])
         addresses.give_back([id])
+        vpns.port_deleted(id)
         row.delete_instance()
         floating.follow([id])
         return affected

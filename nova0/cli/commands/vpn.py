@@ -1,0 +1,72 @@
+"""Reach a project's network from anywhere, by WireGuard: write a client's file, list clients, or revoke them.
+
+The first client makes the server. To servers a client looks like one of them in the security group `default`. Its
+private key is made here, and is in that file alone.
+
+Example:
+    $ nova0 vpn demo --client laptop
+    laptop.conf reaches 10.0.0.0/24 through 192.0.2.11:51821: `wg-quick up ./laptop.conf`
+    $ nova0 vpn demo --list
+    $ nova0 vpn demo --revoke laptop
+    $ nova0 vpn demo --delete
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("project", nargs="?", metavar="PROJECT", help="name or id (default: your own)")
+    parser.add_argument("--network", metavar="NETWORK", help="name or id, where the project has several")
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument("--client", metavar="NAME", help="of the new client (default: the first free of vpn1, vpn2, ...)")
+    what.add_argument("--list", action="store_true", help="show servers and clients, and make none")
+    what.add_argument("--revoke", metavar="NAME", help="shut that client out")
+    what.add_argument("--delete", action="store_true", help="end the server, and so shut all its clients out")
+    parser.add_argument("--output", metavar="FILE", help="a new file, or - to print it (default: NAME.conf)")
+    parser.add_argument("--endpoint", metavar="ADDR", help="name or address by which the client reaches the host")
+    parser.add_argument("--host", metavar="HOST", help="where a new server runs (admins; default: the controller's)")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud import vpns
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import say, show_json, show_table
+
+    if (args.list or args.revoke or args.delete) and (args.output or args.endpoint or args.host):
+        raise Failure("--output, --endpoint and --host are for a new client: leave them out")
+    project = vpns.Project(Cloud.of(args), args.project, args.network)
+    if args.list:
+        found = project.servers()
+        if args.json:
+            show_json(found)
+        elif found:
+            rows = [
+                [" ".join(vpn["routes"]), vpns.endpoint(vpn), vpn["status"], _names(vpn), vpn["error"]] for vpn in found
+            ]
+            show_table(["REACHES", "THROUGH", "STATUS", "CLIENTS", "ERROR"], rows, below="ERROR")
+        else:
+            say("the project has no VPN: `nova0 vpn` makes one")
+        return 0
+    if args.revoke:
+        result, line = project.revoke(args.revoke), f"{args.revoke} is shut out"
+    elif args.delete:
+        result, line = project.delete(), "the VPN is deleted: its host shuts all clients out as it hears of that"
+    else:
+        result = project.add_client(args.client, args.output, args.endpoint, args.host)
+        file = result["file"]
+        line = f"{file} reaches {', '.join(result['routes'])} through {result['endpoint']}: "
+        line += f"`wg-quick up {file if '/' in file else './' + file}`"
+    if args.json:
+        show_json(result)
+    elif "config" in result:
+        print(result["config"], end="")
+    else:
+        say(line)
+    return 0
+
+
+def _names(vpn: dict[str, list[dict[str, str]]]) -> str:
+    return " ".join(client["name"] for client in vpn["clients"])
