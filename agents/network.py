@@ -38,7 +38,7 @@ class NetworkAgent(NetworkAPI):
 
     def underlay_changed(self) -> None:
         if self.networks.driver.underlay is not None:
-            self.networks.refresh_soon()
+            self.audit()
 
     def connect(self, network_id: str, ip: str, port: int) -> str:
         return self.networks.connect(network_id, ip, port)
@@ -49,9 +49,10 @@ class NetworkAgent(NetworkAPI):
     def missed(self, topic: str, publisher: str) -> None:
         """Casts were lost: what changed is in the store."""
         if topic.partition("@")[0] == self.topic:
-            self.networks.refresh_soon()
+            self.audit()
 
     @every(30)
     def audit(self) -> None:
         """Compare with the store, whatever was or was not received."""
+        self.networks.peers_wanted = True
         self.networks.refresh_soon()

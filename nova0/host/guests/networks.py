@@ -80,6 +80,7 @@ class Networks:
         conductor: Callable[[], ConductorAPI] | None = None,
     ) -> None:
         self._conductor, self._asking = conductor, RLock()
+        self.peers_wanted = True  # those of the underlay, with the next refresh: they change seldom, and are all hosts
         self._fetch_routers, self._electing = fetch_routers, Event()
         self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
@@ -251,10 +252,15 @@ class Networks:
             raise NetworkError(f"{self.host}: {what}: {error}: {remedy}") from error
 
     def _refresh_underlay(self) -> None:
-        if self._conductor is not None and self.driver.underlay is not None:
-            peers = self._conductor().underlay_peers()
-            with self._lock, self._disk("the encrypted underlay"):
-                self.driver.underlay.apply(peers)
+        if self._conductor is not None and self.driver.underlay is not None and self.peers_wanted:
+            self.peers_wanted = False
+            try:
+                peers = self._conductor().underlay_peers()
+                with self._lock, self._disk("the encrypted underlay"):
+                    self.driver.underlay.apply(peers)
+            except BaseException:
+                self.peers_wanted = True
+                raise
 
     def _refresh_vpns(self) -> None:
         if self._conductor is not None:
