@@ -48,7 +48,9 @@ class Presence:
         if self._this.settings.mdns:
             from nova0.mesh.membership.discovery import Discovery  # 60 ms of imports, only where mDNS is wanted
 
-            self._discovery = Discovery(self._this, self._roster)
+            self._discovery = Discovery(
+                self._this, self._roster, lambda moved: gevent.spawn(self._discover_anew, moved)
+            )
             self._discovery.start()
 
     def hide(self) -> None:

@@ -12,6 +12,7 @@ import ipaddress
 import logging
 import socket
 import time
+from collections.abc import Callable
 from typing import Any
 
 import gevent
@@ -35,12 +36,15 @@ RESOLVE_MS = 1000
 NETWORKS_S = 5.0  # asking the kernel for them takes a millisecond, too much for each record of a flood
 EVERYWHERE = ("", "0.0.0.0", "::", "*")  # noqa: S104
 CLOSE_S = 1.5
+MOVED_S = 5.0  # between looks whether an address is on another interface
 
 
 class Discovery:
-    """One record for this process, one browser, the chosen interfaces."""
+    """One record for this process, one browser, the chosen interfaces. `on_moved` is called once an address has gone to
+    another interface, as a card's to its bridge: mDNS is received only on those that it was begun on."""
 
-    def __init__(self, this: ThisNode, roster: Roster) -> None:
+    def __init__(self, this: ThisNode, roster: Roster, on_moved: Callable[[Discovery], object] = id) -> None:
+        self._on_moved = on_moved
         self._this, self._roster = this, roster
         self._cluster = cluster_hash(this.identity.cluster)
         self._mailbox = Mailbox(self._received)
@@ -93,6 +97,8 @@ class Discovery:
                 peer.hint = msgspec.structs.replace(info, address=second)
             if peer is not None and peer.watched and peer.link is not None and not peer.link.up:
                 peer.link.hurry()
+        elif what == "moved":
+            self._on_moved(self)
         elif what == "closed":
             self._closed = True
         elif what == "failed":
@@ -122,6 +128,7 @@ class Discovery:
         tasks: set[asyncio.Task[None]] = set()
         waiting: dict[str, None] = {}
         six = not isinstance(chosen, InterfaceChoice) and any(":" in address for address in chosen)
+        places = addresses.places()
         service = AsyncZeroconf(interfaces=chosen, ip_version=IPVersion.All if six else IPVersion.V4Only)
         try:
 
@@ -145,11 +152,18 @@ class Discovery:
 
             browser = AsyncServiceBrowser(service.zeroconf, [TYPE], handlers=[changed])
             await (await service.async_register_service(service_info, allow_name_change=True))
+            watch = asyncio.ensure_future(self._watch(places))
             await self._end.wait()
+            watch.cancel()
             await browser.async_cancel()
             await (await service.async_unregister_service(service_info))
         finally:
             await service.async_close()
+
+    async def _watch(self, places: dict[str, int | None]) -> None:
+        while all(places.get(address, index) == index for address, index in addresses.places().items()):
+            await asyncio.sleep(MOVED_S)
+        self._post("moved")
 
     async def _resolve(self, service: AsyncZeroconf, name: str) -> None:
         service_info = AsyncServiceInfo(TYPE, name)

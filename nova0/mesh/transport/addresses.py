@@ -44,6 +44,8 @@ def addresses_of(names: tuple[str, ...] = ()) -> list[str]:
     """Of this machine, or of its interfaces and addresses named; IPv4 first, link-local ones with their scope.
     Ends of pairs that stay on the machine are none, unless named."""
     found = []
+    masters = (Path("/sys/class/net", name, "master") for name in names)
+    names += tuple(master.resolve().name for master in masters if master.exists())  # a bridge has its card's addresses
     for adapter in ifaddr.get_adapters():
         for address in adapter.ips:
             if not names and _leads_nowhere(address):
@@ -56,6 +58,16 @@ def addresses_of(names: tuple[str, ...] = ()) -> list[str]:
             if not names or {plain, text, adapter.name} & set(names):
                 found.append(text)
     return sorted(found, key=lambda text: (":" in text, text.startswith("fe80:")))
+
+
+def places() -> dict[str, int | None]:
+    """The machine's IPv4 addresses, each with the index of its interface."""
+    return {
+        address.ip: adapter.index
+        for adapter in ifaddr.get_adapters()
+        for address in adapter.ips
+        if isinstance(address.ip, str) and not _leads_nowhere(address)
+    }
 
 
 def networks() -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
