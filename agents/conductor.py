@@ -20,10 +20,12 @@ from nova0.controller.conductor.reports import Reported
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.errors import ApiError
 from nova0.controller.expiry import servers as expired_servers
 from nova0.controller.hosts import auto_evacuation, fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
+from nova0.controller.network.physical import leases
 from nova0.controller.notifications import usage
 from nova0.controller.operations import shelve, soft_delete  # noqa: F401  (they declare what is read here)
 from nova0.controller.routing import tending
@@ -34,7 +36,7 @@ from nova0.mesh.surface import every
 from nova0.native import let_others
 from nova0.objects.diagnostics import Nics
 from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
-from nova0.objects.fields import checked
+from nova0.objects.fields import checked, one_line
 from nova0.objects.host import GuestInfo, HostState, LocalAction, SelfFence, UnassignedGuest
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkPieces, RouterViews
@@ -106,6 +108,16 @@ class ConductorAgent(ConductorAPI):
         host = self._host()
         with suppress(InstanceNotFound):  # it has just left
             self.store.write(lambda: usage.count_bandwidth(_placed(uuid, host), nics))
+
+    def report_lease(self, port_id: str, address: str) -> str:
+        host, guests = self._host(), self.controller.services.guests
+        try:
+            network_ids, servers = self.store.write(lambda: leases.record(host, port_id, address))
+        except ApiError as error:
+            return one_line(error.message)
+        guests.networks_changed(network_ids)
+        guests.update_metadata(*servers)
+        return ""
 
     def replay(self, uuid: str, actions: list[LocalAction]) -> None:
         host = self._host()

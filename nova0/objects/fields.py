@@ -99,6 +99,7 @@ PrefixLength6 = Annotated[int, Meta(ge=0, le=128)]
 RuleNumber = Annotated[int, Meta(ge=0, le=65535)]  # a port, an ICMP type or code
 PortNumber = Annotated[int, Meta(ge=1, le=65535)]
 Mtu = Annotated[int, Meta(ge=68, le=65535)]  # bytes; 68 is the least for IPv4 (RFC 791)
+Vlan = Annotated[int, Meta(ge=0, le=4094)]  # 0: frames have no tag
 Vni = Annotated[int, Meta(ge=1, le=(1 << 24) - 1)]  # a VXLAN network's number has 24 bits (RFC 7348)
 
 # numbers, with ends that no machine reaches and sums of ten thousand hosts keep below 2**63

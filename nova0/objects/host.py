@@ -19,6 +19,7 @@ from nova0.objects.fields import (
     Instant,
     Line,
     Measure,
+    Mtu,
     Name,
     Ratio,
     Seconds,
@@ -84,6 +85,29 @@ class Hardware(msgspec.Struct, frozen=True, kw_only=True):
         return pinned if pinned and pinned in self.machine_types and same_kind and asked != newest else newest
 
 
+KERNEL = {  # what a kernel may lack: what that is, and the way to it
+    "vxlan": ("VXLAN", "modprobe vxlan"),
+    "vlan": ("VLAN devices (802.1Q)", "modprobe 8021q"),
+    "ipv6": ("IPv6", "boot it without ipv6.disable=1"),
+    "qos": ("limits of bandwidth", "modprobe -a sch_tbf sch_ingress cls_u32 act_mirred ifb"),
+}
+
+
+def lacking(host: str, what: str) -> str:
+    """For people, with the remedy."""
+    name, remedy = KERNEL.get(what, (what, "load its module"))
+    return (
+        f"the kernel of {host} has no {name}: {remedy} (or install a kernel that has it), and start nova0 there again"
+    )
+
+
+class Carries(msgspec.Struct, frozen=True, kw_only=True):
+    """Which networks a host can carry."""
+
+    physical_networks: Annotated[dict[Word, Mtu], Meta(max_length=MOST)] = {}  # with the MTU that it has there
+    kernel_lacks: Annotated[tuple[Word, ...], Meta(max_length=MOST_NOTES)] = ()  # keys of KERNEL
+
+
 class HostState(msgspec.Struct, kw_only=True):
     """A compute host's capacity and nature; what is used comes from the store's claims, not from here. `_mb` is MiB,
     `_gb` GiB; a ratio is how much may be promised for each one there is.
@@ -113,6 +137,7 @@ class HostState(msgspec.Struct, kw_only=True):
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
     ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
+    carries: Carries = Carries()
     cpu_info: Described = {}
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)

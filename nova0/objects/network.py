@@ -34,6 +34,7 @@ from nova0.objects.fields import (
     Remote,
     RuleNumber,
     Uuid,
+    Vlan,
     Vni,
     Word,
 )
@@ -238,6 +239,13 @@ class RouterPort(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return "n0l" + self.id.replace("-", "")[:11]
 
 
+class Segment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Where a provider network lies."""
+
+    physical_network: Word
+    vlan: Vlan = 0
+
+
 class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """All a host must know to carry one network. `revision` grows with every change in the store;
     a host ignores a view older than the one it applied."""
@@ -255,6 +263,7 @@ class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     domain: DnsName | None = None  # in which its guests look for short names
     router_ports: tuple[RouterPort, ...] = ()
     routing_hosts: tuple[Address, ...] = ()  # tunnel addresses of all hosts that run its routers
+    segment: Segment | None = None  # None: it lies in a tunnel
 
     @property
     def gateways(self) -> tuple[str, ...]:
@@ -284,6 +293,16 @@ class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def vxlan(self) -> str:
         """The tunnel's device, a port of the bridge."""
         return "n0x" + self.id.replace("-", "")[:11]
+
+    @property
+    def wire(self) -> str:
+        """In its place, the bridge's port towards a physical network."""
+        return "n0p" + self.id.replace("-", "")[:11]
+
+    @property
+    def learns(self) -> bool:
+        """Whether its guests get their IPv4 addresses from a DHCP server on its physical network."""
+        return self.segment is not None and not any(subnet.dhcp for subnet in self.subnets)
 
     @property
     def door(self) -> str:

@@ -8,7 +8,7 @@ from msgspec import Meta
 
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
 from nova0.objects.diagnostics import Nics
-from nova0.objects.fields import Base64, Count, Generation, HostName, Line, PageMark, Uuid
+from nova0.objects.fields import Base64, Count, Generation, HostName, Ipv4, Line, PageMark, Uuid
 from nova0.objects.host import (
     MOST_LOCAL_ACTIONS,
     MOST_VOTERS,
@@ -86,6 +86,11 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def routers_after(self, after: Uuid | None) -> RouterViews:  # type: ignore[empty-body]
         """Some of the routers that the calling host must run: None for the first, then as each answer says."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def report_lease(self, port_id: Uuid, address: Ipv4) -> Line:  # type: ignore[empty-body]
+        """The DHCP server of a physical network gave this address to a port that is bound to the calling host.
+        Returns why the port can't have it; "" where it has it now."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def host_leaves(self) -> list[Uuid]:  # type: ignore[empty-body]

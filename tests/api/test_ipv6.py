@@ -142,9 +142,9 @@ def test_an_admin_sees_how_many_addresses_there_are(cloud):
     assert cloud.demo.get(place).status_code == 403
 
 
-def test_other_networks_than_tunnels_are_refused_by_name(cloud):
+def test_other_types_of_networks_are_refused_by_name(cloud):
     for values, word in (
-        ({"provider:network_type": "vlan"}, "nova0 has no"),
+        ({"provider:network_type": "gre"}, "nova0 has no"),
         ({"provider:segmentation_id": 2**23}, "provider:segmentation_id"),
     ):
         refused(cloud.admin.post(V2 + "/networks", {"network": values}), 400, word)

@@ -27,6 +27,8 @@ class NetworkRow(Table):
     zone_hints = JsonField(default=list)  # availability zones asked for; every network is in all
     dns_domain = CharField(default="")  # with its last dot
     qos_policy_id = CharField(null=True)  # for its ports that have none
+    physical_network = CharField(null=True)  # of a provider network, whose `vni` is not used
+    vlan = IntegerField(default=0)  # 0: flat
     tags = JoinedField(default=list)
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
@@ -34,6 +36,7 @@ class NetworkRow(Table):
 
     class Meta:
         table_name = "network"
+        indexes = ((("physical_network", "vlan"), True),)
 
 
 class RbacPolicyRow(Table):

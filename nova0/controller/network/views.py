@@ -14,6 +14,7 @@ from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, making
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
+from nova0.controller.network.physical import segments
 from nova0.controller.routing import reach
 from nova0.controller.routing.views import of_network as routing_of
 from nova0.objects import fields
@@ -181,6 +182,7 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
         name=fields.name(network.name or ""),
         revision=network.revision,
         vni=network.vni,
+        segment=segments.of(network),
         subnets=tuple(_subnet(row) for row in subnets if row.ip_version == 4),
         subnets6=tuple(_subnet6(row) for row in subnets if row.ip_version == 6),
         gateway_mac=network.gateway_mac,

@@ -95,7 +95,10 @@ def _targets(network: NetworkRow) -> set[str]:
 
 def subnets_change(network_id: str, context: RequestContext) -> None:
     """Of any network. Routers on an external one are told its ranges again. ApiError 403."""
-    if NetworkRow.known("id", network_id).external:
+    network = NetworkRow.known("id", network_id)
+    if network.physical_network is not None and not context.is_admin:
+        raise errors.Forbidden("Only an admin changes the subnets of a provider network.", "PolicyNotAuthorized")
+    if network.external:
         if not context.is_admin:
             raise errors.Forbidden("Only an admin changes the subnets of an external network.", "PolicyNotAuthorized")
         changes.changed(*(row.id for row in RouterRow.where("external_network_id = ?", network_id, names=("id",))))

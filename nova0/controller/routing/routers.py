@@ -9,7 +9,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from nova0.controller import errors
 from nova0.controller.db.base_table import now
-from nova0.controller.db.network_tables import FixedAddressRow, PortBindingRow, PortRow, SubnetRow
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow, SubnetRow
 from nova0.controller.network import addresses, revision
 from nova0.controller.routing import candidates, changes, floating, own_ports
 from nova0.controller.routing.own_ports import Held
@@ -81,6 +81,12 @@ def add_port(router: RouterRow, port: PortRow) -> list[str]:
 
 
 def _attach(router: RouterRow, port: PortRow) -> None:
+    """An interface has one MAC on all hosts, which no switch of a physical network could follow."""
+    if NetworkRow.known("id", port.network_id).physical_network is not None:
+        raise errors.BadRequest(
+            "Bad router request: nova0 has no interfaces of routers on provider networks: make network "
+            f"{port.network_id} external, and the router's gateway."
+        )
     if len(changes.networks_of(router.id)) >= MOST_INTERFACES:
         raise errors.BadRequest(f"Bad router request: Router {router.id} has {MOST_INTERFACES} interfaces already.")
     InterfaceRow.create(port_id=port.id, router_id=router.id, network_id=port.network_id)

@@ -10,6 +10,7 @@ from nova0.controller.scheduler.filters.compute_filter import ComputeFilter
 from nova0.controller.scheduler.filters.core_filter import CoreFilter
 from nova0.controller.scheduler.filters.custom_resources_filter import CustomResourcesFilter
 from nova0.controller.scheduler.filters.disk_filter import DiskFilter
+from nova0.controller.scheduler.filters.network_filter import NetworkFilter
 from nova0.controller.scheduler.filters.ram_filter import RamFilter
 from nova0.controller.scheduler.filters.server_group_affinity_filter import ServerGroupAffinityFilter
 from nova0.controller.scheduler.filters.server_group_anti_affinity_filter import ServerGroupAntiAffinityFilter
@@ -25,6 +26,7 @@ CLAIM: list[tuple[str, Filter]] = [
     (f"claim:{of.__name__}", of())
     for of in (
         ComputeFilter,
+        NetworkFilter,
         CoreFilter,
         RamFilter,
         DiskFilter,
@@ -99,6 +101,8 @@ def forced(request: Request, hosts: list[HostView]) -> list[str] | None:
     for name, number in takes.amounts.items():
         if why := host.misfit(name, number):
             raise NoValidHost(f"No valid host was found. {host.host} was forced: {why}")
+    if why := request.needs.refusal(host.state):
+        raise NoValidHost(f"No valid host was found. {host.host} was forced: {why}")
     if not host.enabled:
         raise NoValidHost(f"No valid host was found. {host.host} was forced and is disabled")
     return [host.host]

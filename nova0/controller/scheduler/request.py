@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, ServerGroupRow
+from nova0.controller.network.physical.needs import Needs, of_server
 from nova0.controller.numbers import whole
 from nova0.controller.scheduler.hosts.host_view import PCI, STANDARD, Taken
 from nova0.controller.scheduler.values.hints import as_list
@@ -39,6 +40,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     cell: str = ""  # of a server that moves
     tried: tuple[str, ...] = ()
     group: Group | None = None
+    needs: Needs = Needs()  # of its networks
 
     @classmethod
     def of(cls, row: InstanceRow, tried: tuple[str, ...] = ()) -> Request:
@@ -49,6 +51,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
             project_id=row.project_id,
             tried=tried,
             group=group_of(row.uuid, row.spec.hints),
+            needs=of_server(row),
         )
 
     @cached_property

@@ -28,6 +28,7 @@ from nova0.host.metadata import vendor_data
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
+from nova0.host.network.physical import segments
 from nova0.host.operations.adopt import Adoption
 from nova0.host.operations.running import keep_posted_password
 from nova0.host.virt.driver_loader import load_driver
@@ -49,6 +50,12 @@ declare(
             "network_driver",
             default="auto",
             help="linux: bridges, DHCP, tunnels; none: no devices; auto: what the virt driver needs (fake: none).",
+        ),
+        cfg.ListOpt(
+            "physical_networks",
+            default=[],
+            help="NAME:INTERFACE for each physical network that this host is on, e.g. lab:eth0; provider networks name "
+            "them. The interface is a card or a bridge. For a flat network a card's addresses move to a bridge.",
         ),
         cfg.StrOpt(
             "guest_nat",
@@ -110,6 +117,7 @@ class ComputeHost:
             in_use=lambda: self.guests.networks_in_use(),
             metadata=metadata,
             fetch_routers=lambda: fetch_routers(self.conductor()),
+            report_lease=lambda port_id, address: self.conductor().report_lease(port_id, address),
         )
         self.guests = Guests(
             host=self.host,
@@ -136,6 +144,7 @@ class ComputeHost:
             tunnel_address=s.tunnel_address,
             notes=self.notes,
             ranges=network_driver.ranges,
+            carries=network_driver.carries,
             shared=self.guests.shared,
             troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles(),
             need_fencing=self.self_fence.need_fencing,
@@ -206,13 +215,16 @@ class ComputeHost:
         wanted = s.network_driver or CONF.network_driver
         if wanted == "auto":
             wanted = self.driver.network_driver
+        physical = segments.mapping(self.host, CONF.physical_networks)
         if wanted == "none":
-            return NoopNetworkDriver(self.host, s.state_dir, persist=self.driver.keeps_guests())
+            return NoopNetworkDriver(self.host, s.state_dir, self.driver.keeps_guests(), physical)
         if wanted != "linux":
             raise NetworkError(f"{self.host}: network_driver={wanted}: no such driver: use auto, linux or none")
         from nova0.host.network.linux import LinuxNetworkDriver
 
-        return LinuxNetworkDriver(self.host, s.cluster_id, s.state_dir, s.tunnel_address, guest_nat=CONF.guest_nat)
+        return LinuxNetworkDriver(
+            self.host, s.cluster_id, s.state_dir, s.tunnel_address, guest_nat=CONF.guest_nat, physical_networks=physical
+        )
 
     def _metadata_server(self) -> MetadataServer:
         server = MetadataServer(self.host, lambda network, address: self.guests.instance_at(network, address))

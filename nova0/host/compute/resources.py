@@ -18,7 +18,7 @@ from nova0.host.virt.driver import Driver
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
-from nova0.objects.host import MOST, MOST_NOTES, MOST_TROUBLES, SERVICE_VERSION, HostState, Trouble
+from nova0.objects.host import MOST, MOST_NOTES, MOST_TROUBLES, SERVICE_VERSION, Carries, HostState, Trouble, lacking
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -81,8 +81,9 @@ class Resources:
         troubles: Callable[[], list[Trouble]] = list,
         need_fencing: Callable[[], int] = int,
         ranges: Callable[[], list[str]] = list,
+        carries: Callable[[], Carries] = Carries,
     ) -> None:
-        self._ranges = ranges
+        self._ranges, self._carries = ranges, carries
         self._driver, self._conductor = driver, conductor
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
         self._load, self._troubles = load or HostMetrics(), troubles
@@ -104,8 +105,13 @@ class Resources:
                 total, free = self._shared.usage()
                 if not self._driver.simulated:
                     measured = msgspec.structs.replace(measured, disk_gb=total >> 30, disk_free_gb=free >> 30)
+        carries = self._carries()
+        lacks = [
+            lacking(measured.host, one) for one in carries.kernel_lacks if one != "vlan" or carries.physical_networks
+        ]
         return msgspec.structs.replace(
             measured,
+            carries=carries,
             service_version=SERVICE_VERSION,
             run_id=self._run_id,
             auto_evacuate=CONF.auto_evacuate,
@@ -123,7 +129,7 @@ class Resources:
             traits=sorted({*measured.traits, *CONF.traits}),
             resources={**measured.resources, **custom_resources()},
             metrics={**self._load.metrics(), **measured.metrics},
-            notes=list(dict.fromkeys(one_line(note) for note in (*self._notes, *measured.notes)))[:MOST_NOTES],
+            notes=list(dict.fromkeys(one_line(note) for note in (*self._notes, *measured.notes, *lacks)))[:MOST_NOTES],
             troubles=self._troubles()[:MOST_TROUBLES],
         )
 

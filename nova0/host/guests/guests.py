@@ -227,9 +227,11 @@ class Guests:
 
     def instance_at(self, network_id: str, address: str) -> Instance | None:
         """The instance with that address on that network, for the metadata service."""
+        lessee = self.networks.driver.lessee(network_id, address)  # records learn of a lease later
         for record in self.records.all():
             for port in record.instance.ports:
-                if port.network_id == network_id and address in (*port.ipv4, *port.ipv6, link_local(port.mac)):
+                has = address in (*port.ipv4, *port.ipv6, link_local(port.mac)) if lessee is None else port.id == lessee
+                if port.network_id == network_id and has:
                     return record.instance
         return None
 

@@ -18,7 +18,8 @@ from gevent.lock import RLock
 from nova0 import atomic_file
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
-from nova0.objects.errors import NetworkError
+from nova0.mesh.errors import MeshError
+from nova0.objects.errors import ControllerUnavailable, NetworkError
 from nova0.objects.host import Trouble
 from nova0.objects.network import NetworkPiece, NetworkView, Port, RouterView, whole
 from nova0.rpcapi.conductor import ConductorAPI
@@ -27,6 +28,7 @@ LOG = logging.getLogger(__name__)
 RETRY_S = (1.0, 30.0)  # first and longest pause between attempts that fail
 TOGETHER_S = 0.2  # changes of members that come so close become one
 ELECT_S = 0.1
+REACH_S = 3.0  # for the controller to answer, before and after a card is moved
 BANNER_S = 5.0  # a guest's port may take so long to accept and say its first line
 
 
@@ -66,7 +68,8 @@ def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
 
 class Networks:
     """`fetch` and `fetch_routers` ask the controller for the whole desired state; `in_use` tells the networks that
-    instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist."""
+    instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist.
+    `report_lease(port, address)` is ConductorAPI's."""
 
     def __init__(
         self,
@@ -76,7 +79,10 @@ class Networks:
         in_use: Callable[[], set[str]],
         metadata: MetadataServer | None,
         fetch_routers: Callable[[], list[RouterView]] = list,
+        report_lease: Callable[[str, str], str] = lambda port_id, address: "",
     ) -> None:
+        self._report_lease, self._leased = report_lease, Event()
+        self._learner: gevent.Greenlet | None = None
         self._fetch_routers, self._electing = fetch_routers, Event()
         self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
@@ -90,6 +96,7 @@ class Networks:
     def open(self) -> None:
         """Take up what an earlier run left, serve its metadata, start keeping it fresh."""
         self.driver.on_rebuilt = self._serve
+        self.driver.on_lease, self.driver.reaches_controller = self._leased.set, self._reaches_controller
         self.driver.open()
         for network_id in self.driver.carried():
             try:
@@ -99,10 +106,11 @@ class Networks:
         self._keeper = gevent.spawn(self._keep)
         self._shielder = gevent.spawn(self._shield_on)
         self._elector = gevent.spawn(self._elect)
+        self._learner = gevent.spawn(self._learn)
 
     def close(self) -> None:
         """Guests keep their networks; only the metadata service ends with this process."""
-        for greenlet in (self._keeper, self._shielder, self._elector):
+        for greenlet in (self._keeper, self._shielder, self._elector, self._learner):
             if greenlet is not None:
                 greenlet.kill()
         if self.metadata is not None:
@@ -180,8 +188,8 @@ class Networks:
     def refresh(self) -> None:
         """Fetch the desired state and make it so. Raises the mesh's errors when the controller does not
         answer (nothing is changed then), NetworkError after trying all when some network failed."""
+        failed = self._report_leases()
         views, routers = self._fetch(), self._fetch_routers()
-        failed: list[str] = []
         for view in views:
             try:
                 self._apply(view)
@@ -263,6 +271,36 @@ class Networks:
             except Exception:  # it outlives every failure
                 LOG.exception("%s: settling who answers for external addresses", self.host)
                 gevent.sleep(RETRY_S[0])
+
+    def _learn(self) -> None:
+        """Without this class's lock, and without the controller: a guest uses its lease at once."""
+        while True:
+            self._leased.wait()
+            self._leased.clear()
+            try:
+                if self.driver.learn():
+                    self.refresh_soon()
+            except Exception:  # it outlives every failure
+                LOG.exception("%s: learning the addresses of guests", self.host)
+                self.refresh_soon()
+
+    def _report_leases(self) -> list[str]:
+        """Returns what failed on this host."""
+        try:
+            with self._disk("leases"):
+                leases = self.driver.learn()
+        except NetworkError as error:
+            return [error.message]
+        for port_id, address in leases.items():
+            if why := self._report_lease(port_id, address):
+                self.driver.unlearn(port_id, f"port {port_id}: its lease {address} is refused: {why}")
+        return []
+
+    def _reaches_controller(self) -> bool:
+        with gevent.Timeout(REACH_S, False), suppress(MeshError, ControllerUnavailable, NetworkError):
+            self._fetch_routers()
+            return True
+        return False
 
     def _serve(self, network_id: str) -> None:
         if self.metadata is not None:

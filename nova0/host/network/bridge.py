@@ -43,7 +43,7 @@ class Bridges:
         for port in view.ports:
             if (tap := seen.devices.get(port.tap)) is not None:  # else its guest does not run
                 lines += links.brought(tap, port.tap, mtu=port.mtu, master=view.bridge)
-        if not self.tunnel_address:
+        if not self.tunnel_address or view.segment:
             return [("ip", lines)] if lines else []
         known = seen.devices.get(view.vxlan)
         ends = {"id": view.vni, "local": self.tunnel_address, "port": VXLAN_PORT}
@@ -109,7 +109,7 @@ class Bridges:
     def redirect(self, view: NetworkView, port: Port, tunnel_address: str | None) -> None:
         """See NetworkDriver.redirect. A bridge sends nothing back out where it came in, unless that is a hairpin."""
         known = next((one for one in view.neighbours if one.mac == port.mac), None)
-        if not self.tunnel_address or known is None or tunnel_address == "":
+        if not self.tunnel_address or view.segment or known is None or tunnel_address == "":
             return
         before, lines = self._far(view), self._hairpins_off({port.id})
         self._moved.setdefault(view.id, {}).pop(known, None)
@@ -133,7 +133,7 @@ class Bridges:
         own = [
             d
             for d in known.values()
-            if d.kind in ("tunnel", "door", "uplink", "router", "limit") and d.id == network_id
+            if d.kind in ("tunnel", "door", "uplink", "router", "limit", "segment") and d.id == network_id
         ]
         gone = sorted({d.name for d in known.values() if d.master in bridges} | {d.name for d in own})
         links.change_where_possible(self.host, "ip", [f"link del dev {name}" for name in [*gone, *sorted(bridges)]])
@@ -174,7 +174,7 @@ class Bridges:
     def update(self, old: NetworkView, new: NetworkView) -> None:
         """From one view to the next where only ports and neighbours differ: no look at the kernel, and no
         process where nothing is to do, since this is on the way of every boot."""
-        if self.tunnel_address:
+        if self.tunnel_address and not new.segment:
             before, after = self._far(old), self._far(new)
             flooding = ("bridge", links.flooding(new.vxlan, self._peers(old), self._peers(new)))
             for program, lines in [*self._entries(new, before, set(before[0]), after), flooding]:

@@ -258,10 +258,11 @@ def _config(view: NetworkView, dhcp: Dhcp, place: Place) -> str:
 def _ranges6(view: NetworkView, subnets: list[Subnet6]) -> list[str]:
     """It advertises itself as a router only where there is one behind it."""
     lifetime = 30 * ADVERTISED_S if any(subnet.cidr in view.routed for subnet in subnets) else 0
-    servers = dict.fromkeys(server for subnet in subnets for server in subnet.dns or [subnet.served_from])
+    own = view.segment is None  # the namespace of a provider network has no way to other name servers
+    servers = dict.fromkeys(server for subnet in subnets for server in subnet.dns or [subnet.served_from] * own)
     modes = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless", "dhcpv6-stateful": "static"}
     lines = ["enable-ra", f"ra-param={view.leg},mtu:{view.mtu},{ADVERTISED_S},{lifetime}"]
-    lines += [f"dhcp-option=option6:dns-server,{','.join(f'[{server}]' for server in servers)}"]
+    lines += [f"dhcp-option=option6:dns-server{''.join(f',[{server}]' for server in servers)}"]
     lines += [f"dhcp-option=option6:domain-search,{view.domain}"] if view.domain else []
     for subnet in subnets:
         lease = LEASE_TIME6 if subnet.mode == "dhcpv6-stateful" else LEASE_TIME

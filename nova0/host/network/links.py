@@ -35,6 +35,8 @@ class Device:
     up: bool = False
     carrier: bool = False  # something holds its other end: of a tap, a running guest
     peer: int = 0
+    parent: str = ""  # of a VLAN device
+    is_bridge: bool = False
     addresses: frozenset[str] = frozenset()  # with their length
     settings: dict[str, Any] = field(default_factory=dict)  # of its kind, as iproute2 names them
     as_port: dict[str, Any] = field(default_factory=dict)  # the same, of a bridge's port
@@ -54,6 +56,7 @@ class Seen:
     answered: dict[str, dict[str, str]] = field(default_factory=dict)
     flooded: dict[str, set[str]] = field(default_factory=dict)
     others: tuple[Device, ...] = ()  # on the host: the machine's own that have addresses
+    every: dict[str, Device] = field(default_factory=dict)  # on the host: all but those of guests' networks
 
     def check_free(self, host: str, name: str) -> None:
         """Raises NetworkError where a device that is to be made is there already: then it is another's."""
@@ -82,7 +85,8 @@ def look(host: str, cluster_id: str, *, uplinks: str = "", tunnels: bool = False
     links = _addressed(host)
     there = routes(host, "root", uplinks) if uplinks else frozenset()
     own = tuple(_device(link) for link in links if link.get("addr_info") and not link["ifname"].startswith("n0"))
-    seen = Seen(_ours(links, cluster_id), frozenset(link["ifname"] for link in links), there, others=own)
+    every = {link["ifname"]: _device(link) for link in links if not link["ifname"].startswith("n0")}
+    seen = Seen(_ours(links, cluster_id), frozenset(link["ifname"] for link in links), there, others=own, every=every)
     for entry in ask(host, "bridge", "-j", "fdb", "show") if tunnels else []:
         if entry["mac"] == EVERY_OTHER and "dst" in entry:
             seen.flooded.setdefault(entry["ifname"], set()).add(entry["dst"])
@@ -183,6 +187,8 @@ def _device(link: dict[str, Any], kind: str = "", id_: str = "") -> Device:
         up="UP" in link.get("flags", []),
         carrier="LOWER_UP" in link.get("flags", []),
         peer=link.get("link_index", 0),
+        parent=link.get("link") or "",
+        is_bridge=about.get("info_kind") == "bridge",
         addresses=frozenset(
             f"{address['local']}/{address['prefixlen']}"
             for address in link.get("addr_info", [])

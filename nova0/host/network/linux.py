@@ -12,7 +12,7 @@ import logging
 import os
 import shutil
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -29,22 +29,24 @@ from nova0.host.network.gateway import UPLINKS, Gateways, Namespaces
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.network_driver import NetworkDriver
+from nova0.host.network.physical.leases import Leases
+from nova0.host.network.physical.segments import Segments, without_gateways
 from nova0.host.network.routers import devices
 from nova0.host.network.routers.routers import Routers
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of, one_line
-from nova0.objects.host import Trouble
+from nova0.objects.host import Carries, Trouble
 from nova0.objects.network import NetworkView, Port, RouterView, kept_view
 
 LOG = logging.getLogger(__name__)
 MEMBERS = "members"  # a file: addresses of the cluster's machines as last received, good until they come again
-HOST, ROUTERS = "", "routers"  # in place of a network's id
+HOST, ROUTERS, CARDS = "", "routers", "cards"  # in place of a network's id
 
 
 class LinuxNetworkDriver(NetworkDriver):
     """`state_dir`/networks/<id>/ holds each network's view, number, dnsmasq files and leases. `tunnel_address` is
     this host's own end of every VXLAN tunnel ("" = no tunnels). `guest_nat`: what guests reach beyond their network
-    (see the option)."""
+    (see the option). `physical_networks`: the interface that this host has on each."""
 
     def __init__(
         self,
@@ -54,6 +56,7 @@ class LinuxNetworkDriver(NetworkDriver):
         tunnel_address: str = "",
         *,
         guest_nat: str = packets.INTERNET,
+        physical_networks: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__()
         self.host, self.cluster_id = host, cluster_id
@@ -62,6 +65,8 @@ class LinuxNetworkDriver(NetworkDriver):
         self._forwarding = requirements.Forwarding(self.directory)
         self._bridges = Bridges(host, cluster_id, tunnel_address)
         self._gateways = Gateways(host, cluster_id, self.directory, nat=guest_nat != packets.NONE)
+        self._segments = Segments(host, cluster_id, self.directory, physical_networks or {})
+        self._leases = Leases(host, self.directory, lambda: self.on_lease())
         self._views: dict[str, NetworkView] = {}
         self._built: dict[str, NetworkView] = {}  # those this process built whole, as it last did
         self._namespaces = Namespaces(host, self.directory)
@@ -80,6 +85,9 @@ class LinuxNetworkDriver(NetworkDriver):
         self.directory.mkdir(parents=True, exist_ok=True)
         self._kernel_events = self._firewall.events = KernelEvents(nft.table_name(self.cluster_id))
         self._seen = links.look(self.host, self.cluster_id)
+        if self._segments.open(self._seen):
+            self._seen = links.look(self.host, self.cluster_id)
+        self._leases.open()
         there = {d.id for d in self._seen.devices.values() if d.kind == "network"}
         with self._lock:
             for path in self.directory.glob("*/view.json"):
@@ -91,7 +99,7 @@ class LinuxNetworkDriver(NetworkDriver):
                 if view.id != path.parent.name:
                     LOG.warning("%s: %s is of another network; it is asked for again", self.host, path)
                 elif view.id in there:  # else the machine was restarted: asked for again
-                    self._views[view.id] = view
+                    self._views[view.id] = self._leases.with_leases(view) if view.segment else view
             with contextlib.suppress(OSError):
                 self._members = ipv4_of((self.directory / MEMBERS).read_text().split())
             self._routers.open(self._seen)
@@ -108,6 +116,8 @@ class LinuxNetworkDriver(NetworkDriver):
             known = self._views.get(view.id)
             if known is not None and view.revision < known.revision:
                 return False
+            if view.segment:
+                view = self._leases.stored(without_gateways(view))
             if known == view == self._built.get(view.id) and view.id not in self._broken:
                 return True  # `tend` sees to it that it stays so
             built = self._built.pop(view.id, None)
@@ -158,6 +168,26 @@ class LinuxNetworkDriver(NetworkDriver):
     def ranges(self) -> list[str]:
         return sorted({str(lan.own.network) for lan in devices.lans(self._seen)})
 
+    def carries(self) -> Carries:
+        return self._segments.carries(self._seen, tunnels=bool(self.tunnel_address))
+
+    def learn(self) -> dict[str, str]:
+        with self._lock:
+            for view in list(self._views.values()):
+                if view.learns and self._leases.take(view):
+                    self._change_ports(view, self._leases.with_leases(view).ports)
+            return self._leases.unreported()
+
+    def unlearn(self, port_id: str, why: str) -> None:
+        with self._lock:
+            self._leases.refuse(port_id, why)
+
+    def lessee(self, network_id: str, address: str) -> str | None:
+        view = self._views.get(network_id)
+        if view is None or not view.learns or ":" in address:
+            return None
+        return next((port.id for port in view.ports if address in port.ipv4), "")
+
     def plug(self, port: Port) -> None:
         with self._lock:
             view = self._views.get(port.network_id)
@@ -182,6 +212,8 @@ class LinuxNetworkDriver(NetworkDriver):
             with self._lock:
                 if view := self._views.get(port.network_id):
                     self._bridges.redirect(view, port, tunnel_address)
+                    if view.segment and tunnel_address == self.tunnel_address:
+                        self._segments.announce(view, port.mac)
 
     def unplug(self, port_id: str) -> None:
         with self._lock:
@@ -195,6 +227,7 @@ class LinuxNetworkDriver(NetworkDriver):
         with self._lock:
             self._dhcp(network_id).stop()
             self._built.pop(network_id, None)
+            self._leases.forget(network_id)
             self._bridges.remove(network_id)
             self._gateways.forget(network_id)
             self._namespaces.let_go(network_id)
@@ -229,12 +262,18 @@ class LinuxNetworkDriver(NetworkDriver):
     def troubles(self) -> list[Trouble]:
         remedy = "mend what it names: it is tried again every few seconds"
         broken = (self._broken | self._routers.broken).values()
-        return [Trouble(what=one_line(f"can't be mended: {why}"), remedy=remedy) for why in broken] + [
-            Trouble(
-                what=f"the floating address {ip} is in use by {mac}", remedy="take it from that machine, or the pool"
-            )
-            for ip, mac in self._routers.taken().items()
-        ]
+        physical = self._segments.troubles(self._seen) + self._leases.troubles()
+        return (
+            physical
+            + [Trouble(what=one_line(f"can't be mended: {why}"), remedy=remedy) for why in broken]
+            + [
+                Trouble(
+                    what=f"the floating address {ip} is in use by {mac}",
+                    remedy="take it from that machine, or the pool",
+                )
+                for ip, mac in self._routers.taken().items()
+            ]
+        )
 
     def loose(self) -> set[str]:
         taps = self._seen.devices
@@ -261,7 +300,7 @@ class LinuxNetworkDriver(NetworkDriver):
         """Take everything of this cluster off the machine, also what there is no record of; needs no `open`.
         Returns a line for each thing removed. Forwarding is turned off again if it was nova0 that turned it on."""
         with self._lock:
-            here = links.devices(self.host, self.cluster_id).values()
+            here = [d for d in links.devices(self.host, self.cluster_id).values() if d.kind != "physical"]
             self._routers.open(links.look(self.host, self.cluster_id))
             self._routers.apply([])
             kept = [path.name for path in self.directory.glob("*") if path.is_dir()]
@@ -280,6 +319,7 @@ class LinuxNetworkDriver(NetworkDriver):
             if rules:
                 nft.load(self.host, nft.whole(nft.table_name(self.cluster_id), {}))
                 removed.append(f"firewall tables {nft.table_name(self.cluster_id)}")
+            removed += self._segments.give_back()
             if self._forwarding.turn_off():
                 removed.append("forwarding (net.ipv4.ip_forward, which nova0 had turned on)")
             return removed
@@ -295,6 +335,7 @@ class LinuxNetworkDriver(NetworkDriver):
                 self._seen = self._look()
                 if self._bridges.rename_back(self._views.values(), self._seen):
                     self._seen = self._look()
+                self._alone(CARDS, "its cards", partial(self._segments.tend, self._seen))
             for view in list(self._views.values()):
                 mend = partial(self._mend, view, look=look, rules=view.id in ruled)
                 self._alone(view.id, f"network {view.name}", mend)
@@ -305,6 +346,7 @@ class LinuxNetworkDriver(NetworkDriver):
     def close(self) -> None:
         self._namespaces.close()
         self._routers.close()
+        self._leases.close()
         if self._kernel_events is not None:
             self._kernel_events.close()
             self._kernel_events = self._firewall.events = None
@@ -351,6 +393,7 @@ class LinuxNetworkDriver(NetworkDriver):
         outer, inner = self._gateways.lacks(view, self._seen, there, held.path)
         if self._gateways.settle(view, held):
             inner.append("settings of its namespace")
+        outer += self._segments.lacks(view, self._seen)
         return [line for _, lines in self._bridges.lacks(view, self._seen) for line in lines] + outer + inner
 
     def _look(self) -> links.Seen:
@@ -359,6 +402,8 @@ class LinuxNetworkDriver(NetworkDriver):
 
     def _build(self, view: NetworkView) -> None:
         """Everything of a network but DHCP and the host's rules."""
+        if view.segment:
+            self._segments.prepare(view, self._look(), self._members, self.reaches_controller)
         if self._gateways.has_uplink(view):
             self._forwarding.turn_on()
         if (found := self._namespaces.find(view.id)) is None:
@@ -370,11 +415,21 @@ class LinuxNetworkDriver(NetworkDriver):
         seen = self._look()
         self._bridges.build(view, seen)
         self._gateways.build(view, seen, namespace)
+        if view.segment:
+            self._join(view, seen)
         if self._namespaces.events[view.id].rules() > 1:
             self._doubted.add(view.id)  # others changed them at the same time
         if view.id in self._new:
             self._new.remove(view.id)
             self.on_rebuilt(view.id)
+
+    def _join(self, view: NetworkView, seen: links.Seen) -> None:
+        """A provider network's bridge and its physical network. Its rules come first: they keep its namespace and its
+        guests from saying there what they must not."""
+        if lines := self._segments.lacks(view, seen):
+            self._load_rules(view)
+            links.change(self.host, f"joining network {view.name} to its physical network", "ip", lines)
+        self._leases.listen(view, self._look() if lines else seen)
 
     def _place(self, view: NetworkView) -> Place | None:
         """Where DHCP is served; None while there is no namespace or no leg in it."""
@@ -420,8 +475,8 @@ class LinuxNetworkDriver(NetworkDriver):
             raise
         self._serve(changed)
 
-    def _load_rules(self) -> None:
-        views = sorted(self._views.values(), key=lambda view: view.id)
+    def _load_rules(self, *coming: NetworkView) -> None:
+        views = sorted((self._views | {view.id: view for view in coming}).values(), key=lambda view: view.id)
         carried = [packets.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
         ends = ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
         ways = packets.Ways(self.guest_nat, self._members | ends, self._forwarding.ours_alone())

@@ -10,13 +10,15 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 
 from nova0.host.network.namespace import Namespace
-from nova0.objects.host import Trouble
+from nova0.objects.host import Carries, Trouble
 from nova0.objects.network import NetworkView, Port, RouterView
 
 
 class NetworkDriver(ABC):
     def __init__(self) -> None:
         self.on_rebuilt: Callable[[str], None] = lambda network_id: None  # whose namespace may be another one
+        self.on_lease: Callable[[], None] = lambda: None  # there is something to `learn`; it must not block
+        self.reaches_controller: Callable[[], bool] = lambda: False  # asked before and after a card is moved
 
     @abstractmethod
     def open(self) -> None:
@@ -46,6 +48,22 @@ class NetworkDriver(ABC):
     def ranges(self) -> list[str]:
         """The IPv4 networks that the machine itself is on."""
         return []
+
+    def carries(self) -> Carries:
+        """The physical networks that the machine is on, and what its kernel lacks."""
+        return Carries()
+
+    def learn(self) -> dict[str, str]:
+        """Let guests use the addresses that DHCP servers of physical networks gave them. Returns those that no view
+        has had yet, by port. Raises NetworkError."""
+        return {}
+
+    def unlearn(self, port_id: str, why: str) -> None:  # noqa: B027  (without devices nothing is learned)
+        """The store refuses the port's lease: with the next view it has the address of that again."""
+
+    def lessee(self, network_id: str, address: str) -> str | None:
+        """Where addresses are learned: the port here that may use this one now, or "". Elsewhere None."""
+        return None
 
     @abstractmethod
     def plug(self, port: Port) -> None:

@@ -4,7 +4,7 @@ rest."""
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 import gevent
@@ -14,6 +14,7 @@ from nova0 import atomic_file
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.objects.errors import NetworkError, NotSupported
+from nova0.objects.host import Carries
 from nova0.objects.network import NetworkView, Port, RouterView
 
 LOG = logging.getLogger(__name__)
@@ -34,8 +35,11 @@ class _Recorded(msgspec.Struct):
 class NoopNetworkDriver(NetworkDriver):
     """`state_dir`/fake-networks.json outlives the process unless `persist` is off, as devices would."""
 
-    def __init__(self, host: str, state_dir: Path, persist: bool = True) -> None:
+    def __init__(
+        self, host: str, state_dir: Path, persist: bool = True, physical_networks: Collection[str] = ()
+    ) -> None:
         super().__init__()
+        self._carries = Carries(physical_networks=dict.fromkeys(physical_networks, 1500))
         self.host, self._file, self._persist = host, state_dir / "fake-networks.json", persist
         self._recorded = _Recorded()
         self._routers: dict[str, RouterView] = {}
@@ -68,6 +72,9 @@ class NoopNetworkDriver(NetworkDriver):
 
     def routers(self) -> dict[str, RouterView]:
         return self._routers
+
+    def carries(self) -> Carries:
+        return self._carries
 
     def plug(self, port: Port) -> None:
         if port.network_id not in self._recorded.revisions:

@@ -20,6 +20,7 @@ from nova0.objects import fields
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import (
+    Carries,
     GuestInfo,
     Hardware,
     HeldGuest,
@@ -43,6 +44,7 @@ from nova0.objects.network import (
     NetworkView,
     Port,
     Rule,
+    Segment,
     Subnet,
 )
 from nova0.rpcapi.compute import ComputeAPI
@@ -55,6 +57,7 @@ RECORDS = (
     *(Flavor, HostState, Trouble, GuestInfo, UnassignedGuest, HeldGuest, ImageRef, ImageHolders, Keypair, Instance),
     *(Rule, HostRoute, Subnet, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
     *(Hardware, GuestCpu, MigrationMode, MigrationProgress, LocalAction, SelfFence),
+    *(Carries, Segment),
     *(Rescue, Diagnostics, DiskCounters, NicCounters),
 )
 SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI)

@@ -13,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
+from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler import selection
 from nova0.controller.scheduler.class_loader import built_in
 from nova0.controller.scheduler.drivers.filter_scheduler import FILTERS, WEIGHTS
@@ -20,6 +21,7 @@ from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_columns import HostColumns
 from nova0.controller.scheduler.selection import Trace, Weighing
 from nova0.controller.scheduler.weigher import Weigher
+from nova0.objects.host import Carries
 from tests.unit.scheduler.made import flavor, host, image, request, taken
 
 pytestmark = pytest.mark.once
@@ -47,6 +49,7 @@ hosts = st.builds(
     host,
     maybe(["h1", "h2", "iso"]),
     ratio=maybe([1.0, 2.0]),
+    carries=maybe([Carries(), Carries(physical_networks={"lab": 1500}, kernel_lacks=("vlan",))]),
     vcpus=st.integers(1, 8),
     memory_mb=maybe([512, 4096, 8192]),
     disk_gb=maybe([20, 100]),
@@ -108,6 +111,7 @@ IMAGES = [
 ]  # fmt: skip
 requests = st.builds(
     request,
+    needs=maybe([Needs(), Needs(frozenset(["vlan"])), Needs(physical_networks=frozenset([("lab", 1500)]))]),
     flavor=st.builds(
         flavor,
         vcpus=st.integers(1, 8),
@@ -282,6 +286,13 @@ PROMISES = {
     "ComputeFilter": ("enabled and alive", lambda h, r: h.enabled and h.alive),
     "CoreFilter": CORE,
     "CustomResourcesFilter": ("of each class as much is left as is asked for, devices included", resources),
+    "NetworkFilter": (
+        "it is on the physical networks, with their MTU, and its kernel lacks nothing that is needed",
+        lambda h, r: (
+            r.needs.kernel.isdisjoint(h.state.carries.kernel_lacks)
+            and all(h.state.carries.physical_networks.get(name, 0) >= mtu for name, mtu in r.needs.physical_networks)
+        ),
+    ),
     "DifferentHostFilter": (
         "none of the servers named is there",
         lambda h, r: not any(s in h.servers for s in listed(r.hints.get("different_host"))),

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler.class_loader import built_in, load
 from nova0.controller.scheduler.drivers.filter_scheduler import FILTERS
 from nova0.controller.scheduler.filter import Filter
+from nova0.objects.host import Carries
 from tests.unit.scheduler.made import flavor, host, image, request, taken
 
+ON_LAB = request(needs=Needs(frozenset(["vlan"]), frozenset([("lab", 1500)])))
 ON_H1 = {"placed_on": frozenset(["h1"])}
 
 
@@ -24,6 +27,10 @@ TABLE = [
     # filter, host, request, passes
     ("AllHostsFilter", host(), request(), True),
     ("ComputeFilter", host(), request(), True),
+    ("NetworkFilter", host(carries=Carries(physical_networks={"lab": 1500}, kernel_lacks=("qos",))), ON_LAB, True),
+    ("NetworkFilter", host(carries=Carries(physical_networks={"lab": 1500}, kernel_lacks=("vlan",))), ON_LAB, False),
+    ("NetworkFilter", host(carries=Carries(physical_networks={"lab": 1400})), ON_LAB, False),
+    ("NetworkFilter", host(), ON_LAB, False),
     ("ComputeFilter", host(enabled=False), request(), False),
     ("ComputeFilter", host(alive=False), request(), False),
     ("AvailabilityZoneFilter", host(zone="az1"), request(zone="az1"), True),

@@ -203,7 +203,7 @@ def _condition(attribute: Any, asked: list[str]) -> Any:
         return attribute.in_([v.truth(one) for one in asked])
     if isinstance(attribute, peewee.FloatField):
         return any_of(_in_second(attribute, one) for one in asked)
-    is_number = isinstance(attribute, peewee.IntegerField)
+    is_number = isinstance(attribute, peewee.IntegerField | peewee.Cast)
     found = attribute.in_([number for number in map(signed, asked) if number is not None] if is_number else asked)
     return found | attribute.is_null() if "" in asked else found
 

@@ -1,4 +1,4 @@
-"""Networks. Each is a VXLAN of its own number that all hosts can carry; its traffic leaves through each host."""
+"""Networks. Each is a VXLAN of its own number, unless an admin lays it on a physical network of the hosts."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
 from nova0.controller.network import making, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6, qos
+from nova0.controller.network.physical import segments
 from nova0.controller.routing import external
 
 RESOURCE = Resource(
@@ -30,7 +31,7 @@ RESOURCE = Resource(
         "dns-integration": ("DNS Integration", "Ports have names, and networks a domain, which guests resolve."),
         "net-mtu": ("Network MTU", "Networks have an MTU."),
         "net-mtu-writable": ("Network MTU (writable)", "The MTU of a network can be set."),
-        "provider": ("Provider Network", "The VXLAN number of a network, for admins."),
+        "provider": ("Provider Network", "Admins lay networks on physical ones, flat or in a VLAN."),
     },
 )
 _CHANGEABLE = {
@@ -49,8 +50,8 @@ _CREATE = v.obj(
     | listing.OWNED
     | {
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
-        "provider:network_type": v.missing("networks of other types than vxlan", "vxlan"),
-        "provider:physical_network": v.missing("networks on a card of their hosts", ""),
+        "provider:network_type": v.missing("networks of other types than vxlan, flat and vlan", *segments.TYPES),
+        "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
         "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": making.LAST_VNI},
         "pvlan": v.missing("private VLANs", False),
         "segments": v.missing("networks of several segments", []),
@@ -67,7 +68,14 @@ _FILTERS = {
     "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
     "router:external": NetworkRow.external,
 }
-_OF_ADMINS = {"provider:network_type": "vxlan", "provider:segmentation_id": NetworkRow.vni}
+_IN_TUNNEL = NetworkRow.physical_network.is_null()
+_OF_ADMINS = {
+    "provider:network_type": peewee.Case(None, [(_IN_TUNNEL, "vxlan"), (NetworkRow.vlan > 0, "vlan")], "flat"),
+    "provider:physical_network": NetworkRow.physical_network,
+    "provider:segmentation_id": peewee.Case(
+        None, [(_IN_TUNNEL, NetworkRow.vni), (NetworkRow.vlan > 0, NetworkRow.vlan)]
+    ).cast("INTEGER"),
+}
 
 
 def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any]:
@@ -88,11 +96,7 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
         "ipv6_address_scope": None,
     }
     if request.context.is_admin:
-        shown |= {
-            "provider:network_type": "vxlan",
-            "provider:physical_network": None,
-            "provider:segmentation_id": row.vni,
-        }
+        shown |= zip(_OF_ADMINS, segments.shown(row), strict=True)
     return shown
 
 
@@ -148,11 +152,12 @@ def make(request: Request, item: dict[str, Any]) -> NetworkRow:
     limits.check(RESOURCE, project_id)
     hints = item.get("availability_zone_hints", [])
     policy_id = qos_policies.chosen(request, item) or qos.default_of(project_id)
-    row = making.network(project_id=project_id, zone_hints=hints, qos_policy_id=policy_id, **_values(item))
+    kind, physical, vni = (item.get(key) for key in _OF_ADMINS)
+    values = _values(item) | segments.columns(kind, physical, vni, item.get("mtu"))
+    row = making.network(project_id=project_id, zone_hints=hints, qos_policy_id=policy_id, **values)
     if row.shared:
         sharing.grant(row, sharing.EVERYBODY, project_id)
-    vni = item.get("provider:segmentation_id")
-    if vni is not None and vni != row.vni:
+    if row.physical_network is None and vni is not None and vni != row.vni:
         if making.has_vni(vni):
             raise errors.Conflict(f"provider:segmentation_id: {vni} is in use.", "TunnelIdInUse")
         row.vni = vni
@@ -208,6 +213,8 @@ def update(request: Request, id: str) -> dict[str, Any]:
         _set_external(request, row, item)
         for key, value in values.items():
             setattr(row, key, value)
+        if "mtu" in values:
+            segments.check_mtu(row)
         row.qos_policy_id = qos_policies.chosen(request, item, row.qos_policy_id)
         if any(subnet.ip_version == 6 for subnet in making.subnets_of(id)):
             check_mtu_for_ipv6(row)

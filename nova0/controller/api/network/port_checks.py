@@ -10,6 +10,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
 from nova0.controller.network import addresses
 from nova0.controller.network.groups import check_alike, default_group
+from nova0.controller.network.physical import segments
 
 _ADMIN_ONLY = ("binding:host_id", "binding:profile")
 
@@ -39,6 +40,8 @@ def own_network(request: Request, network: NetworkRow, item: dict[str, Any]) -> 
     for key in ("port_security_enabled", "mac_address", "allowed_address_pairs"):
         if item.get(key) not in (None, []) and not request.context.can_see(network.project_id):
             raise errors.Forbidden(f"{key}: only the network's owner may set it.", "PolicyNotAuthorized")
+    for one in item.get("fixed_ips") or ():
+        segments.check_named(network, one.get("ip_address") or "", request.context)
 
 
 def groups_for(request: Request, project_id: str, wanted: list[str] | None, secure: bool) -> list[str]:

@@ -9,13 +9,15 @@ from collections.abc import Iterable
 from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.groups import Groups
 from nova0.host.network.firewall.nft import Set, Table, any_of, hook, ranges
+from nova0.host.network.firewall.packets import VXLAN_PORT
 from nova0.objects.errors import NetworkError
 from nova0.objects.network import METADATA, METADATA6, NetworkView, Port, link_local
 
 # A tunnel answers ARP and neighbour solicitations from its entries, and sends none on. Those for an address that can
 # move must reach its holder: they cross under the two ethertypes that IEEE 802 leaves to local use.
 ARP_ACROSS, ND_ACROSS = "0x88b5", "0x88b6"
-_OURS = ("n0t*", "n0x*", "n0d*", "n0r*")  # what hangs on a bridge: taps, tunnels, the doors of gateways and routers
+# what hangs on a bridge: taps, tunnels, wires to physical networks, the doors of gateways and routers
+_OURS = ("n0t*", "n0x*", "n0p*", "n0d*", "n0r*")
 _MAPS = ("entering", "senders", "leaving")
 _ND = "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert }"
 _TARGET = "@th,64,128"  # of a neighbour solicitation or advertisement
@@ -50,8 +52,8 @@ def of_network(view: NetworkView) -> Table:
     """A network's chains, sets and elements of the maps. Raises NetworkError."""
     network, made = _Network(view), Table()
     word, groups = network.word, Groups(made, network.word)
-    entering = {view.vxlan: f"from_tunnel_{word}"} | {port.door: f"passing_{word}" for port in view.router_ports}
-    leaving, senders = {view.vxlan: f"to_tunnel_{word}", view.door: f"to_gateway_{word}"}, {}
+    entering = {network.way_out: f"from_tunnel_{word}"} | {port.door: f"passing_{word}" for port in view.router_ports}
+    leaving, senders = {network.way_out: f"to_tunnel_{word}", view.door: f"to_gateway_{word}"}, {}
     made.chains |= network.chains()
     made.sets[f"ports_{word}"] = Set.of("type ether_addr", (port.mac.lower() for port in view.ports))
     for port in view.ports:
@@ -78,6 +80,7 @@ class _Network:
     def __init__(self, view: NetworkView) -> None:
         self.view, self.word = view, view.id.replace("-", "")
         self.six = bool(view.subnets6)
+        self.way_out = view.wire if view.segment else view.vxlan
         self.routers = [port.mac for port in view.router_ports]
         self.services = [*view.gateways, METADATA]
         if self.six:
@@ -93,12 +96,12 @@ class _Network:
         ours = f"ether daddr != @ports_{word}" + (f" ether daddr != {any_of(sorted(others))}" if others else "")
         routed = [ip for port in view.router_ports for ip in port.ips]
         return {
-            f"from_guests_{word}": [*self._not_as_infrastructure(), *self._to_routers()],
+            f"from_guests_{word}": [*self._not_as_infrastructure(), *self._to_routers(), *self._to_metadata()],
             f"passing_{word}": [f"{ours} meta mark set {marks.UNTRACKED}"],
-            f"from_tunnel_{word}": self._from_tunnel(),
-            f"to_tunnel_{word}": self._to_tunnel(),
+            f"from_tunnel_{word}": self._from_wire() if view.segment else self._from_tunnel(),
+            f"to_tunnel_{word}": self._to_wire() if view.segment else self._to_tunnel(),
             f"to_gateway_{word}": [
-                f'iifname "{view.vxlan}" drop',
+                f'iifname "{self.way_out}" drop',
                 *_each("meta pkttype broadcast arp operation request arp daddr ip {} drop", routed, 4),
             ],
             f"may_send_{word}": self._always_sent(),
@@ -161,6 +164,24 @@ class _Network:
             *_each(f"arp operation reply arp saddr ip {{}} {across}", self.moving, 4),
             *_each(f"arp daddr ip {{}} {across}", self.moving, 4),
             *_raw(f"icmpv6 type nd-neighbor-solicit {_TARGET}", self.moving, 6, f"ether type set {ND_ACROSS}"),
+        ]
+
+    def _to_metadata(self) -> list[str]:
+        """On a physical network a guest sends it to a gateway that is not ours, unless our DHCP gave it a route."""
+        return [f"ip daddr {METADATA} ether daddr set {self.view.gateway_mac}"] if self.view.segment else []
+
+    def _from_wire(self) -> list[str]:
+        return [*self._served_here(), *self._not_as_infrastructure(), f"jump passing_{self.word}"]
+
+    def _to_wire(self) -> list[str]:
+        """Nothing of the namespace or for it; and nothing that a host would take for a tunnel's, or for a lease."""
+        return [
+            f'iifname "{self.view.door}" drop',
+            f"ether daddr {self.view.gateway_mac} drop",
+            f"arp daddr ip {METADATA} drop",
+            *_raw(f"icmpv6 type nd-neighbor-solicit {_TARGET}", self.services, 6, "drop"),
+            *self._served_here(),
+            f"udp dport {{ 68, {VXLAN_PORT} }} drop",
         ]
 
     def _always_sent(self) -> list[str]:

@@ -84,6 +84,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
             "meta nfproto ipv6 drop",
             "iifname . ip saddr != @sources drop",
             f"udp dport {VXLAN_PORT} drop",  # it would be taken for a tunnel's
+            "udp dport 68 drop",  # and this for a lease of a physical network's DHCP server
             "iifname @routers ct direction reply accept",
             "iifname @routers ct status dnat drop",  # a port of the host's own, handed on to a container say
             "oifname @uplinks drop",

@@ -1,0 +1,1 @@
+"""Provider networks in the store, and which hosts can carry a network."""

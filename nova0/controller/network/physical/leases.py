@@ -1,0 +1,47 @@
+"""A port takes the address that a physical network's own DHCP server gave its guest. Inside a store closure."""
+
+from __future__ import annotations
+
+from nova0.controller import errors
+from nova0.controller.db.base_table import now
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow, SubnetRow
+from nova0.controller.network import addresses, making, revision
+from nova0.controller.routing import floating
+
+
+def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]:
+    """In place of its first IPv4 address. Returns the networks and the servers whose hosts are to be notified.
+    ApiError where it can't have it."""
+    port = PortRow.one("id", port_id)
+    if port is None or not PortBindingRow.where("port_id = ? AND host = ?", port_id, host):
+        raise errors.Conflict(f"it is not bound to {host}")
+    subnets = [one for one in making.subnets_of(port.network_id) if one.ip_version == 4]
+    if NetworkRow.known("id", port.network_id).physical_network is None or any(one.enable_dhcp for one in subnets):
+        raise errors.Conflict("the addresses of its network are the cloud's to give")
+    subnet = addresses.subnet_for(address, subnets, port.network_id)
+    own = [one for one in FixedAddressRow.where("port_id = ? ORDER BY id", port_id) if ":" not in one.ip_address]
+    if not own:
+        raise errors.Conflict("it has no IPv4 address")
+    if any(one.ip_address == address for one in own):
+        return [], []
+    holder = FixedAddressRow.get_or_none(subnet_id=subnet.id, ip_address=address)
+    changed = [port, *([_displace(holder, subnet)] if holder else [])]
+    FixedAddressRow.change({"id": own[0].id}, subnet_id=subnet.id, ip_address=address)
+    for row in changed:
+        PortRow.change({"id": row.id}, revision=row.revision + 1, updated_at=now())
+    floating.follow([row.id for row in changed])
+    servers = [row.device_id for row in changed if row.device_owner.startswith("compute:")]
+    return revision.ports_changed(changed), servers
+
+
+def _displace(held: FixedAddressRow, subnet: SubnetRow) -> PortRow:
+    """Outside the pools the server has the last word: the port whose lease has run out gets an address of the pools
+    again. ApiError 409."""
+    port = PortRow.known("id", held.port_id)
+    if port.device_owner.startswith(making.CLOUDS_OWN) or addresses.in_pools(subnet, held.ip_address):
+        raise errors.Conflict(f"port {port.id} has that address")
+    free = addresses.lowest_free(subnet, {})
+    if free is None:
+        raise errors.Conflict(f"port {port.id} has that address, and the pools have no other for it")
+    FixedAddressRow.change({"id": held.id}, ip_address=free)
+    return port
