@@ -101,7 +101,7 @@ def _values(action: argparse.Action, begun: str) -> Iterable[str]:
     kind = str(action.metavar or action.dest).upper()
     if "FILE" in kind.split("|"):
         return [f"{path}/" if os.path.isdir(path) else path for path in glob.glob(glob.escape(begun) + "*")]
-    return KINDS[kind]() if kind in KINDS else []
+    return [name for one in kind.split("|") if one in KINDS for name in KINDS[one]()]
 
 
 def _listed(service: str, path: str, key: str) -> Callable[[], list[str]]:

@@ -18,7 +18,7 @@ GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs fi
     "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
     "status upgrade-check",
     "Teaching": "class",
-    "Looking closer": "watch top ping schedule metrics config manage version completion",
+    "Looking closer": "watch top ping net schedule metrics config manage version completion",
     "Agents and keys": "call cast agent mesh node operator tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
@@ -29,6 +29,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "image": "Images",
     "manage": "The store itself, also with the API stopped",
     "mesh": "Links and signing keys",
+    "net": "Why a packet passes or is dropped",
     "node": "This machine's key",
     "operator": "People who may act on every host",
     "schedule": "Why servers go where they go",

@@ -113,6 +113,7 @@ class HostState(msgspec.Struct, kw_only=True):
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
     ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
+    guest_nat: Literal["all", "internet", "none"] = "internet"  # its option
     cpu_info: Described = {}
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)

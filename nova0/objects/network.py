@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Literal
 
@@ -52,6 +53,25 @@ class Rule(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     remotes: tuple[Remote, ...] = ()  # CIDRs or addresses; empty with any_remote False matches nothing
     any_remote: bool = True
     remote_id: Uuid | None = None  # the security group or address group whose members `remotes` are
+
+
+PROTOCOLS = {  # the names that Neutron's API takes beside numbers
+    **{"ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": 1, "igmp": 2, "ipip": 4, "ospf": 89, "pgm": 113},
+    **{"rsvp": 46, "sctp": 132, "tcp": 6, "udp": 17, "udplite": 136, "vrrp": 112, "icmpv6": 58, "ipv6-icmp": 58},
+    **{"ipv6-encap": 41, "ipv6-frag": 44, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43},
+}
+WITH_PORTS = (6, 17, 33, 132, 136)
+
+
+def protocol_of(rule: Rule) -> int | None:
+    """Its protocol's number; None for any; -1 for a name that is not known, which must open nothing."""
+    name = (rule.protocol or "any").lower()
+    if name in ("any", "0"):
+        return None
+    number = int(name) if re.fullmatch(r"[0-9]{1,3}", name) else PROTOCOLS.get(name, -1)
+    if number == 1 and rule.ethertype == "IPv6":
+        return 58
+    return number if number < 256 else -1
 
 
 class HostRoute(msgspec.Struct, frozen=True, kw_only=True, gc=False):

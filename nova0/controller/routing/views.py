@@ -47,13 +47,14 @@ def page_for(host: str, after: str | None) -> RouterViews:
     for router_id in reach.routers_of(host, after or ""):
         if left <= 0:
             return RouterViews(routers=tuple(routers), after=routers[-1].id)
-        for one in fitting.each("router", [router_id], str, _view):
+        for one in fitting.each("router", [router_id], str, view):
             routers.append(one)
             left -= EACH + len(one.ports) + len(one.routes) + len(one.floating) + len(one.forwardings)
     return RouterViews(routers=tuple(routers))
 
 
-def _view(router_id: str) -> RouterView:
+def view(router_id: str) -> RouterView:
+    """Of one that exists."""
     row = RouterRow.known("id", router_id)
     floating = FloatingIpRow.where("router_id = ? AND port_id IS NOT NULL ORDER BY address", row.id)
     return RouterView(

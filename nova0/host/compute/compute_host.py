@@ -134,6 +134,7 @@ class ComputeHost:
             self.conductor,
             address=s.address,
             tunnel_address=s.tunnel_address,
+            guest_nat=CONF.guest_nat,
             notes=self.notes,
             ranges=network_driver.ranges,
             shared=self.guests.shared,

@@ -75,6 +75,7 @@ class Resources:
         *,
         address: str = "",
         tunnel_address: str = "",
+        guest_nat: str = "internet",
         notes: list[str] | None = None,
         shared: SharedStorage | None = None,
         load: HostMetrics | None = None,
@@ -83,7 +84,7 @@ class Resources:
         ranges: Callable[[], list[str]] = list,
     ) -> None:
         self._ranges = ranges
-        self._driver, self._conductor = driver, conductor
+        self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
         self._load, self._troubles = load or HostMetrics(), troubles
         self._shared, self._need_fencing, self._run_id = shared, need_fencing, secrets.token_hex(8)
@@ -108,6 +109,7 @@ class Resources:
             measured,
             service_version=SERVICE_VERSION,
             run_id=self._run_id,
+            guest_nat=self._guest_nat,
             auto_evacuate=CONF.auto_evacuate,
             need_fencing=self._need_fencing(),
             permits_post_copy=CONF.libvirt.live_migration_permit_post_copy,

@@ -7,32 +7,14 @@ group are elements of a hashed set.
 
 from __future__ import annotations
 
-import re
 import socket
 from hashlib import sha256
 
 from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.nft import Set, Table, any_of, ranges
-from nova0.objects.network import Port, Rule
+from nova0.objects.network import WITH_PORTS, Port, Rule, protocol_of
 
-_PROTOCOLS = {  # the names that Neutron's API takes beside numbers
-    **{"ah": 51, "dccp": 33, "egp": 8, "esp": 50, "gre": 47, "icmp": 1, "igmp": 2, "ipip": 4, "ospf": 89, "pgm": 113},
-    **{"rsvp": 46, "sctp": 132, "tcp": 6, "udp": 17, "udplite": 136, "vrrp": 112, "icmpv6": 58, "ipv6-icmp": 58},
-    **{"ipv6-encap": 41, "ipv6-frag": 44, "ipv6-nonxt": 59, "ipv6-opts": 60, "ipv6-route": 43},
-}
-_WITH_PORTS = (6, 17, 33, 132, 136)
 _ANSWERS = {"icmp": {8: 0, 13: 14, 15: 16, 17: 18}, "icmpv6": {128: 129, 139: 140}}  # types, by that of the request
-
-
-def protocol_of(rule: Rule) -> int | None:
-    """Its protocol's number; None for any; -1 for a name that this host does not know, which must open nothing."""
-    name = (rule.protocol or "any").lower()
-    if name in ("any", "0"):
-        return None
-    number = int(name) if re.fullmatch(r"[0-9]{1,3}", name) else _PROTOCOLS.get(name, -1)
-    if number == 1 and rule.ethertype == "IPv6":
-        return 58
-    return number if number < 256 else -1
 
 
 class Groups:
@@ -109,7 +91,7 @@ def _kinds(rule: Rule, reply: bool) -> str | None:
         if max(first, last or 0) > 255:
             return None
         return f"{icmp} type {first}" + (f" {icmp} code {last}" if last is not None else "")
-    if first is not None and number in _WITH_PORTS:
+    if first is not None and number in WITH_PORTS:
         if last is not None and last < first:
             return None
         ports = f"{first}-{last}" if last not in (None, first) else str(first)
