@@ -21,6 +21,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.expiry import servers as expired_servers
+from nova0.controller.exposure import exposed_ports
 from nova0.controller.hosts import auto_evacuation, fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import facade as networks
@@ -37,7 +38,7 @@ from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
 from nova0.objects.fields import checked
 from nova0.objects.host import GuestInfo, HostState, LocalAction, SelfFence, UnassignedGuest
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, NetworkPieces, RouterViews
+from nova0.objects.network import ExposedPorts, NetworkPiece, NetworkPieces, RouterViews
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
@@ -177,6 +178,10 @@ class ConductorAgent(ConductorAPI):
     def routers_after(self, after: str | None) -> RouterViews:
         host = self._host()
         return self.store.read(lambda: routers.page_for(host, after))
+
+    def exposed_after(self, after: str | None) -> ExposedPorts:
+        host = self._host()
+        return self.store.read(lambda: exposed_ports.page_for(host, after))
 
     def host_leaves(self) -> list[str]:
         host = self._host()

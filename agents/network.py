@@ -16,7 +16,7 @@ from nova0.rpcapi.network import NetworkAPI
 
 class NetworkAgent(NetworkAPI):
     def __init__(self, machine: ComputeHost) -> None:
-        self.networks = machine.networks
+        self.networks, self.exposure = machine.networks, machine.exposure
         self.tunnels = Tunnels(machine.bus, self.networks.socket, machine.guests.wait_until_off_at)
         machine.bus.on_gap(self.missed)
 
@@ -38,12 +38,23 @@ class NetworkAgent(NetworkAPI):
     def tunnel(self, network_id: str, ip: str, port: int, project_id: str) -> Ticket:
         return self.tunnels.open(network_id, ip, port, project_id)
 
+    def exposed_changed(self, host: str) -> None:
+        if host == self.networks.host:
+            self.exposure.known.refresh_soon()
+
+    def expose(self, exposed_id: str) -> bool:
+        return self.exposure.expose(exposed_id)
+
+    def exposed_tunnel(self, exposed_id: str) -> Ticket:
+        return self.exposure.tunnel(exposed_id)
+
     def missed(self, topic: str, publisher: str) -> None:
         """Casts were lost: what changed is in the store."""
         if topic.partition("@")[0] == self.topic:
-            self.networks.refresh_soon()
+            self.audit()
 
     @every(30)
     def audit(self) -> None:
         """Compare with the store, whatever was or was not received."""
         self.networks.refresh_soon()
+        self.exposure.known.refresh_soon()

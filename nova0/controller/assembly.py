@@ -121,13 +121,14 @@ class Controller:
 
 
 class NetworkTeller:
-    """Casts `changed` and `router_changed` for what differs now; several changes at once are cast once."""
+    """Casts what differs now of networks, routers and exposed ports; several changes of the first two become one."""
 
     def __init__(self, store: Store, bus: Bus) -> None:
         self._store, self._bus = store, bus
         self._waiting: set[str] = set()
         self._routers: set[str] = set()
         self._mailbox = Mailbox(self._router_changed)
+        self._exposed = Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).exposed_changed, host))
         self._wakeup = Event()
         self._greenlet: gevent.Greenlet | None = None
 
@@ -143,12 +144,14 @@ class NetworkTeller:
 
     def start(self) -> None:
         self._store.subscribe(Topic.ROUTERS, self._mailbox.post)
+        self._store.subscribe(Topic.EXPOSED, self._exposed.post)
         self._greenlet = gevent.spawn(self._run)
 
     def stop(self) -> None:
         if self._greenlet is not None:
             self._greenlet.kill()
         self._mailbox.close()
+        self._exposed.close()
 
     def _run(self) -> None:
         while True:
@@ -205,6 +208,10 @@ class Guests:
         bus = self._controller.bus
         ticket = bus.stub(NetworkAPI, host).tunnel(network_id, ip, port, project_id)
         return bus.open_stream(ticket, of=host, roles=(HOST,))
+
+    def expose(self, host: str, exposed_id: str) -> bool:
+        """Raises NetworkError, or the mesh's errors."""
+        return self._controller.bus.stub(NetworkAPI, host).expose(exposed_id)
 
     def networks_changed(self, network_ids: list[str]) -> None:
         self._controller.networks.changed(network_ids)

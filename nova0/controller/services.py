@@ -55,6 +55,9 @@ class Guests(Protocol):
     def tunnel(self, host: str, network_id: str, ip: str, port: int, project_id: str) -> End:
         """The bytes of a new connection to a TCP port of a guest, from its own host; counted for that project."""
 
+    def expose(self, host: str, exposed_id: str) -> bool:
+        """Have the host listen for an exposed port of the store. False: another program has that port there."""
+
     def networks_changed(self, network_ids: list[str]) -> None:
         """Tell hosts that carry them (ports, rules, subnets changed); after the commit."""
 

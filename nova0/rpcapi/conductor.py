@@ -19,7 +19,7 @@ from nova0.objects.host import (
     UnassignedGuest,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPieces, RouterViews
+from nova0.objects.network import ExposedPorts, NetworkPieces, RouterViews
 from nova0.objects.states import PowerState
 
 MOST_PASSWORD = 2048  # characters of an encrypted password in base64: enough for RSA of 8192 bits
@@ -86,6 +86,11 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def routers_after(self, after: Uuid | None) -> RouterViews:  # type: ignore[empty-body]
         """Some of the routers that the calling host must run: None for the first, then as each answer says."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def exposed_after(self, after: Uuid | None) -> ExposedPorts:  # type: ignore[empty-body]
+        """Some of the exposed ports that the calling host listens on, or whose servers it has: None for the first,
+        then as each answer says."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def host_leaves(self) -> list[Uuid]:  # type: ignore[empty-body]

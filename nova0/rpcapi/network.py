@@ -36,3 +36,17 @@ class NetworkAPI(Surface):
         """Connect to a TCP port of a guest on this host. The ticket opens a stream of its bytes, which ends when the
         guest does, or after an hour without any. Raises NetworkError, and Busy where the host has too many, or as many
         for `project_id` as it leaves to others."""
+
+    @cast(allow=CONTROLLER)
+    def exposed_changed(self, host: HostName) -> None:
+        """That host is to ask `ConductorAPI.exposed_after` again."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def expose(self, exposed_id: Uuid) -> bool:  # type: ignore[empty-body]
+        """Ask for the exposed ports now; whether this one is listened on. False: another program has the port. Raises
+        NetworkError where there is another reason."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def exposed_tunnel(self, exposed_id: Uuid) -> Ticket:  # type: ignore[empty-body]
+        """As `tunnel`, for the one host that the controller names as listening for this exposed port, and counted
+        apart from those. Raises NotAllowed for any other, InstanceNotFound where the guest does not run here."""

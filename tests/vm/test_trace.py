@@ -163,6 +163,7 @@ def test_rules_links_and_the_way_out_without_a_router(lab):
     )
 
 
+@pytest.mark.long
 def test_routers_static_routes_and_ipv6(lab):
     lab1, lab2, lab3 = lab.hosts
     one, between, two = lab.network(122, six="slaac"), lab.network(123, six="slaac"), lab.network(124)

@@ -21,6 +21,7 @@ from nova0.controller.conductor.operation import OperationContext, raise_generat
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
+from nova0.controller.exposure import exposed_ports
 from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
@@ -144,6 +145,7 @@ def _forget(host: str) -> None:
         claims.free(claim.instance_uuid, host)
         networks.drop_binding(claim.instance_uuid, host)
     allocations.forget_host(host)
+    exposed_ports.remove_all("host", host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
     notify(Topic.HOSTS)

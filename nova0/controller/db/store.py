@@ -78,6 +78,7 @@ class Topic(Enum):
     AT_REST = "at_rest"  # the task of a server has ended; with its uuid, or None for any
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
+    EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
 
 
 _running: ContextVar[tuple[Store, Job]] = ContextVar("closure")

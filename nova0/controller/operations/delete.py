@@ -23,6 +23,7 @@ from nova0.controller.conductor.operation import (
 )
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow
+from nova0.controller.exposure import exposed_ports
 from nova0.controller.hosts import migrations
 from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
@@ -122,6 +123,7 @@ class Delete(Operation):
         for group in ServerGroupRow.select().where(ServerGroupRow.members.has(self.uuid)):
             group.members = [member for member in group.members if member != self.uuid]
             group.save()
+        exposed_ports.remove_all("server_id", self.uuid)
         if row.shelved_image_id:
             catalogue.delete(row.shelved_image_id)
         if row.shown_spec.files:

@@ -20,6 +20,7 @@ from nova0.host.compute.resources import Resources
 from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.compute.upkeep import Upkeep
 from nova0.host.disk import ownership
+from nova0.host.exposure.exposure import Exposure
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
 from nova0.host.guests.records import Records
@@ -129,6 +130,7 @@ class ComputeHost:
             raise DriverError(f"{self.host}: shared_storage_path: {error}: root must be able to write there") from error
         self.guests.lease.open()
         self.self_fence = SelfFencing(self.guests, self.bus, lambda: self.adoption.adopt_soon())
+        self.exposure = Exposure(self.bus, self.guests, s.state_dir, s.address)
         self.resources = Resources(
             self.driver,
             self.conductor,
@@ -138,7 +140,7 @@ class ComputeHost:
             notes=self.notes,
             ranges=network_driver.ranges,
             shared=self.guests.shared,
-            troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles(),
+            troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles() + self.exposure.troubles(),
             need_fencing=self.self_fence.need_fencing,
         )
         self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report))
@@ -149,6 +151,7 @@ class ComputeHost:
         self.adoption.open()
         self.upkeep.open()
         self.self_fence.open()
+        self.exposure.open()
         self.bus.on_member(self._member_changed)
         self.adoption.adopt_soon()
         return self.notes
@@ -160,6 +163,7 @@ class ComputeHost:
 
     def close(self) -> None:
         """End what only serves this process; guests, networks and records stay."""
+        self.exposure.close()
         self.self_fence.close()
         self.upkeep.close()
         self.adoption.close()
@@ -229,6 +233,7 @@ class ComputeHost:
         self.networks.shield(self._members)
         if Role.CONTROLLER in member.roles and member.status is Status.UP and old is not Status.UP:
             self.adoption.adopt_soon()
+            self.exposure.known.refresh_soon()
 
 
 @cache

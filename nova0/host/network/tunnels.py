@@ -26,21 +26,11 @@ UNUSED_S = 10.0  # for whoever asked to open the stream
 IDLE_S = 3600.0
 
 
-class GuestPort:
-    """A connection to a TCP port of a guest, as one end of `nova0.relay`. Raises NetworkError."""
+class TcpEnd:
+    """A TCP connection as one end of `nova0.relay`. Raises NetworkError."""
 
-    def __init__(self, connection: socket.socket, ip: str, port: int) -> None:
-        self._socket, self._name = connection, f"{ip} port {port}"
-        try:
-            connection.settimeout(CONNECT_S)
-            connection.connect((ip, port))
-            connection.settimeout(None)
-            notice_death(connection)
-        except OSError as error:
-            connection.close()
-            raise NetworkError(
-                f"{self._name} does not answer ({error}): does the guest run, and do its security groups let it in?"
-            ) from error
+    def __init__(self, connection: socket.socket, name: str) -> None:
+        self._socket, self._name = connection, name
 
     def recv(self) -> bytes:
         try:
@@ -52,7 +42,7 @@ class GuestPort:
         try:
             self._socket.sendall(data)
         except OSError as error:
-            raise NetworkError(f"{self._name}: the guest closed the connection: {error}") from error
+            raise NetworkError(f"{self._name}: it closed the connection: {error}") from error
 
     def end(self) -> None:
         try:
@@ -62,6 +52,23 @@ class GuestPort:
 
     def close(self, error: BaseException | None = None) -> None:
         self._socket.close()
+
+
+class GuestPort(TcpEnd):
+    """A connection to a TCP port of a guest. Raises NetworkError."""
+
+    def __init__(self, connection: socket.socket, ip: str, port: int) -> None:
+        super().__init__(connection, f"{ip} port {port}")
+        try:
+            connection.settimeout(CONNECT_S)
+            connection.connect((ip, port))
+            connection.settimeout(None)
+            notice_death(connection)
+        except OSError as error:
+            connection.close()
+            raise NetworkError(
+                f"{self._name} does not answer ({error}): does the guest run, and do its security groups let it in?"
+            ) from error
 
 
 class Tunnels:

@@ -19,7 +19,16 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, RouterViews, Subnet, in_piece
+from nova0.objects.network import (
+    ExposedPorts,
+    FixedIpv4,
+    NetworkPieces,
+    NetworkView,
+    Port,
+    RouterViews,
+    Subnet,
+    in_piece,
+)
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
@@ -70,6 +79,9 @@ class FakeConductor(ConductorAPI):
             UnassignedGuest(uuid=uuid, reason=self.reason, generation=held.get(uuid, 1) + self.ahead)
             for uuid in self.unassigned
         ]
+
+    def exposed_after(self, after: str | None) -> ExposedPorts:
+        return ExposedPorts(ports=())
 
     def routers_after(self, after: str | None) -> RouterViews:
         return RouterViews(routers=())
@@ -149,6 +161,7 @@ def kill_host(machine: ComputeHost) -> None:
     machine.bus.net.kill(machine.bus)  # type: ignore[attr-defined]
     machine.driver.on_event = lambda event: None
     machine.adoption.close()
+    machine.exposure.close()
     machine.upkeep.close()
     machine.self_fence.close()
     machine.power.close()

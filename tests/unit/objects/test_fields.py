@@ -34,6 +34,8 @@ from nova0.objects.host import (
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import GuestCpu, Instance, Keypair, Rescue
 from nova0.objects.network import (
+    ExposedPort,
+    ExposedPorts,
     FixedIpv4,
     FixedIpv6,
     HostRoute,
@@ -56,6 +58,7 @@ RECORDS = (
     *(Rule, HostRoute, Subnet, FixedIpv4, FixedIpv6, Port, Neighbour, NetworkView, NetworkPiece, NetworkPieces),
     *(Hardware, GuestCpu, MigrationMode, MigrationProgress, LocalAction, SelfFence),
     *(Rescue, Diagnostics, DiskCounters, NicCounters),
+    *(ExposedPort, ExposedPorts),
 )
 SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI)
 # free by their nature, and nothing but a value of JSON on their way to a guest or a person

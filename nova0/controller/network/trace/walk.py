@@ -65,6 +65,7 @@ class _Walk:
         self.model, self.host, self.server_id, self.trace = model, host, server_id, Trace()
         self.packet: Packet
         self._routed: set[tuple[str, str, bool]] = set()  # router, destination, whether of the answer
+        self._left_by: str | None = None  # the router that translated its source
         self._came_in_by: str | None = None  # the router that translated its destination
         self._hidden: str | None = None  # a host's address that it has been given, where that may not be shown
         self._needs_no_rule = False
@@ -240,7 +241,7 @@ class _Walk:
         if _way(router, source) is None:
             remedy = f"openstack router set --route destination=RANGE,gateway=ADDRESS {router.id}"
             self._drop("router", f"{name} has no route by which answers reach {source}", remedy)
-        self.packet = replace(self.packet, source=address)
+        self.packet, self._left_by = replace(self.packet, source=address), router.id
         return self._leave(by_host=not gateway.on_link)
 
     def _to_holder(self, router: RouterView) -> None:
@@ -298,7 +299,7 @@ class _Walk:
         floating = next((one for one in router.floating if one.address == packet.destination), None)
         forwarding = next((one for one in router.forwardings if (one.address, one.protocol, one.port) == called), None)
         self._cross(_translating(router, packet.destination) or self.host, "over the external network", "outside")
-        hairpin = " (hairpin)" if packet.source in router.external else ""
+        hairpin = " (hairpin)" if router.id == self._left_by else ""
         if floating is not None:
             self.packet = replace(packet, destination=floating.fixed)
             self._hop("nat", f"{name} leads the floating address {floating.address} to {floating.fixed}{hairpin}")

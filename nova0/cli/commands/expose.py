@@ -1,0 +1,88 @@
+"""Let a TCP port of a host lead to a port of a server; without a port, list those that do.
+
+For clouds without an external network. Whoever reaches that host reaches the server's port. The address stays when the
+server moves, and goes when it is deleted.
+
+Example:
+    $ nova0 expose web 80:8080
+    192.168.1.20:8080 leads to port 80 of web
+    $ nova0 expose
+    SERVER  PORT  REACHED AT
+    web     80    192.168.1.20:8080
+    $ nova0 expose web 80 --rm
+"""
+
+import argparse
+from typing import Any
+
+from nova0.cli import number
+
+JSON = True
+
+
+def _ports(text: str) -> tuple[int, int | None]:
+    port, colon, host_port = text.partition(":")
+    return number.port(port), number.port(host_port) if colon else None
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("server", nargs="?", metavar="SERVER", help="name or id")
+    parser.add_argument(
+        "ports",
+        nargs="?",
+        type=_ports,
+        metavar="PORT[:HOSTPORT]",
+        help="the server's, and the host's; default: a free one",
+    )
+    parser.add_argument("--host", metavar="HOST", help="that listens, for administrators; default: the controller's")
+    parser.add_argument("--rm", action="store_true", help="end it; without a port, all of that server")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import moving
+    from nova0.cli.output import say, show_json, show_table
+    from nova0.cli.servers import servers
+
+    if args.rm and not args.server:
+        raise Failure("--rm: name the server, as `nova0 expose` lists it", code=2)
+    cloud = moving.administrator(args) if args.host else Cloud.of(args)
+    server = (moving.find if args.host else servers.find)(cloud, args.server) if args.server else {}
+    port, host_port = args.ports or (None, None)
+    given = {"server_id": server.get("id"), "port": port, "host_port": host_port, "host": args.host}
+    wanted = {key: value for key, value in given.items() if value}
+    if port and not args.rm:
+        made = cloud.post("nova0", "/exposed-ports", {"exposed_port": wanted})["exposed_port"]
+        if args.json:
+            show_json(made)
+            return 0
+        say(f"{_address(made)} leads to port {port} of {server['name']}")
+        if made["blocked"]:
+            say(_note(made))
+        return 0
+    found = [one for one in cloud.get("nova0", "/exposed-ports")["exposed_ports"] if one | wanted == one]
+    if args.rm and not found:
+        raise Failure(f"no such port of {server['name']} is exposed: see `nova0 expose`")
+    for one in found if args.rm else ():
+        cloud.delete("nova0", f"/exposed-ports/{one['id']}")
+        if not args.json:
+            say(f"{_address(one)} leads to {server['name']} no more")
+    if args.json:
+        show_json(found)
+    elif not args.rm:
+        rows = [[one["server_name"], one["port"], _address(one), _note(one)] for one in found]
+        empty = "no port is exposed: `nova0 expose SERVER PORT`"
+        show_table(["SERVER", "PORT", "REACHED AT", "NOTE"], rows, empty=empty, below="NOTE")
+    return 0
+
+
+def _address(exposed: dict[str, Any]) -> str:
+    address = exposed["address"]
+    return f"[{address}]:{exposed['host_port']}" if ":" in address else f"{address}:{exposed['host_port']}"
+
+
+def _note(exposed: dict[str, Any]) -> str:
+    if not exposed["host_is_up"]:
+        return "the host that listens is down"
+    return f"the server does not let it in yet: {exposed['blocked']}" if exposed["blocked"] else ""

@@ -1,0 +1,114 @@
+"""Exposed ports in the store. Inside a store closure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from itertools import chain
+
+from oslo_config import cfg, types
+from peewee import CharField, FloatField, IntegerField
+
+from nova0.config import CONF, declare
+from nova0.controller import errors
+from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import Topic, notify
+from nova0.controller.hosts import fitting
+from nova0.objects.network import ExposedPort, ExposedPorts
+
+PAGE = 1000
+USUAL_PORTS = frozenset({5000, 7740, 8774, 8778, 9292, 9696})  # of the mesh's door and the APIs
+_OF_HOST = (
+    'SELECT "one"."id", "one"."project_id", "one"."host", "host_port", "server_id", "instance"."host", "port" '
+    'FROM "exposed_port" "one" JOIN "instance" ON "uuid" = "server_id" '
+    'WHERE ("one"."host" = ? OR "instance"."host" = ?) AND "one"."id" > ? ORDER BY "one"."id" LIMIT ?'
+)
+
+declare(
+    [
+        cfg.ListOpt(
+            "exposed_port_ranges",
+            item_type=types.Range(min=1024, max=65535),
+            default=["20000-29999", "8000-8499"],
+            help="The ports of a host that `nova0 expose` may give to members; where none is named, the first that is "
+            "free. The default ends below those that Linux gives to connections.",
+        ),
+        cfg.IntOpt(
+            "exposed_ports_per_project",
+            default=20,
+            min=0,
+            help="So many ports a project may have exposed. 0: only administrators expose any.",
+        ),
+    ]
+)
+
+
+class ExposedPortRow(Table):
+    """`host` listens, wherever the server is."""
+
+    id = CharField(primary_key=True, default=new_id)
+    project_id = CharField(index=True)
+    server_id = CharField(index=True)
+    port = IntegerField()
+    host = CharField()
+    host_port = IntegerField()
+    created_at = FloatField(default=now)
+
+    class Meta:
+        table_name = "exposed_port"
+        indexes = ((("host", "host_port"), True),)
+
+
+def add(
+    server: InstanceRow, port: int, host: str, wanted: int | None, barred: Collection[int], *, is_admin: bool
+) -> ExposedPortRow:
+    """On the port `wanted` of that host, else on the first that is free. `barred`: ports that are known to be others'
+    there. ApiError 403, 409."""
+    ranges, most = CONF.exposed_port_ranges, CONF.exposed_ports_per_project
+    named = ", ".join(f"{one[0]}-{one[-1]}" for one in ranges) or "none"
+    if same := ExposedPortRow.where("server_id = ? AND port = ? AND host = ?", server.uuid, port, host):
+        raise errors.Conflict(
+            f"Port {port} of that server is exposed already, as {same[0].host_port}: remove that first."
+        )
+    if not is_admin and len(ExposedPortRow.where("project_id = ?", server.project_id)) >= most:
+        raise errors.Forbidden(f"A project has at most {most} exposed ports (exposed_ports_per_project): remove one.")
+    if wanted and not is_admin and not any(wanted in one for one in ranges):
+        raise errors.Forbidden(f"host_port: {wanted} is not for members: take one of {named} (exposed_port_ranges).")
+    taken = {row.host_port for row in ExposedPortRow.where("host = ?", host, names=("host_port",))}
+    taken |= {*USUAL_PORTS, *barred}
+    free = next((one for one in ([wanted] if wanted else chain(*ranges)) if one not in taken), None)
+    if free is None and wanted:
+        raise errors.Conflict(f"host_port: {wanted} is taken on that host: name another, or none to get a free one.")
+    if free is None:
+        raise errors.Conflict(f"No port of {named} is free on that host: widen the option exposed_port_ranges.")
+    row = ExposedPortRow.create(
+        project_id=server.project_id, server_id=server.uuid, port=port, host=host, host_port=free
+    )
+    _changed(row)
+    return row
+
+
+def remove_all(column: str, value: str) -> None:
+    """Those that have this `id`, `server_id` or `host`."""
+    for row in ExposedPortRow.where(f'"{column}" = ?', value):
+        row.delete_instance()
+        _changed(row)
+
+
+def page_for(host: str, after: str | None) -> ExposedPorts:
+    """Those that it listens on or has the server of, by id from `after` on. One that it would refuse is left out."""
+    rows = list(DATABASE.rows(_OF_HOST, (host, host, after or "", PAGE)))
+    ports = fitting.each(
+        "exposed port",
+        rows,
+        lambda row: row[0],
+        lambda row: ExposedPort(**dict(zip(ExposedPort.__struct_fields__, row, strict=True))),
+    )
+    return ExposedPorts(ports=tuple(ports), after=rows[-1][0] if len(rows) == PAGE else None)
+
+
+def _changed(row: ExposedPortRow) -> None:
+    server = InstanceRow.one("uuid", row.server_id)
+    for host in {row.host, server.host if server else None} - {None}:
+        notify(Topic.EXPOSED, host)
