@@ -12,13 +12,13 @@ from nova0.cli import near, terminal
 from nova0.cli.table import wrapped
 
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
-    "Every day": "up launch ps list ssh log start stop restart rm image vpn",
+    "Every day": "up launch ps list ssh expose log start stop restart rm image vpn",
     "Changing servers": "resize rebuild rescue unrescue snapshot shelve unshelve backup-plan expire import",
     "Moving servers": "migrate drain undrain fence evacuate-host",
     "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
     "status upgrade-check",
     "Teaching": "class",
-    "Looking closer": "watch top ping schedule metrics config manage version completion",
+    "Looking closer": "watch top ping net schedule metrics config manage version completion",
     "Agents and keys": "call cast agent mesh node operator tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
@@ -29,6 +29,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "image": "Images",
     "manage": "The store itself, also with the API stopped",
     "mesh": "Links and signing keys",
+    "net": "Why a packet passes or is dropped",
     "node": "This machine's key",
     "operator": "People who may act on every host",
     "schedule": "Why servers go where they go",

@@ -160,6 +160,7 @@ class HostState(msgspec.Struct, kw_only=True):
     ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
     underlay: UnderlayEnd | None = None  # None: its tunnels are clear text
     carries: Carries = Carries()
+    guest_nat: Literal["all", "internet", "none"] = "internet"  # its option
     cpu_info: Described = {}
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)

@@ -23,7 +23,7 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPieces, RouterViews
+from nova0.objects.network import ExposedPorts, NetworkPieces, RouterViews
 from nova0.objects.states import PowerState
 
 MOST_PASSWORD = 2048  # characters of an encrypted password in base64: enough for RSA of 8192 bits
@@ -95,6 +95,11 @@ class ConductorAPI(Surface):
     def report_lease(self, port_id: Uuid, address: Ipv4) -> Line:  # type: ignore[empty-body]
         """The DHCP server of a physical network gave this address to a port that is bound to the calling host.
         Returns why the port can't have it; "" where it has it now."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def exposed_after(self, after: Uuid | None) -> ExposedPorts:  # type: ignore[empty-body]
+        """Some of the exposed ports that the calling host listens on, or whose servers it has: None for the first,
+        then as each answer says."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def host_leaves(self) -> list[Uuid]:  # type: ignore[empty-body]

@@ -79,6 +79,7 @@ class Topic(Enum):
     VPNS = "vpns"  # those of a host have changed; with its name
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
+    EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
 
 
 _running: ContextVar[tuple[Store, Job]] = ContextVar("closure")
