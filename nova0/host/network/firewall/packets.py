@@ -46,7 +46,7 @@ def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways)
         "within": Set.of("type ifname . ifname", (f"{name} . {name}" for name in bridges)),
         "zones": Set.of("typeof iifname : ct zone", (f"{name} : {zone}" for name, zone in bridges.items())),
         "uplinks": Set.of("type ifname", (device for device, _ in uplinks)),
-        "routers": Set.of("type ifname", (device for device, _ in external)),
+        "routers": Set.of("type ifname", (f'"{router.uplink}"' for router in routers)),
         "sources": Set.of("type ifname . ipv4_addr", (f"{device} . {ip}" for device, ip in uplinks + external)),
         "insides": Set.of("type ipv4_addr", [*(inside for _, inside in uplinks), *off_link]),
         "members": Set.of("type ipv4_addr", ways.members),

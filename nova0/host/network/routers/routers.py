@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import shutil
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 import msgspec
@@ -36,6 +36,7 @@ SETTINGS = {
 class _Router:
     view: RouterView
     lan: Lan | None = None
+    linked: bool = False  # its uplink may be on the machine
     built: Placed | None = None  # as this process last built it whole
     rules: nft.Ruleset = field(default_factory=dict)  # as loaded; none where that is not known
     translating: tuple[RouterView, bool] | None = None  # by which view its connections were made, and if as holder
@@ -43,9 +44,17 @@ class _Router:
 
 class Routers:
     """`networks`: the views that the host carries, by id. A router's folder and number are among theirs. `broken`:
-    router id -> why it could not be built; it is tried again by `tend`."""
+    router id -> why it could not be built; it is tried again by `tend`. `guard` loads the host's rules for
+    `with_uplink`: an uplink that they do not name is open to the host."""
 
-    def __init__(self, builder: Devices, gateways: gateway.Gateways, networks: Mapping[str, NetworkView]) -> None:
+    def __init__(
+        self,
+        builder: Devices,
+        gateways: gateway.Gateways,
+        networks: Mapping[str, NetworkView],
+        guard: Callable[[], None],
+    ) -> None:
+        self._guard = guard
         self.host, self._devices, self._gateways, self._networks = builder.host, builder, gateways, networks
         self._routers: dict[str, _Router] = {}
         self._namespaces = gateway.Namespaces(self.host, gateways.directory)
@@ -58,7 +67,7 @@ class Routers:
 
     @property
     def with_uplink(self) -> list[RouterView]:
-        return [router.view for router in self._routers.values() if self._has_uplink(router)]
+        return [router.view for router in self._routers.values() if router.linked or self._has_uplink(router)]
 
     @property
     def is_electing(self) -> bool:
@@ -228,6 +237,9 @@ class Routers:
     def _build(self, router: _Router, placed: Placed) -> None:
         view, host, step = placed.view, self.host, f"building router {placed.view.name}"
         before, router.built = router.built, None
+        if placed.pair and not (before and before.pair):
+            router.linked = True
+            self._guard()
         namespace = self._namespaces.find(view.id) or self._namespaces.make(view.id)
         inside, number = namespace.path, self._gateways.number(view.id)
         self._keeper(view.id).keep(Place.of(inside, namespace.identity, 0))
@@ -250,7 +262,7 @@ class Routers:
             settle({f"ipv4/neigh/{placed.lan.device}/proxy_delay": 0} if placed.lan else {})
         links.change(host, step, "ip", self._devices.routes_outside(view, number, placed, devices.routing(host)))
         self._forget_connections(router, placed, inside)
-        router.built = placed
+        router.built, router.linked = placed, placed.pair is not None
 
     def _translate(self, router: _Router, placed: Placed, inside: str) -> None:
         wanted = namespaces.of_router(placed.view, placed.pair.inside if placed.pair else None)
