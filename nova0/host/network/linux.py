@@ -119,6 +119,8 @@ class LinuxNetworkDriver(NetworkDriver):
                 if gone:
                     self._bridges.unplug(gone)
             else:  # first time, another shape, or asked again for the same: look at everything
+                if known and self._gateways.has_uplink(view) and not self._gateways.has_uplink(known):
+                    self._load_rules(view)  # an uplink that they do not name is open to the host
                 self._build(view)
                 self._bridges.unplug_others(view)
             self._bridges.applied(view)
@@ -421,8 +423,8 @@ class LinuxNetworkDriver(NetworkDriver):
             raise
         self._serve(changed)
 
-    def _load_rules(self) -> None:
-        views = sorted(self._views.values(), key=lambda view: view.id)
+    def _load_rules(self, *coming: NetworkView) -> None:
+        views = sorted((self._views | {view.id: view for view in coming}).values(), key=lambda view: view.id)
         carried = [packets.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
         ends = ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
         ways = packets.Ways(self.guest_nat, self._members | ends, self._forwarding.ours_alone())
