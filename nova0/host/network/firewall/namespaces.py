@@ -84,6 +84,7 @@ def of_router(view: RouterView, inside: str | None) -> Ruleset:
         f"{up} ip daddr {address} icmp type echo-request dnat ip to {inside}",
     ]
     chains["forward"] += [
+        f"{up} udp dport 68 drop",  # a port takes answers of DHCP whatever its groups say
         f"{up} ct status dnat accept",
         f"{up} {_ANSWERS}",
         f"{up} drop",
