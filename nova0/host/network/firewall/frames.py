@@ -222,6 +222,7 @@ class _Network:
             "icmp type { redirect, router-advertisement } drop",
             # an error about a packet that was not sent to it: connection tracking would take it for the connection's
             _raw_outside(errors, "@th,192,32", every, 4),
+            f"{errors} ip frag-off & 0x2000 != 0 drop",  # a first piece may end before that address
         ]
         if self.six:
             lines += [
@@ -229,6 +230,7 @@ class _Network:
                 "icmpv6 type { nd-router-advert, nd-redirect } drop",
                 "ether type ip6 udp dport 546 drop",
                 _raw_outside("icmpv6 type 1-4", "@th,256,128", every, 6),
+                "icmpv6 type 1-4 exthdr frag exists drop",
                 _raw_outside("icmpv6 type nd-neighbor-advert", _TARGET, every, 6),
                 *_raw(f"ip6 saddr :: icmpv6 type nd-neighbor-solicit {_TARGET}", every, 6, "accept"),
             ]
