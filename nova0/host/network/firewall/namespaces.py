@@ -22,6 +22,7 @@ def of_gateway(view: NetworkView) -> Ruleset:
     ]
     six = [
         f"{leg} {_ND}",
+        f"{leg} meta nfproto ipv6 udp dport 547 @th,64,8 12 drop",  # a relay is believed about its client's MAC
         f"{leg} icmpv6 type echo-request accept",
         f"{leg} meta nfproto ipv6 udp dport {{ 53, 547 }} accept",
         f"{leg} meta nfproto ipv6 tcp dport 53 accept",
