@@ -233,6 +233,7 @@ class _Network:
                 "icmpv6 type 1-4 exthdr frag exists drop",
                 _raw_outside("icmpv6 type nd-neighbor-advert", _TARGET, every, 6),
                 *_raw(f"ip6 saddr :: icmpv6 type nd-neighbor-solicit {_TARGET}", every, 6, "accept"),
+                *_own_link_layer(owned),
             ]
         for mac, addresses in owned.items():
             arp = f"ether saddr {mac} arp htype 1 arp ptype ip arp hlen 6 arp plen 4 arp saddr ether {mac}"
@@ -273,6 +274,16 @@ class _Network:
     def _plain_frames(self) -> str:
         """Newer kernels let these rules read the packet inside of a PPPoE frame, which connection tracking does not."""
         return f"ether type != {{ ip, arp{', ip6' if self.six else ''} }} drop"
+
+
+def _own_link_layer(macs: Iterable[str]) -> list[str]:
+    """Neighbour discovery has one option at most, with one of these MACs: DHCPv6 knows its clients by that."""
+    others = " ".join(f"{{0}} != {_number(mac)}" for mac in macs)
+    lines = [f"{_ND} ip6 nexthdr != 58 drop"]
+    for kinds, size in (("nd-router-solicit", 8), ("{ nd-neighbor-solicit, nd-neighbor-advert }", 24)):
+        lines.append(f"icmpv6 type {kinds} ip6 length > {size + 8} drop")
+        lines.append(f"icmpv6 type {kinds} {others.format(f'@th,{8 * (size + 2)},48')} drop")
+    return lines
 
 
 def _metadata_by_port(port: Port, service: str, guest: str) -> list[str]:
