@@ -24,6 +24,7 @@ from nova0.objects.network import NetworkView, RouterView
 LOG = logging.getLogger(__name__)
 FILE = "router.json"
 ANNOUNCED_S, FLOATING_ANNOUNCED_S = 1.0, 30.0
+ONE_BY_ONE = 16  # changed forwardings, a program each; of more, the connections of their addresses are forgotten
 SETTINGS = {
     "ipv4/conf/all/rp_filter": 0,
     "ipv4/conf/default/rp_filter": 0,
@@ -284,10 +285,13 @@ class Routers:
         for address, fixed, _ in floating[0] ^ floating[1]:
             nft.forget_connections("--orig-src", fixed, inside=inside)
             nft.forget_connections("--orig-dst", address, inside=inside)
-        for one in set(old.forwardings) ^ set(view.forwardings):
-            nft.forget_connections(
-                "--orig-dst", one.address, "-p", one.protocol, "--dport", str(one.port), inside=inside
-            )
+        ports = {(one.address, one.protocol, one.port) for one in set(old.forwardings) ^ set(view.forwardings)}
+        if len(ports) > ONE_BY_ONE:
+            for address in {address for address, _, _ in ports}:
+                nft.forget_connections("--orig-dst", address, inside=inside)
+        else:
+            for address, protocol, port in ports:
+                nft.forget_connections("--orig-dst", address, "-p", protocol, "--dport", str(port), inside=inside)
 
     def _keeper(self, router_id: str) -> Dhcp:
         return Dhcp(self.host, self._gateways.directory / router_id)
