@@ -108,7 +108,7 @@ def test_what_may_leave_is_said_in_one_place():
     def leaving(choice: str) -> str:
         return "\n".join(packets.table([], [], packets.Ways(choice)).chains["leaving"])
 
-    assert "@members" in leaving(packets.INTERNET) and "@members" not in leaving(packets.ALL)
+    assert "daddr @members" in leaving(packets.INTERNET) and "daddr @members" not in leaving(packets.ALL)
     assert "@insides" in leaving(packets.NONE) and "@insides" not in leaving(packets.ALL)
     assert all("udp dport 4789 drop" in leaving(choice) for choice in (packets.ALL, packets.INTERNET, packets.NONE))
 

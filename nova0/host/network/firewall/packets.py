@@ -83,6 +83,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
         "leaving": [  # from a namespace into the world: what guests may reach is decided here
             "meta nfproto ipv6 drop",
             "iifname . ip saddr != @sources drop",
+            "ip saddr @members drop",  # a pool of floating addresses may hold a machine's by mistake
             f"udp dport {VXLAN_PORT} drop",  # it would be taken for a tunnel's
             "iifname @routers ct direction reply accept",
             "iifname @routers ct status dnat drop",  # a port of the host's own, handed on to a container say
