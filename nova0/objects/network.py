@@ -69,6 +69,7 @@ class Subnet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     dhcp: bool = True
     dns: tuple[Ipv4, ...] = ()
     routes: tuple[HostRoute, ...] = ()
+    nat: bool = True  # False: its gateway is a router's, even one that is down; nothing leaves by the host's address
 
     @property
     def range(self) -> IPv4Network:

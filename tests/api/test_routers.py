@@ -3,6 +3,7 @@
 import pytest
 from network_requests import (
     V2,
+    host_view,
     make_external,
     make_floating,
     make_inside,
@@ -13,6 +14,8 @@ from network_requests import (
     refused,
     refused_as,
 )
+
+from nova0.host.network.firewall import namespaces
 
 pytestmark = pytest.mark.covers("S096")
 
@@ -178,3 +181,18 @@ def test_a_network_on_request_is_routed_to_the_default_external_one(cloud, outsi
     assert "1 routers" in cloud.admin.delete(f"/identity/v3/projects/{http.project_id}").text
     assert http.delete(path).status_code == 204
     assert cloud.admin.delete(f"/identity/v3/projects/{http.project_id}").status_code == 204
+
+
+def test_a_router_that_is_set_down_opens_no_other_way_out(cloud):
+    network, subnet = make_inside(cloud.demo, "10.31.0.0/24")
+    port, router = make_port(cloud.demo, network), f"{V2}/routers/{make_router(cloud.demo, None, subnet)['id']}"
+
+    def leaves_by_its_host() -> bool:
+        rules = namespaces.of_gateway(host_view(cloud, port))["inet"].chains["forward"]
+        return any('oifname "up"' in rule for rule in rules)
+
+    assert not leaves_by_its_host()
+    cloud.demo.put(router, {"router": {"admin_state_up": False}})
+    assert not leaves_by_its_host()
+    cloud.demo.put(f"{router}/remove_router_interface", {"subnet_id": subnet["id"]})
+    assert leaves_by_its_host()

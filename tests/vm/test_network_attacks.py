@@ -208,3 +208,9 @@ def test_a_guest_does_not_speak_as_a_host_whose_address_is_in_the_pool(lab):
     service = python(lab.world.namespace, _SERVICE)
     sends(guest, 5000, WORLD, 9999, b"x")
     assert service.communicate()[0].strip() != lab2.address
+
+
+def test_a_subnet_whose_router_is_down_does_not_leave_by_its_host(lab):
+    network = lab.network(128, nat=False)
+    guest = lab.boot(network, lab.hosts[0], 5)
+    assert guest.pings(network.gateway) and not guest.pings(WORLD)

@@ -272,7 +272,12 @@ def _pairs(row: _Row) -> tuple[AddressPair, ...]:
 def _subnet(row: SubnetRow) -> Subnet:
     routes = tuple(HostRoute(**route) for route in row.host_routes)
     return Subnet(
-        cidr=row.cidr, gateway=row.gateway_ip, dhcp=row.enable_dhcp, dns=tuple(row.dns_nameservers), routes=routes
+        cidr=row.cidr,
+        gateway=row.gateway_ip,
+        dhcp=row.enable_dhcp,
+        dns=tuple(row.dns_nameservers),
+        routes=routes,
+        nat=not (row.gateway_ip and addresses.is_taken(row, row.gateway_ip)),
     )
 
 

@@ -28,12 +28,13 @@ def of_gateway(view: NetworkView) -> Ruleset:
         f"{leg} meta nfproto ipv6 tcp dport 53 accept",
         f"{leg} ip6 daddr {METADATA6} tcp dport 80 accept",
     ]
+    closed = [subnet.cidr for subnet in view.subnets if not subnet.nat or subnet.cidr in view.routed]
     out = [  # not what is invalid: it would go out under the guest's own address
         f'{leg} oifname "up" ct state new ip saddr {subnet.cidr} ip daddr != {LINK_LOCAL} accept'
         for subnet in view.subnets
-        if subnet.gateway and subnet.cidr not in view.routed
+        if subnet.gateway and subnet.cidr not in closed
     ]
-    routed = [f"ip saddr {subnet.cidr} drop" for subnet in view.subnets if subnet.cidr in view.routed]
+    routed = [f"ip saddr {cidr} drop" for cidr in closed]
     received = [_ANSWERS, "ct state invalid drop", *served, *(six if view.subnets6 else [])]
     chains = {
         "input": [hook("filter", "input", "filter", "drop"), *received],
