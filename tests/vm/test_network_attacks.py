@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from nova0.host.network.firewall import nft
 from nova0.objects.network import FloatingAddress, PortForwarding, Rule, link_local
 from tests.vm import packets, test_routers
+from tests.vm.hosts import run
 from tests.vm.networks import python, tcp
 from tests.vm.packets import ether, icmp, icmp6, ip6_packet, ip_packet, mac, udp, udp_packet
 from tests.vm.talk import Connection, seen_as, serves
@@ -214,3 +215,16 @@ def test_a_subnet_whose_router_is_down_does_not_leave_by_its_host(lab):
     network = lab.network(128, nat=False)
     guest = lab.boot(network, lab.hosts[0], 5)
     assert guest.pings(network.gateway) and not guest.pings(WORLD)
+
+
+def test_others_reach_a_guest_by_its_floating_address_alone(lab):
+    lab1, network, other = lab.hosts[0], lab.network(129), lab.network(130)
+    guest, stranger = lab.boot(network, lab1, 5, tcp(80)), lab.boot(other, lab1, 5)
+    serves(guest, 80)
+    floating = FloatingAddress(address=FLOATING, fixed=guest.port.ip, host=lab1.name)
+    lab.router(network, gateway=way_out(lab1), floating=(floating,))
+    lab.held_by(lab1, FLOATING)
+    assert seen_as(stranger, FLOATING, 80) == lab1.address
+    assert not seen_as(stranger, guest.port.ip, 80)
+    run("ip", "-n", lab.world.namespace, "route", "add", network.cidr, "via", lab1.address)
+    assert not seen_as(lab.world, guest.port.ip, 80)

@@ -138,7 +138,8 @@ class Devices:
             lines, up = self._pair(view.uplink, "uplink", view.id, "up", seen, there, inside)
             uplink = seen.devices[view.uplink] if up else None
             outer += lines + links.brought(uplink, view.uplink)
-            outer += links.addressed(uplink, view.uplink, {f"{placed.pair.outside}/31": ""})
+            # by that scope the host's NAT, towards a floating address here, takes another address of the host's
+            outer += links.addressed(uplink, view.uplink, {f"{placed.pair.outside}/31": " scope link"})
             inner += links.brought(up, "up") + links.addressed(up, "up", {f"{placed.pair.inside}/31": ""})
         transit = there.devices.get("transit")
         ends = {"id": view.vni, "local": self.tunnel_address}
