@@ -123,6 +123,7 @@ def test_broadcast_and_multicast_reach_who_allows_them_and_nothing_else_floods(c
     network = cloud.network(84)
     sender, near = cloud.boot(network, lab1, 5), cloud.boot(network, lab1, 6, MDNS)
     far, closed = cloud.boot(network, lab2, 7, MDNS), cloud.boot(network, lab2, 8)
+    near.run("sysctl", "-qw", "net.ipv4.igmp_link_local_mcast_reports=0", check=True)  # its late leave would count
     groups = ["192.168.84.255", "224.0.0.251", "255.255.255.255"]
     assert received(sender, groups, 5353, near, far, closed) == [groups, groups, []]
     own = mac(sender.port.mac)
