@@ -78,7 +78,8 @@ class LinuxNetworkDriver(NetworkDriver):
         self._kernel_events: KernelEvents | None = None  # of the host
         self._seen = links.Seen()  # what was on the host when the kernel last reported a change
         self._firewall = Firewall(host, cluster_id)
-        self._routers = Routers(devices.Devices(host, cluster_id, tunnel_address), self._gateways, self._views)
+        builder = devices.Devices(host, cluster_id, tunnel_address)
+        self._routers = Routers(builder, self._gateways, self._views, self._load_rules)
         self._vpns = Vpns(host, cluster_id, self.directory, self._views, self.plug)
         self._doubted: set[str] = set()  # networks whose gateway's rules may not be as they were loaded
         self._new: set[str] = set()  # networks with a new namespace, until their gateway is built in it
@@ -138,6 +139,8 @@ class LinuxNetworkDriver(NetworkDriver):
                 if gone:
                     self._bridges.unplug(gone)
             else:  # first time, another shape, or asked again for the same: look at everything
+                if known and self._gateways.has_uplink(view) and not self._gateways.has_uplink(known):
+                    self._load_rules(view)  # an uplink that they do not name is open to the host
                 self._build(view)
                 self._bridges.unplug_others(view)
             self._bridges.applied(view)

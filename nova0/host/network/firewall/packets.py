@@ -46,7 +46,7 @@ def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways)
         "within": Set.of("type ifname . ifname", (f"{name} . {name}" for name in bridges)),
         "zones": Set.of("typeof iifname : ct zone", (f"{name} : {zone}" for name, zone in bridges.items())),
         "uplinks": Set.of("type ifname", (device for device, _ in uplinks)),
-        "routers": Set.of("type ifname", (device for device, _ in external)),
+        "routers": Set.of("type ifname", (f'"{router.uplink}"' for router in routers)),
         "sources": Set.of("type ifname . ipv4_addr", (f"{device} . {ip}" for device, ip in uplinks + external)),
         "insides": Set.of("type ipv4_addr", [*(inside for _, inside in uplinks), *off_link]),
         "members": Set.of("type ipv4_addr", ways.members),
@@ -83,6 +83,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
         "leaving": [  # from a namespace into the world: what guests may reach is decided here
             "meta nfproto ipv6 drop",
             "iifname . ip saddr != @sources drop",
+            "ip saddr @members drop",  # a pool of floating addresses may hold a machine's by mistake
             f"udp dport {VXLAN_PORT} drop",  # it would be taken for a tunnel's
             "udp dport 68 drop",  # and this for a lease of a physical network's DHCP server
             "iifname @routers ct direction reply accept",
