@@ -66,7 +66,9 @@ def of_network(view: NetworkView) -> Table:
             says, hears = says + _metadata_by_port(port, "daddr", "saddr"), _metadata_by_port(port, "saddr", "daddr")
         if port.port_security:
             senders[port.tap], received = groups.chains(port)
-            says, hears = says + network.may_say(port), hears + network.may_hear(port, received)
+            usual_sent, usual_received = network.usual(port, received)
+            says = [*usual_sent, *says, *network.may_say(port)]
+            hears = [*usual_received, *hears, *network.may_hear(port, received)]
         made.chains[f"from_{its}"], made.chains[f"to_{its}"] = says, hears
     for name, chains in zip(_MAPS, (entering, senders, leaving), strict=True):
         elements = (f'"{device}" : jump {chain}' for device, chain in chains.items())
@@ -89,6 +91,7 @@ class _Network:
         self.infrastructure = [*self.services, *(ip for port in view.router_ports for ip in port.ips)]
         self.infrastructure += map(link_local, self.routers if self.six else ())
         self.moving = view.moving
+        self.steering = [*self._to_routers(), *self._to_metadata()]
 
     def chains(self) -> dict[str, list[str]]:
         view, word = self.view, self.word
@@ -96,7 +99,8 @@ class _Network:
         ours = f"ether daddr != @ports_{word}" + (f" ether daddr != {any_of(sorted(others))}" if others else "")
         routed = [ip for port in view.router_ports for ip in port.ips]
         return {
-            f"from_guests_{word}": [*self._not_as_infrastructure(), *self._to_routers(), *self._to_metadata()],
+            f"from_guests_{word}": [*self._not_as_infrastructure(), f"goto steering_{word}"],
+            f"steering_{word}": self.steering,
             f"passing_{word}": [f"{ours} meta mark set {marks.UNTRACKED}"],
             f"from_tunnel_{word}": self._from_wire() if view.segment else self._from_tunnel(),
             f"to_tunnel_{word}": self._to_wire() if view.segment else self._to_tunnel(),
@@ -224,6 +228,19 @@ class _Network:
         if self.six:
             return {mac: [*addresses, link_local(mac)] for mac, addresses in found.items()}
         return {mac: [one for one in addresses if ":" not in one] for mac, addresses in found.items()}
+
+    def usual(self, port: Port, rules: str) -> tuple[list[str], list[str]]:
+        """A first line each way for most of a guest's frames, with what its other lines would make of them."""
+        own = [ip for ip in port.ipv4 if ip not in self.infrastructure]
+        if port.pairs or port.mac.lower() in map(str.lower, (self.view.gateway_mac, *self.routers)):
+            return [], []
+        onward = f"goto steering_{self.word}" if self.steering else "accept"
+        sent = f"ether saddr {port.mac} ether type ip ip saddr {{}} ip protocol != icmp th sport != 67"
+        received = f"ether daddr {port.mac} ether type ip ip daddr {{}}"
+        return (
+            _each(f"{sent} th dport != 67-68 {onward}", own, 4),
+            _each(f"{received} th dport != 67-68 goto {rules}", own, 4),
+        )
 
     def may_say(self, port: Port) -> list[str]:
         """Frames a guest may send: under its own MACs and addresses, ARP of IPv4 on Ethernet, and DHCP as a client

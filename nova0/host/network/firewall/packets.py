@@ -56,10 +56,15 @@ def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways)
 
 def _bridged() -> dict[str, list[str]]:
     return {
-        "zoning": [hook("filter", "prerouting", "raw"), "ct zone set iifname map @zones goto untracked"],
+        "arriving": [
+            hook("filter", "prerouting", "raw"),
+            "ct zone set iifname map @zones goto untracked",
+            "iifname @uplinks fib daddr type local drop",  # before a port of the host's own is handed on
+        ],
         "untracked": [f"meta mark {marks.UNTRACKED} notrack", "meta pkttype { broadcast, multicast } notrack"],
         "tracked": [hook("filter", "prerouting", "mangle"), "iifname @bridges goto marking"],
         "marking": [
+            "ct state new,established ct direction original accept",
             f"ct state invalid meta mark set {marks.INVALID} accept",
             f"ct state related meta mark set {marks.RELATED} accept",
             f"ct direction reply meta mark set {marks.REPLY}",
@@ -112,7 +117,5 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
             "iifname @routers ct direction reply accept",
             "iifname @routers drop",
         ],
-        # before a port of the host's own is handed on to what it holds
-        "arriving": [hook("filter", "prerouting", "raw"), "iifname @uplinks fib daddr type local drop"],
         "postrouting": [hook("nat", "postrouting", "srcnat"), "ip saddr @insides oifname != @uplinks masquerade"],
     }
