@@ -265,6 +265,15 @@ def test_an_external_network_that_no_host_is_on_is_one_hosts_own(lab):
     assert seen_as(guest, WORLD, 80) == lab1.address and seen_as(lab1, "172.24.4.9", 80)
 
 
+def test_nothing_is_answered_for_when_gateway_and_floating_address_go_at_once(lab):
+    lab1, network = lab.hosts[0], lab.network(112)
+    floating = (FloatingAddress(address=FLOATING, fixed="192.168.112.5", host=lab1.name),)
+    router = lab.router(network, gateway=way_out(lab1), floating=floating)
+    lab.held_by(lab1, EXTERNAL, FLOATING)
+    lab.set(router, gateway=None, floating=())
+    assert lab.holders(EXTERNAL) == lab.holders(FLOATING) == []
+
+
 def test_what_others_break_of_a_router_is_mended(lab):
     lab1, network = lab.hosts[0], lab.network(111)
     guest = lab.boot(network, lab1, 5)

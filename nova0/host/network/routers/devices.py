@@ -8,6 +8,7 @@ HOLDER, so the others find it by ARP, and again when it is another.
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -182,9 +183,12 @@ class Devices:
         rule = f"rule add priority 32766 fwmark {BY_UPLINK} table {BY_UPLINK} protocol {PROTOCOL}"
         return _routes(known.routes, wanted) + ([] if known.rules else [rule])
 
-    def routes_outside(self, view: RouterView, number: int, placed: Placed | None, known: Routing) -> list[str]:
+    def routes_outside(
+        self, view: RouterView, number: int, placed: Placed | None, known: Routing, former: Iterable[str] = ()
+    ) -> list[str]:
         """Lines for the host: what it holds is routed to the uplink and answered for, and what comes from there takes
-        the external network's gateway. `placed` None: nothing of all that."""
+        the external network's gateway. `placed` None: nothing of all that. `former`: addresses that it had, whose
+        routes may have gone with its uplink."""
         table, uplink = str(TABLES_FROM + number), view.uplink
         ours = {route for route in known.routes if route.device == uplink or route.table == table}
         wanted: set[Route] = set()
@@ -198,7 +202,7 @@ class Devices:
                 wanted |= {Route(table, _range(one)) for one in view.gateway.ranges}
                 wanted.add(Route(table, "0.0.0.0/0", nexthop, lan.device))
                 wanted.add(Route(table, "169.254.0.0/17"))
-        was_ours = {route.to.partition("/")[0] for route in ours} | set(view.external)
+        was_ours = {route.to.partition("/")[0] for route in ours} | {*view.external, *former}
         stale = sorted(one for one in known.proxied - proxied if one[0] in was_ours)
         lines = [f"neigh del proxy {ip} dev {device}" for ip, device in stale] + _routes(ours, wanted)
         lines += [f"neigh replace proxy {ip} dev {device}" for ip, device in sorted(proxied - known.proxied)]

@@ -261,7 +261,9 @@ class Routers:
             # a guest's packets leave here before its address is routed here; and a proxy answers at once
             settle({f"ipv4/conf/{view.uplink}/rp_filter": 2})
             settle({f"ipv4/neigh/{placed.lan.device}/proxy_delay": 0} if placed.lan else {})
-        links.change(host, step, "ip", self._devices.routes_outside(view, number, placed, devices.routing(host)))
+        former = router.translating[0].external if router.translating else []
+        outside = self._devices.routes_outside(view, number, placed, devices.routing(host), former)
+        links.change(host, step, "ip", outside)
         self._forget_connections(router, placed, inside)
         router.built, router.linked = placed, placed.pair is not None
 
