@@ -200,6 +200,7 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     pairs: tuple[AddressPair, ...] = ()
     dhcp_options: tuple[DhcpOption, ...] = ()
     limits: tuple[BandwidthLimit, ...] = ()  # at most one each way
+    admin_state_up: bool = True  # its own and its network's; False: no frame passes
 
     @property
     def tap(self) -> str:

@@ -24,6 +24,7 @@ from tests.vm.hosts import Switch, run
 from tests.vm.networks import CLUSTER, PING, Network, StandIn, network_driver, python, tcp
 from tests.vm.talk import Connection, seen_as, serves
 from tests.vm.test_routers import EXTERNAL, FLOATING, WORLD, Lab, way_out
+from tests.vm.test_trace import Views
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.covers("S297")]
 FLAT, ON_LAB, BRIDGE = Segment(physical_network="lab"), {"lab": "up0"}, "br-up0"
@@ -316,3 +317,14 @@ def test_the_commands_for_a_vlan(tmp_path):
         (dataclasses.replace(there, parent="up1"), [f"link del dev {view.wire}", *made]),
     ):
         assert segments.lacks(view, links.Seen({view.wire: device}, every=every)) == lines
+
+
+def test_a_trace_follows_it_onto_the_wire(lab):
+    network = lab.flat()
+    one, other = lab.boot(network, lab.hosts[0], 50), lab.boot(network, lab.hosts[1], 51, tcp(80))
+    serves(lab.world, 80), serves(other, 80)
+    Views(lab).compare(
+        (one, other.port.ip, "tcp 80", "passes", "over the physical network lab"),
+        (one, other.port.ip, "icmp", "dropped", "lets it in"),
+        (one, WORLD, "tcp 80", "leaves", "on the physical network lab"),
+    )

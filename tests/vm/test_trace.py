@@ -157,7 +157,10 @@ def test_rules_links_and_the_way_out_without_a_router(lab):
     high = Rule(direction="ingress", protocol="tcp", port_min=32768, port_max=60999)
     change(lab, net, stateless, rules=(EGRESS, high))
     change(lab, net, mute, stateful=False)
+    change(lab, net, free, admin_state_up=False)
     model.compare(
+        (client, free.port.ip, "tcp 80", "dropped", "is set down"),
+        (free, near.port.ip, "tcp 80", "dropped", "is set down"),
         (stateless, near.port.ip, "tcp 80", "passes", "ports 32768-60999"),
         (client, mute.port.ip, "tcp 80", "dropped", "lets it out to 192.168.121.5"),
     )
@@ -217,7 +220,7 @@ def test_translation_by_routers(lab):
         (plain, SECOND, "tcp 8000", "dropped", f"lets it in from {EXTERNAL}"),
         (web, SECOND, "tcp 80", "dropped", "forwards nothing"),
         (web, EXTERNAL, "icmp", "passes", "answers by itself"),
-        (others[0], FLOATING, "tcp 80", "passes", "the host gives it an address of a host"),
+        (others[0], FLOATING, "tcp 80", "passes", f"the host gives it {lab2.address}"),
         (others[1], FLOATING, "tcp 80", "passes", f"the host gives it {lab3.address}"),
     )
     lab.set(router, gateway=way_out(lab1, lab2, snat=False))
@@ -225,7 +228,6 @@ def test_translation_by_routers(lab):
         (plain, WORLD, "tcp 80", "dropped", "SNAT turned off"),
         (web, WORLD, "tcp 80", "leaves", FLOATING),
     )
-    lab.set(router, floating=(), forwardings=())
     way = way_out(lab1, address="172.24.4.2", ranges=("172.24.4.0/24",), nexthop="172.24.4.1", on_link=False)
     lab.set(router, gateway=way, floating=(FloatingAddress(address="172.24.4.9", fixed=web.port.ip),))
     model.compare(

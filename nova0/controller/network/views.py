@@ -50,7 +50,7 @@ Fit = Callable[[str, Callable[[], NetworkPiece]], list[NetworkPiece]]
 
 _READ = (  # written out: a network may hold thousands of ports, and every boot reads some
     'SELECT "port"."id", "mac_address", "device_id", "security_groups", "port_security_enabled", "network_id", '
-    '"project_id", "dns_name", "allowed_address_pairs", "extra_dhcp_opts", "qos_policy_id", '
+    '"project_id", "dns_name", "allowed_address_pairs", "extra_dhcp_opts", "qos_policy_id", "admin_state_up", '
     '(SELECT "hostname" FROM "instance" WHERE "uuid" = "device_id"), '
     'COALESCE((SELECT {{joined}}("ip_address", \',\') FROM (SELECT "ip_address" FROM "fixed_address" '
     'WHERE "port_id" = "port"."id" ORDER BY "id") AS "own"), \'\'), {host} FROM "port" '
@@ -78,6 +78,7 @@ class _Row(NamedTuple):
     pairs: str  # JSON
     options: str  # JSON
     policy_id: str | None
+    is_up: int
     hostname: str | None  # of its server
     addresses: str  # with commas between them
     host: str  # where it is bound
@@ -258,6 +259,7 @@ class _Ports:
                 DhcpOption(name=one["opt_name"], value=one["opt_value"], version=one["ip_version"])
                 for one in PortRow.extra_dhcp_opts.python_value(row.options)
             ),
+            admin_state_up=bool(row.is_up and network.admin_state_up),
             limits=self._limits.get(row.policy_id or network.qos_policy_id, ()),
         )
 

@@ -18,7 +18,8 @@ from nova0.objects.network import METADATA, METADATA6, NetworkView, Port, Router
 
 Verdict = Literal["passes", "leaves", "dropped", "unknown"]
 LINK_LOCAL, UPLINKS = "169.254.0.0/16", "169.254.0.0/17"
-UDP, TCP, VXLAN_PORT = 17, 6, 4789
+UDP, TCP = 17, 6
+NEVER_OUT = ((UDP, 68), (UDP, 4789))  # it would be taken for a lease, or for a tunnel's
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -120,6 +121,8 @@ class _Walk:
         packet, whose = self.packet, f"port {port.id}"
         if not self.model.may_see(port):
             self._not_known("rules", f"{whose} is not your project's")
+        if not port.admin_state_up:
+            self._drop("port", f"{whose} or its network is set down", f"openstack port set --enable {port.id}")
         if not port.port_security:
             return self._hop("rules", f"{whose} has no port security: nothing is filtered")
         if self._needs_no_rule:
@@ -174,18 +177,30 @@ class _Walk:
             return self._route(router_id) if router_id else self._without_router(view)
         return self._to_port(view, nexthop)
 
-    def _to_port(self, view: NetworkView, nexthop: str) -> Port:
+    def _to_wire(self, physical_network: str, nexthop: str) -> None:
+        if (self.packet.protocol, self.packet.port) in NEVER_OUT:
+            self._drop("link", f"nothing leaves for UDP port {self.packet.port}")
+        where = f"the physical network {physical_network}" if self.model.shows_hosts else "a physical network"
+        self._hop("outside", f"it goes to {nexthop} on {where}: what happens there is not known here")
+        self.trace.verdict = "leaves"
+
+    def _to_port(self, view: NetworkView, nexthop: str) -> Port | None:
         holders = [one for one in view.neighbours if nexthop in one.addresses]
         sharing = [one for one in view.neighbours if within(nexthop, (pair.address for pair in one.pairs))]
         found = next(iter(holders or sharing), None)
         ports = self.model.network(view.id, found.host).ports if found else ()
         port = next((one for one in ports if found and one.mac == found.mac), None)
+        if view.segment and not (port and self.model.may_see(port)):  # another project's is like any machine there
+            self._to_wire(view.segment.physical_network, nexthop)
+            return None
         if not self.model.may_see(port or view):
             self._not_known("link", f"no port of your project has {nexthop} on network {view.name}")
         if found is None or port is None:
             self._drop("link", f"no server's port has {nexthop} on network {view.name}")
-        if found.host != self.host and not found.tunnel_address:
+        if found.host != self.host and not (found.tunnel_address or view.segment):
             self._drop("tunnel", f"the host of {nexthop} has no address for tunnels", "set its option my_ip")
+        if view.segment:
+            self._cross(found.host, f"over the physical network {view.segment.physical_network}", "link")
         self._cross(found.host, f"by VXLAN {view.vni} at {found.tunnel_address}")
         how = "" if holders else ", whose guest may take that address by a pair"
         self._hop("link", f"on network {view.name} to {nexthop}: port {port.id}{how}")
@@ -255,6 +270,8 @@ class _Walk:
         packet, remedy = self.packet, "openstack router add subnet ROUTER SUBNET"
         if packet.is_answer or packet.ethertype == "IPv6":
             self._drop("gateway", f"no router is the gateway of {packet.source}: it goes no further", remedy)
+        if any(not subnet.nat and within(packet.source, [subnet.cidr]) for subnet in view.subnets):
+            self._drop("gateway", "the subnet's router is set down", "openstack router set --enable ROUTER")
         if self.model.guest_nat(self.host) == "none":
             self._drop("gateway", "the subnet has no router, and the host lets nothing out (guest_nat=none)", remedy)
         self._hop("gateway", f"the subnet has no router: network {view.name} hands it to the host")
@@ -264,8 +281,8 @@ class _Walk:
         """Through the host, into the world or to a router's external address. `by_host`: under the host's address."""
         packet, model = self.packet, self.model
         nat, machines = model.guest_nat(self.host), model.addresses()
-        if within(packet.destination, [LINK_LOCAL]) or (packet.protocol, packet.port) == (UDP, VXLAN_PORT):
-            self._drop("nat", f"nothing leaves for a link-local address, or for the tunnels' UDP port {VXLAN_PORT}")
+        if within(packet.destination, [LINK_LOCAL]) or (packet.protocol, packet.port) in NEVER_OUT:
+            self._drop("nat", "nothing leaves for a link-local address, or for UDP port 68 or the tunnels' 4789")
         target = next((one for one in model.routers_at(packet.destination) if self._reaches(one)), None)
         holder = _translating(target, packet.destination) if target else None
         if by_host and nat == "none" and holder != self.host:
@@ -276,7 +293,7 @@ class _Walk:
             if nat == "internet":
                 self._drop("nat", "guests are kept from the cluster's machines", "set the option guest_nat=all there")
         if by_host:
-            address = UPLINKS if holder == self.host else machines.get(self.host, UPLINKS)
+            address = machines.get(self.host, UPLINKS)
             self._hidden = None if model.shows_hosts else address
             self.packet = replace(packet, source=address)
             self._hop("nat", f"the host gives it {address} (guest_nat={nat})")
@@ -330,7 +347,7 @@ def _translating(router: RouterView, address: str) -> str | None:
 def _services(view: NetworkView) -> list[str]:
     """The addresses of a network's own namespace."""
     six = [METADATA6, *(subnet.served_from for subnet in view.subnets6)] if view.subnets6 else []
-    return [METADATA, *view.gateways, *six]
+    return [METADATA, METADATA6] if view.segment else [METADATA, *view.gateways, *six]
 
 
 def _is_served(view: NetworkView, packet: Packet) -> bool:

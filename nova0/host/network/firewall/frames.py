@@ -69,6 +69,8 @@ def of_network(view: NetworkView) -> Table:
             usual_sent, usual_received = network.usual(port, received)
             says = [*usual_sent, *says, *network.may_say(port)]
             hears = [*usual_received, *hears, *network.may_hear(port, received)]
+        if not port.admin_state_up:
+            says = hears = ["drop"]
         made.chains[f"from_{its}"], made.chains[f"to_{its}"] = says, hears
     for name, chains in zip(_MAPS, (entering, senders, leaving), strict=True):
         elements = (f'"{device}" : jump {chain}' for device, chain in chains.items())
