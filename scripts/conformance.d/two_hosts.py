@@ -27,7 +27,7 @@ _COUNTED = {  # what a journey may not leave behind: (service, path) -> the key 
     ("compute", "/os-server-groups?all_projects=1"): "server_groups",
     ("image", "/images?visibility=all"): "images",
     ("placement", "/resource_providers"): "resource_providers",
-    **{("network", f"/{name}"): name for name in ("networks", "subnets", "ports")},
+    **{("network", f"/{name}"): name for name in ("networks", "subnets", "ports", "routers", "floatingips")},
     **{("identity", f"/{name}"): name for name in ("domains", "projects", "users", "groups", "roles", "credentials")},
 }
 
@@ -59,7 +59,7 @@ class Machine:
 
 
 class TwoHosts:
-    """`auth`: the administrator's. `images`, `network`: ids. `log` takes all that a suite prints."""
+    """`auth`: the administrator's. `images`, `network`, `public`: ids. `log` takes all that a suite prints."""
 
     def __init__(self, folder: Path, log: Path | None) -> None:
         self.folder, self._log = folder, log
@@ -79,6 +79,7 @@ class TwoHosts:
         self.images = [self._image(name) for name in IMAGES]
         self.network = self.admin.get("network", "/networks", name="private")["networks"][0]["id"]
         self.admin.ask("PUT", "network", f"/networks/{self.network}", json={"network": {"shared": True}})
+        self.public = self._public_network()
         self._write_accounts(entry["region_name"], demo["auth"]["password"])
 
     def stop(self) -> None:
@@ -125,10 +126,17 @@ class TwoHosts:
             for one in self.admin.get(service, path)[key]
         }
 
-    def add_network(self, name: str, cidr: str) -> None:
-        """The administrator's."""
-        made = self.admin.post("network", "/networks", {"network": {"name": name}})["network"]["id"]
-        self.admin.post("network", "/subnets", {"subnet": {"network_id": made, "cidr": cidr, "ip_version": 4}})
+    def _public_network(self) -> str:
+        """An external one, and a router from `private` to it."""
+        network = {"name": "public", "router:external": True, "is_default": True}
+        made = self.admin.post("network", "/networks", {"network": network})["network"]["id"]
+        subnet = {"name": "public-subnet", "network_id": made, "cidr": "172.24.4.0/24", "ip_version": 4}
+        self.admin.post("network", "/subnets", {"subnet": subnet | {"enable_dhcp": False}})
+        [inside] = self.admin.get("network", "/subnets", network_id=self.network)["subnets"]
+        router = {"name": "router1", "project_id": inside["project_id"], "external_gateway_info": {"network_id": made}}
+        path = f"/routers/{self.admin.post('network', '/routers', {'router': router})['router']['id']}"
+        self.admin.ask("PUT", "network", f"{path}/add_router_interface", json={"subnet_id": inside["id"]})
+        return made
 
     def _image(self, name: str) -> str:
         image = {"name": name, "disk_format": "raw", "container_format": "bare", "visibility": "public"}

@@ -7,7 +7,6 @@ import unittests
 def steps(cloud, choice):
     for flavor in ("42", "84"):  # its tests take m1.tiny for the smallest
         cloud.admin.delete("compute", f"/flavors/{flavor}")
-    cloud.add_network("public", "172.24.4.0/24")
     (cloud.folder / "CONTRIBUTING.rst").write_text("Some of its tests upload a file of this name.")
     programs = installs.clients()
     variables = {"PYTHONPATH": str(installs.sdk_examples()), "OPENSTACKSDK_FUNC_TEST_TIMEOUT": "60"}

@@ -39,7 +39,8 @@ def _tempest(cloud, *words):
     if not configuration.exists():
         aliases = ",".join(one["alias"] for one in cloud.admin.get("network", "/extensions")["extensions"])
         template = (DATA / "tempest.conf").read_text()
-        configuration.write_text(template.format(folder=folder, images=cloud.images, aliases=aliases, **cloud.auth))
+        values = {"folder": folder, "images": cloud.images, "public": cloud.public, "aliases": aliases}
+        configuration.write_text(template.format(**values, **cloud.auth))
         cloud.run("tempest", "init", folder / "tempest")
     return cloud.run("tempest", "run", "--config-file", configuration, *words, cwd=folder / "tempest")
 
