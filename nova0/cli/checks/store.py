@@ -25,10 +25,10 @@ def check(look: Look) -> list[Finding]:
     except OSError:
         return []  # of another user: the other subjects say so
     if CONF.store and not state.is_hosts(look.state_path):  # hosts may have the same file of options
-        return [_store(look), *_clock(look)]
+        return [_store(look), *_addresses(look), *_clock(look)]
     if held is None and not os.path.lexists(path):
         return []  # no controller was ever here
-    return [_store(look), _room(path), *_wal(path), *_clock(look)]
+    return [_store(look), _room(path), *_wal(path), *_addresses(look), *_clock(look)]
 
 
 def _store(look: Look) -> Finding:
@@ -100,6 +100,21 @@ def _wal(path: Path) -> list[Finding]:
         return []
     remedy = "end programs that read the store (sqlite3), then restart the controller"
     return [Finding("store's journal", WARNING, f"{size_mb} MB wait in {path}-wal", remedy)]
+
+
+def _addresses(look: Look) -> list[Finding]:
+    from nova0.cli.store import access
+    from nova0.controller.routing import audit
+
+    try:
+        with access.snapshot(look.state_path) as store:
+            found = audit.faults(store.rows)
+    except (Failure, OSError):  # no store, or one of an older schema
+        return []
+    if not found:
+        return [Finding("guests' addresses", OK, "none is leaked or doubled")]
+    remedy = f"`nova0 manage network audit` names all {len(found)}; see docs/network-books.md"
+    return [Finding("guests' addresses", WARNING, found[0], remedy)]
 
 
 def _clock(look: Look) -> list[Finding]:

@@ -1,6 +1,7 @@
-"""List, make or delete networks in the store, whether or not the controller runs.
+"""List, make, delete or audit networks in the store, whether or not the controller runs.
 
-A network on which servers have ports is not deleted.
+A network on which servers have ports is not deleted. audit names each address (fixed, floating, a router's own) that is
+kept for nobody, given twice, or used without being kept; it changes nothing, and ends with 3 where it finds one.
 
 Example:
     $ sudo nova0 manage network create lab --project class --cidr 10.20.0.0/24
@@ -12,7 +13,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("list", "create", "delete"), help="what is done")
+    parser.add_argument("action", choices=("list", "create", "delete", "audit"), help="what is done")
     parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
     parser.add_argument("--project", metavar="PROJECT", help="for create: whose it is")
     parser.add_argument("--cidr", metavar="RANGE", help="for create: the addresses of its subnet")
@@ -24,6 +25,8 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.store import offline
 
+    if args.action == "audit":
+        return _audit(args)
     every = "/network/v2.0/networks"
     with offline.api(args) as api:
         if args.action == "create":
@@ -44,3 +47,19 @@ def run(args: argparse.Namespace) -> int:
         else:
             rows = api.listed(every)
     return offline.show(args, rows, "id", "name", "project_id", "shared")
+
+
+def _audit(args: argparse.Namespace) -> int:
+    from nova0.cli.output import say, show_json
+    from nova0.cli.store import offline
+    from nova0.controller.db.sql.connection import DATABASE
+    from nova0.controller.routing import audit
+
+    with offline.store(args) as store:
+        found = store.read(lambda: audit.faults(DATABASE.rows))
+    if args.json:
+        show_json(found)
+    else:
+        for line in found or ["no address is leaked or doubled"]:
+            say(line)
+    return 3 if found else 0
