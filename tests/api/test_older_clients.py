@@ -43,7 +43,8 @@ def test_a_full_quota_of_security_groups_is_403_in_compute(cloud):
 
 def test_details_of_network_quotas_name_what_nobody_can_have(cloud):
     details = cloud.demo.get(f"/network/v2.0/quotas/{cloud.demo.project_id}/details.json").json()["quota"]
-    assert details["floatingip"] == details["router"] == {"limit": 0, "used": 0, "reserved": 0}
+    assert details["trunk"] == {"limit": 0, "used": 0, "reserved": 0}
+    assert (details["floatingip"]["limit"], details["router"]["limit"]) == (50, 10)
 
 
 def test_several_tags_are_added_to_those_that_are_there(cloud):

@@ -75,20 +75,21 @@ def test_quotas(admin, cloud):
 
 
 def test_a_subnet_without_pools_and_ports(demo):
-    *_, shown, none, _, pairs, _, _ = demo(
+    *_, shown, none, _, _, port, _, _ = demo(
         "network create poolless",
         "subnet create --network poolless --subnet-range 10.66.0.0/24 poolless",
         "subnet set --no-allocation-pool poolless",
         "subnet show poolless -f json",
         "!port create --network poolless p",
         "port create --network poolless --fixed-ip ip-address=10.66.0.9 p",
-        "!port set --allowed-address ip-address=10.66.0.10 p",
+        "port set --allowed-address ip-address=10.66.0.10 p",
+        "port show p -f json",
         "port delete p",
         "network delete poolless",
     )
     assert json.loads(shown)["allocation_pools"] == []
     assert "no allocation pool" in none
-    assert "allowed" in pairs and "NoneType" not in pairs
+    assert [pair["ip_address"] for pair in json.loads(port)["allowed_address_pairs"]] == ["10.66.0.10"]
 
 
 def test_a_shared_image_is_accepted(demo, cloud):
