@@ -454,13 +454,13 @@ def test_openstacksdk_lists_everything_without_a_murmur(clients, cloud):
         "net = cloud.create_network('sdk-net')\n"
         "sub = cloud.create_subnet('sdk-net', cidr='10.8.0.0/24')\n"
         "print(len(cloud.list_networks()), len(cloud.list_ports()), cloud.list_floating_ips(), cloud.list_routers())\n"
-        "print([z.name for z in cloud.network.availability_zones()], list(cloud.network.agents()))\n"
+        "print([z.resource for z in cloud.network.availability_zones()], list(cloud.network.agents()))\n"
         "print(cloud.network.get_quota(cloud.current_project_id).networks)\n"
         "print(cloud.get_external_networks(), cloud.get_internal_ipv4_networks()[0].name)\n"
         "assert cloud.delete_subnet(sub.id) and cloud.delete_network(net.id)\n"
     )
     assert "[] []" in out
-    assert "['nova'] []" in out
+    assert "['network', 'router'] []" in out
 
 
 @pytest.mark.parametrize("path", ["networks", "subnets", "ports", "security-groups", "security-group-rules"])

@@ -1,4 +1,4 @@
-"""What a port has beside addresses and groups: pairs, DHCP options, names, limits, bindings; what hosts get."""
+"""What a port has beside addresses and groups: pairs, DHCP options, names, limits; what hosts get."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from network_requests import V2, host_view, make_network, make_port, make_subnet
 
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.network import facade
 from nova0.objects.flavor import Flavor
 from nova0.objects.network import AddressPair, BandwidthLimit, DhcpOption
 from nova0.objects.server_spec import ServerSpec
@@ -76,6 +75,7 @@ def test_dhcp_options_are_changed_one_by_one(cloud, network):
     assert change(cloud.demo, port, extra_dhcp_opts=sent).ok
     for name, value in (("26", "1\ndhcp-script=/bin/sh"), ("tag:a,26", "1"), ("26", '"'), ("", "1")):
         refused(change(cloud.demo, port, extra_dhcp_opts=[{"opt_name": name, "opt_value": value}]), 400, "opt_name")
+    assert change(cloud.demo, port, extra_dhcp_opts=[{"opt_name": "any_name", "opt_value": None}]).ok
     many = [{"opt_name": str(n), "opt_value": "1"} for n in range(100, 131)]
     refused(change(cloud.demo, port, extra_dhcp_opts=many), 400, "at most 32")
     assert host_view(cloud, port).ports[0].dhcp_options == (
@@ -107,7 +107,7 @@ def test_nobody_takes_a_name_that_is_anothers(cloud, network):
     place = f"{V2}/networks/{network['id']}"
     for domain in ("admin.nova0.internal.", "NOVA0.internal.", "no-dot.example", "a..b.", "a_b."):
         refused(cloud.demo.put(place, {"network": {"dns_domain": domain}}), 400, "dns_domain")
-    refused(change(cloud.demo, make_port(cloud.demo, network), dns_name="www.admin"), 400, "dns_name")
+    refused(change(cloud.demo, make_port(cloud.demo, network), dns_name="www.admin.nova0.internal."), 400, "dns_name")
     assert cloud.demo.put(place, {"network": {"dns_domain": "lab.example."}}).ok
     project = cloud.admin.post("/identity/v3/projects", {"project": {"name": "guest"}}).json()["project"]["id"]
     port = make_port(cloud.admin, network, project_id=project, dns_name="www")
@@ -161,18 +161,27 @@ def test_policies_are_an_admins_and_one_is_for_new_networks(cloud):
     refused(cloud.admin.get(V2 + "/qos/rule-types/dscp_marking"), 404, "nova0 has no")
 
 
-def test_bindings_are_shown_and_follow_the_server_alone(cloud, network):
-    port = make_port(cloud.demo, network)
-    place = f"{V2}/ports/{port['id']}/bindings"
-    assert (cloud.admin.get(place).json(), cloud.demo.get(place).status_code) == ({"bindings": []}, 403)
-    server = host_view(cloud, port).ports[0].instance_uuid
-    cloud.store.write(lambda: facade.prepare_binding(server, "lab8", 2))
-    refused(cloud.admin.post(place, {"binding": {"host": "lab9"}}), 409, "already exists")
-    refused(cloud.admin.post(place, {"binding": {"host": "lab7"}}), 409, "migrate")
-    refused(cloud.admin.put(place + "/lab9/activate"), 409, "already active")
-    refused(cloud.admin.put(place + "/lab8/activate"), 409, "migrate")
-    refused(cloud.admin.delete(place + "/lab9"), 409, "migrate")
-    refused(cloud.admin.delete(place + "/lab7"), 404, "lab7")
-    shown = [(one["host"], one["status"]) for one in cloud.admin.get(place).json()["bindings"]]
-    assert shown == [("lab8", "INACTIVE"), ("lab9", "ACTIVE")]
-    refused(change(cloud.demo, port, **{"binding:vnic_type": "direct"}), 400, "nova0 has no")
+def test_a_name_may_have_several_labels_or_be_whole(cloud, network):
+    port, place = make_port(cloud.demo, network, dns_name="www.Admin"), f"{V2}/networks/{network['id']}"
+    assert port["dns_assignment"] == [
+        {"ip_address": "10.20.0.2", "hostname": "www.admin", "fqdn": "www.admin.demo.nova0.internal."}
+    ]
+    assert cloud.demo.put(place, {"network": {"dns_domain": "lab.example."}}).ok
+    whole = change(cloud.demo, port, dns_name="a.b.lab.example.").json()["port"]
+    assert (whole["dns_name"], whole["dns_assignment"][0]["hostname"]) == ("a.b.lab.example.", "a")
+    assert names(cloud, port) == ("a.b.lab.example", "a.b.demo.nova0.internal")
+    for name in ("a..b", "-a", "a b", "\u212a", "a" * 64, ".".join(["a" * 60] * 4), "a.else.example.", "lab.example."):
+        refused(change(cloud.demo, port, dns_name=name), 400, "dns_name")
+    assert cloud.demo.put(place, {"network": {"dns_domain": ""}}).ok
+    assert names(cloud, port) == ("a.demo.nova0.internal",)
+
+
+def test_labels_and_a_domain_do_not_add_up_to_anothers_name(cloud, network):
+    port = make_port(cloud.demo, network, dns_name="www.admin.nova0")
+    assert cloud.demo.put(f"{V2}/networks/{network['id']}", {"network": {"dns_domain": "internal."}}).ok
+    assert names(cloud, port) == ("www.admin.nova0.demo.nova0.internal",)
+    refused(change(cloud.demo, port, dns_name="db.admin.nova0"), 400, "projects' names")
+
+
+def test_other_kinds_of_ports_are_refused_by_name(cloud, network):
+    refused(change(cloud.demo, make_port(cloud.demo, network), **{"binding:vnic_type": "direct"}), 400, "nova0 has no")

@@ -1,5 +1,6 @@
 """What hosts get of routers that clients have made: who runs which, who may hold its address, and who is notified."""
 
+import time
 import uuid
 from dataclasses import dataclass, field
 
@@ -186,3 +187,21 @@ def test_a_floating_address_follows_the_active_binding_and_hosts_are_notified(cl
     lab.host("b", "198.51.100.0/24")
     lab.tend()
     assert lab.routers("b")[router["id"]].floating[0].host == "b"
+
+
+def test_a_host_whose_agent_is_disabled_holds_only_what_no_other_can(cloud, lab):
+    def change(host, **values):
+        [agent] = cloud.admin.get(f"{V2}/agents?host={host}").json()["agents"]
+        assert cloud.demo.put(f"{V2}/agents/{agent['id']}", {"agent": values}).status_code == 403
+        shown = cloud.admin.put(f"{V2}/agents/{agent['id']}", {"agent": values}).json()["agent"]
+        assert shown.items() >= values.items() and time.strptime(shown["created_at"], "%Y-%m-%d %H:%M:%S")
+        lab.tend()
+        return sorted(lab.candidates(router)[0])
+
+    for name in "ab":
+        lab.host(name, "198.19.7.0/24")
+    router = make_router(cloud.demo, make_external(cloud.admin, "198.19.7.0/24"))
+    assert change("a", admin_state_up=False) == change("a", description="its card is loose") == ["b"]
+    assert change("b", admin_state_up=False) == ["a", "b"]
+    assert change("a", admin_state_up=True) == ["a"]
+    assert change("b", admin_state_up=True) == ["a", "b"]

@@ -33,7 +33,9 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     },
     "network": {
         "address-scopes": "address scopes",
-        "agents": "changes of agents here; `nova0 agents` shows them",
+        "agents/*/dhcp-networks": "agents that networks are assigned to",
+        "agents/*/l3-routers": "agents that routers are assigned to",
+        "agents": "agents that are made or deleted here; `nova0 join` and `nova0 evict` do that",
         "bgp-peers": "BGP",
         "bgp-speakers": "BGP",
         "flavors": "flavors of network services",
@@ -53,7 +55,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "routers/*/remove_external_gateways": "routers with several gateways",
         "routers/*/update_external_gateways": "routers with several gateways",
         "segments": "networks of several segments",
-        "service-providers": "flavors of network services",
         "service_profiles": "flavors of network services",
         "trunks": "trunks",
         "vpn": "VPNs",

@@ -143,6 +143,7 @@ def _forget(host: str) -> None:
     for claim in list(ClaimRow.select().where(ClaimRow.host == host, ClaimRow.purpose == claims.MOVE)):
         claims.free(claim.instance_uuid, host)
         networks.drop_binding(claim.instance_uuid, host)
+    networks.forget_host(host)
     allocations.forget_host(host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()

@@ -121,6 +121,7 @@ class PortRow(Table):
     port_security_enabled = BooleanField(default=True)
     vnic_type = CharField(default="normal")
     binding_profile = JsonField(default=dict)
+    named_host = CharField(default="")  # where an admin says that a device is that is no server; no host wires it
     made_by_us = BooleanField(default=False)
     position = IntegerField(default=0)  # order of a server's ports
     tags = JoinedField(default=list)

@@ -15,6 +15,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network.revision import touch
 from nova0.controller.network.server_ports import OF_SERVER
 from nova0.controller.routing import floating
+from nova0.controller.routing.tables import NetworkAgentRow
 
 _BOUND = (
     'SELECT "id", "network_id", "revision", "host", "active", '  # noqa: S608 - words of our own
@@ -25,6 +26,12 @@ _PREPARE = (
     'INSERT INTO "port_binding" ("port_id", "host", "generation", "active") '  # noqa: S608
     f'SELECT "id", ?, ?, FALSE FROM "port" WHERE {OF_SERVER} ON CONFLICT ("port_id", "host") '
     'DO UPDATE SET "generation" = excluded."generation" WHERE excluded."generation" > "port_binding"."generation"'
+)
+
+
+_AWAY = (
+    'SELECT "port_id", "instance"."host" FROM "port" JOIN "port_binding" ON "port_id" = "port"."id" AND "active" '  # noqa: S608
+    f'JOIN "instance" ON "uuid" = "device_id" WHERE {OF_SERVER} AND "instance"."host" != "port_binding"."host"'
 )
 
 
@@ -62,6 +69,7 @@ def bind(instance_uuid: str, host: str | None) -> None:
 
 def prepare_binding(instance_uuid: str, host: str, generation: int) -> None:
     """`host`, too, is to build its ports, for the server's coming `generation`; frames go where they went."""
+    _bring_home(instance_uuid)
     if DATABASE.execute_sql(_PREPARE, (host, generation, instance_uuid)).rowcount > 0:
         touch({row.network_id for row in _bound(instance_uuid)})
 
@@ -93,6 +101,32 @@ def drop_binding(instance_uuid: str, host: str) -> None:
             raise errors.Conflict(f"Port {row.port_id} is active on host {host}: activate it on another first.")
         PortBindingRow.delete().where(PortBindingRow.port_id == row.port_id, PortBindingRow.host == host).execute()
     touch({row.network_id for row in here})
+
+
+def switch(port_id: str, host: str) -> None:
+    """One port alone becomes active on a host that it is bound to."""
+    row = PortRow.known("id", port_id)
+    PortBindingRow.change({"port_id": port_id, "active": True}, active=False)
+    PortBindingRow.change({"port_id": port_id, "host": host}, active=True)
+    PortRow.change({"id": port_id}, revision=row.revision + 1, updated_at=now())
+    touch([row.network_id])
+    floating.follow([port_id])
+
+
+def _bring_home(instance_uuid: str) -> None:
+    """Ports that an admin made active elsewhere are so on the server's host again."""
+    for port_id, host in DATABASE.rows(_AWAY, (instance_uuid,)):
+        switch(port_id, host)
+
+
+def forget_host(host: str) -> None:
+    """It has no servers and is no host any more: what an admin bound there, or set of its agent, goes."""
+    for binding in PortBindingRow.where("host = ?", host):
+        port = PortRow.known("id", binding.port_id)
+        _bring_home(port.device_id)
+        touch([port.network_id])
+    PortBindingRow.delete().where(PortBindingRow.host == host).execute()
+    NetworkAgentRow.delete().where(NetworkAgentRow.host == host).execute()
 
 
 def hosts_of(port_ids: list[str]) -> dict[str, str]:

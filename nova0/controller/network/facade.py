@@ -5,7 +5,7 @@ Every function runs inside a store closure; changes raise the revisions of the n
 
 from __future__ import annotations
 
-from nova0.controller.network.bindings import activate_binding, bind, drop_binding, prepare_binding
+from nova0.controller.network.bindings import activate_binding, bind, drop_binding, forget_host, prepare_binding
 from nova0.controller.network.groups import default_group
 from nova0.controller.network.requested import validate_request
 from nova0.controller.network.revision import touch
@@ -36,6 +36,7 @@ __all__ = [
     "bind",
     "default_group",
     "drop_binding",
+    "forget_host",
     "group_names",
     "is_large",
     "pieces_for",

@@ -97,6 +97,7 @@ def give_addresses(row: PortRow, fixed: Sequence[Fixed], known: addresses.Used |
             raise errors.BadRequest(message, "InvalidInput")
         if one.get("ip_address"):
             wanted = addresses.canonical("fixed_ips", one["ip_address"])
+            among = [subnet for subnet in among if one.get("subnet_id") or addresses.holds(subnet.cidr, wanted)]
             subnet = addresses.subnet_for(wanted, among, row.network_id)
             if subnet in automatic:
                 check_automatic(subnet, wanted, row.mac_address)

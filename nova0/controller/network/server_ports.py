@@ -72,7 +72,7 @@ def _adopt(port_id: str, instance: InstanceRow, owner: str, position: int) -> Po
     if row.device_id not in ("", instance.uuid):
         raise errors.Conflict(f"Port {port_id} is in use by {row.device_id}.")
     row.device_id, row.device_owner, row.position, row.updated_at = instance.uuid, owner, position, now()
-    row.revision += 1
+    row.revision, row.named_host = row.revision + 1, ""
     row.save()
     return row
 

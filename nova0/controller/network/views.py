@@ -193,7 +193,7 @@ def _view(network: NetworkRow, host: str, placed: list[_Row]) -> NetworkView:
                 addresses=tuple(row.addresses.split(",")),
                 host=there,
                 tunnel_address=tunnels.get(there, ""),
-                names=names.of_port(network, row.project_id, row.dns_name or row.hostname or ""),
+                names=names.of_port(network, row.project_id, row.dns_name, row.hostname or ""),
                 port_security=bool(row.secured),
                 pairs=_pairs(row),
             )

@@ -14,7 +14,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.hosts import host_records
 from nova0.controller.routing import changes, own_ports
-from nova0.controller.routing.tables import CandidateRow, RouterRow
+from nova0.controller.routing.tables import CandidateRow, NetworkAgentRow, RouterRow
 from nova0.controller.services import Hosts
 
 MOST = 3  # of one router
@@ -75,7 +75,7 @@ def due(network_id: str, on: set[str], liveness: Liveness) -> dict[str, Choice]:
     kept: dict[str, Choice] = {}
     for id, on_link, host in DATABASE.rows(_KEPT, (network_id,)):
         kept[id] = Choice(bool(on_link), (kept[id].hosts if id in kept else ()) + ((host,) if host else ()))
-    on = on - liveness.evicted
+    on = _willing(on - liveness.evicted)
     if not on:
         one = Choice(False, _keeper((host for had in kept.values() for host in had.hosts), liveness))
         return {id: one for id, had in kept.items() if had != one}
@@ -98,9 +98,14 @@ def due(network_id: str, on: set[str], liveness: Liveness) -> dict[str, Choice]:
     return found
 
 
+def _willing(hosts: set[str]) -> set[str]:
+    """Without those whose agent an admin has disabled, unless that leaves none."""
+    return hosts - {row.host for row in NetworkAgentRow.where("NOT admin_state_up")} or hosts
+
+
 def _keeper(before: Iterable[str], liveness: Liveness) -> tuple[str, ...]:
     """The host that keeps an external network which no host is on; none in a cloud without hosts."""
-    known = {row.host for row in HostRow.select(HostRow.host)} - liveness.evicted
+    known = _willing({row.host for row in HostRow.select(HostRow.host)} - liveness.evicted)
     able = {host for host in known if not liveness.is_down(host)} if known & liveness.up else known
     wished = (liveness.own, *before, *sorted(known & liveness.up), *sorted(known))
     return next(((host,) for host in wished if host in able), ())

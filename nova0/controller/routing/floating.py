@@ -25,7 +25,9 @@ _BEHIND = (
 _ROUTERS = (
     'SELECT "router"."id", "ip_address" FROM "router_interface" JOIN "router" ON "router"."id" = "router_id" '
     'JOIN "fixed_address" ON "fixed_address"."port_id" = "router_interface"."port_id" '
-    'WHERE "network_id" = ? AND "subnet_id" = ? AND "external_network_id" = ? ORDER BY "created_at", "router"."id"'
+    'WHERE "network_id" = ? AND "subnet_id" = ? AND "external_network_id" = ? '
+    'AND EXISTS (SELECT 1 FROM "fixed_address" "own" WHERE "own"."port_id" = "gateway_port_id") '
+    'ORDER BY "created_at", "router"."id"'
 )
 _OF_SERVER = (
     'SELECT "address" FROM "port" JOIN "floating_ip" ON "port_id" = "port"."id" '
@@ -95,7 +97,7 @@ def _target(row: FloatingIpRow, port: PortRow, fixed_ip: str | None) -> Held:
     held = [one for one in own_ports.held_by(port.id) if one.interface.version == 4 and fixed_ip in (None, one.ip)]
     if port.project_id != row.project_id:
         why = f"is associated with a different tenant than Floating IP {row.id} and therefore cannot be bound"
-    elif port.device_owner in own_ports.OWNERS:
+    elif port.device_owner in (own_ports.GATEWAY, own_ports.FLOATING):
         why = f"has device owner {port.device_owner}, and takes no floating IP"
     elif not held:
         why = f"does not have {fixed_ip} as an IPv4 fixed_ip_address" if fixed_ip else "has no fixed IPv4 addresses"

@@ -146,9 +146,12 @@ def set_gateway(router: RouterRow, network_id: str, fixed: dict[str, str], liven
         port = PortRow.known("id", router.gateway_port_id)
         addresses.give_back([port.id])
     router.gateway_port_id = None  # it is not in its own way
-    own_ports.give_ipv4(port, fixed.get("subnet_id"), fixed.get("ip_address"))
-    [held] = own_ports.held_by(port.id)
-    _check_apart(router, held.subnet_id, held.cidr)
+    if ":" in fixed.get("ip_address", "") or SubnetRow.where("id = ? AND ip_version = 6", fixed.get("subnet_id", "")):
+        raise errors.BadRequest("external_fixed_ips: nova0 has no gateways with an IPv6 address yet.", "InvalidInput")
+    if fixed or own_ports.ipv4_subnets(network_id):  # else it waits for `address_gateways`
+        own_ports.give_ipv4(port, fixed.get("subnet_id"), fixed.get("ip_address"))
+    for held in own_ports.held_by(port.id):
+        _check_apart(router, held.subnet_id, held.cidr)
     router.external_network_id, router.gateway_port_id = network_id, port.id
     set_routes(router, router.routes)
     router.save()
@@ -156,6 +159,19 @@ def set_gateway(router: RouterRow, network_id: str, fixed: dict[str, str], liven
         if router_id == router.id or not choice.on_link:  # those off the link have one host between them
             candidates.keep(router_id, choice)
     router.on_link, router.generation = RouterRow.known("id", router.id).on_link, changes.next_generation()
+
+
+def address_gateways(subnet: SubnetRow) -> None:
+    """A new subnet: gateways on its network that have no address get one, while it has any, unless the router has its
+    range inside."""
+    cidr, known = ip_network(subnet.cidr), addresses.Used()
+    for router in RouterRow.where("external_network_id = ? ORDER BY created_at, id", subnet.network_id):
+        if cidr.version == 6 or own_ports.held_by(router.gateway_port_id) or not addresses.lowest_free(subnet, known):
+            continue
+        if not any(cidr.overlaps(one.interface.network) for one in _held(router)):
+            addresses.take(subnet, str(router.gateway_port_id), None, known)
+            router.generation = changes.next_generation()
+            saved(router)
 
 
 def clear_gateway(router: RouterRow) -> None:

@@ -96,3 +96,15 @@ class ForwardingRow(Table):
     class Meta:
         table_name = "port_forwarding"
         indexes = ((("floating_ip_id", "protocol", "external_port"), True),)
+
+
+class NetworkAgentRow(Table):
+    """What an admin has set of a host's network agent. One that is not `admin_state_up` is a router's candidate only
+    where no other can be."""
+
+    host = CharField(primary_key=True)
+    description = TextField(null=True)
+    admin_state_up = BooleanField(default=True)
+
+    class Meta:
+        table_name = "network_agent"

@@ -75,8 +75,11 @@ def _view(router_id: str) -> RouterView:
     )
 
 
-def _gateway(row: RouterRow) -> ExternalGateway:
-    [held] = [one for one in own_ports.held_by(row.gateway_port_id) if one.interface.version == 4]
+def _gateway(row: RouterRow) -> ExternalGateway | None:
+    """None while it has no address."""
+    held = next((one for one in own_ports.held_by(row.gateway_port_id) if one.interface.version == 4), None)
+    if held is None:
+        return None
     hosts = changes.candidates_of(row.id)
     tunnels = host_records.tunnel_addresses(hosts)
     return ExternalGateway(

@@ -1,4 +1,4 @@
-"""One zone for networks: every host can carry every network."""
+"""One zone for networks and routers: every host can carry each."""
 
 from __future__ import annotations
 
@@ -13,10 +13,16 @@ RESOURCE = Resource(
     name="availability_zone",
     path="availability_zones",
     title="Availability zone",
-    extensions={"availability_zone": ("Availability Zone", "The availability zone extension.")},
+    extensions={
+        "availability_zone": ("Availability Zone", "The availability zone extension."),
+        "availability_zone_filter": ("Availability Zone Filter", "Zones are found by name, resource and state."),
+        "network_availability_zone": ("Network Availability Zone", "Networks have zones, and hints for them."),
+        "router_availability_zone": ("Router Availability Zone", "Routers have zones, and hints for them."),
+    },
 )
 
 
-@route("GET", "/availability_zones", needs="any", query=listing.query("resource", "state"))
+@route("GET", "/availability_zones", needs="any", query=listing.query("resource", "state"), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    return {"availability_zones": [{"name": "nova", "resource": "network", "state": "available"}]}
+    zones = [{"name": "nova", "resource": kind, "state": "available"} for kind in ("network", "router")]
+    return {"availability_zones": listing.among(request, zones)}

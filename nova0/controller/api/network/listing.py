@@ -215,6 +215,13 @@ def matches(value: Any, asked: list[str]) -> bool:
     return ("" if value is None else str(value)) in asked
 
 
+def among(request: Request, views: list[View]) -> list[View]:
+    """Those of a few that the query's filters let through, with its fields."""
+    asked = {key: request.query.all(key) for key in request.query if key not in CONTROLS}
+    found = (one for one in views if all(matches(one.get(key), values) for key, values in asked.items()))
+    return [only_fields(request, one) for one in found]
+
+
 def whether(condition: Any) -> Callable[[list[str]], Any]:
     """An attribute for `page` that is true where the condition holds."""
     return lambda asked: any_of(condition if truth else ~condition for truth in set(map(v.truth, asked)))

@@ -1,37 +1,48 @@
-"""The hosts that a port is bound to: one, or two while its server moves. They follow the server, so they are read
-here, and every change is refused with the call that does it."""
+"""The hosts that a server's port is bound to: they build it, and its frames go to the one where it is active.
+
+Moves of servers do this by themselves. An admin may do it between them, but the host that has the guest keeps its
+binding, and the next move begins with that one active.
+"""
 
 from __future__ import annotations
 
-from typing import Any, NoReturn
+from collections.abc import Callable
+from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute import server_actions
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.network_tables import PortBindingRow, PortRow
+from nova0.controller.hosts import migrations
+from nova0.controller.network import bindings, revision
 
 _FILTERS = ("host", "status", "vif_type", "vnic_type")
-_NEW = v.wrapped("binding", {"host": v.NAME}, ["host"], extra=True)
+_BINDING = {
+    "host": v.NAME,
+    "vnic_type": v.missing("ports on cards of their hosts", "normal"),
+    "profile": v.missing("profiles of single bindings (a port has one)", {}),
+    **listing.OWNED,
+}
+_NEW = v.wrapped("binding", _BINDING, ["host"])
 
 
 def _views(request: Request, id: str) -> list[dict[str, Any]]:
-    def closure() -> list[dict[str, Any]]:
-        port = listing.get(request, PortRow, id, "Port")
-        return [
-            {
-                "host": row.host,
-                "status": "ACTIVE" if row.active else "INACTIVE",
-                "vif_type": "tap",
-                "vif_details": {"port_filter": True},
-                "vnic_type": port.vnic_type,
-                "profile": port.binding_profile,
-            }
-            for row in PortBindingRow.where("port_id = ? ORDER BY host", id)
-        ]
-
-    return request.store.read(closure)
+    port = listing.get(request, PortRow, id, "Port")
+    return [
+        {
+            "host": row.host,
+            "status": "ACTIVE" if row.active else "INACTIVE",
+            "vif_type": "tap",
+            "vif_details": {"port_filter": True},
+            "vnic_type": port.vnic_type,
+            "profile": port.binding_profile,
+        }
+        for row in PortBindingRow.where("port_id = ? ORDER BY host", id)
+    ]
 
 
 def _on(request: Request, id: str, host: str) -> dict[str, Any]:
@@ -41,41 +52,81 @@ def _on(request: Request, id: str, host: str) -> dict[str, Any]:
     raise errors.NotFound(f"Binding for port {id} for host {host} could not be found.", "PortBindingNotFound")
 
 
-def _refuse(id: str) -> NoReturn:
-    raise errors.Conflict(
-        f"Port {id} is bound where its server is, and follows it: boot or migrate the server, or detach the port.",
-        "PortBindingError",
-    )
+def _resting_server(request: Request, id: str) -> InstanceRow:
+    """Of a port. ApiError 400, 404, 409."""
+    port = listing.get(request, PortRow, id, "Port")
+    server = InstanceRow.one("uuid", port.device_id) if port.device_owner.startswith("compute:") else None
+    if server is None:
+        raise errors.BadRequest(f"Bad port request: Invalid port {id}. Only those of servers have bindings.")
+    if not server.host or server_actions.unfinished(server.uuid) or migrations.unconfirmed(server.uuid):
+        message = f"Port {id} follows server {server.uuid}, which is not at rest on one host: ask again when it is."
+        raise errors.Conflict(message, "PortBindingError")
+    return server
 
 
-@route("GET", "/ports/<id>/bindings", needs="admin", query=listing.FIELDS | dict.fromkeys(_FILTERS, listing.TEXT))
+def _changing(request: Request, id: str, change: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    shown, affected = request.store.write(lambda: (change(), revision.touch([PortRow.known("id", id).network_id])))
+    listing.tell(request, affected)
+    return {"binding": shown}
+
+
+@route(
+    "GET",
+    "/ports/<id>/bindings",
+    needs="admin",
+    query=listing.FIELDS | dict.fromkeys(_FILTERS, listing.TEXT),
+    query_strict="2.1",
+)
 def index(request: Request, id: str) -> dict[str, Any]:
-    asked = {name: request.query.all(name) for name in _FILTERS if request.query.all(name)}
-    found = [one for one in _views(request, id) if all(one[name] in values for name, values in asked.items())]
-    return {"bindings": [listing.only_fields(request, one) for one in found]}
+    return {"bindings": listing.among(request, request.store.read(lambda: _views(request, id)))}
 
 
 @route("GET", "/ports/<id>/bindings/<host>", needs="admin", query=listing.FIELDS)
 def show(request: Request, id: str, host: str) -> dict[str, Any]:
-    return {"binding": listing.only_fields(request, _on(request, id, host))}
+    return {"binding": listing.only_fields(request, request.store.read(lambda: _on(request, id, host)))}
 
 
-@route("POST", "/ports/<id>/bindings", needs="admin", body=_NEW, also=(409,))
-def create(request: Request, id: str) -> NoReturn:
+@route("POST", "/ports/<id>/bindings", needs="admin", success=201, body=_NEW)
+def create(request: Request, id: str) -> dict[str, Any]:
     host = request.body["binding"]["host"]
-    if any(one["host"] == host for one in _views(request, id)):
-        raise errors.Conflict(f"Binding for port {id} on host {host} already exists.", "PortBindingAlreadyExists")
-    _refuse(id)
+
+    def change() -> dict[str, Any]:
+        server = _resting_server(request, id)
+        if any(one["host"] == host for one in _views(request, id)):
+            raise errors.Conflict(f"Binding for port {id} on host {host} already exists.", "PortBindingAlreadyExists")
+        if HostRow.one("host", host) is None:
+            raise errors.BadRequest(f"host: there is no host {host}; `nova0 agents` shows them.", "PortBindingError")
+        PortBindingRow.create(port_id=id, host=host, generation=server.generation, active=False)
+        return _on(request, id, host)
+
+    return _changing(request, id, change)
 
 
-@route("PUT", "/ports/<id>/bindings/<host>/activate", needs="admin", also=(409,))
-def activate(request: Request, id: str, host: str) -> NoReturn:
-    if _on(request, id, host)["status"] == "ACTIVE":
-        raise errors.Conflict(f"Binding for port {id} on host {host} is already active.", "PortBindingAlreadyActive")
-    _refuse(id)
+@route("PUT", "/ports/<id>/bindings/<host>/activate", needs="admin")
+def activate(request: Request, id: str, host: str) -> dict[str, Any]:
+    def change() -> dict[str, Any]:
+        if _on(request, id, host)["status"] == "ACTIVE":
+            message = f"Binding for port {id} on host {host} is already active."
+            raise errors.Conflict(message, "PortBindingAlreadyActive")
+        _resting_server(request, id)
+        bindings.switch(id, host)
+        return _on(request, id, host)
+
+    return _changing(request, id, change)
 
 
-@route("DELETE", "/ports/<id>/bindings/<host>", needs="admin", also=(409,))
-def delete(request: Request, id: str, host: str) -> NoReturn:
-    _on(request, id, host)
-    _refuse(id)
+@route("DELETE", "/ports/<id>/bindings/<host>", needs="admin", success=204)
+def delete(request: Request, id: str, host: str) -> None:
+    """Where it was the active one, that of the server's host is so again."""
+
+    def change() -> dict[str, Any]:
+        before, server = _on(request, id, host), _resting_server(request, id)
+        if host == server.host:
+            message = f"Host {host} has the guest of port {id}: migrate the server, or detach the port."
+            raise errors.Conflict(message, "PortBindingError")
+        if before["status"] == "ACTIVE":
+            bindings.switch(id, str(server.host))
+        PortBindingRow.delete().where(PortBindingRow.port_id == id, PortBindingRow.host == host).execute()
+        return before
+
+    _changing(request, id, change)

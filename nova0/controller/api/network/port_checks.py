@@ -7,8 +7,8 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
-from nova0.controller.network import addresses
+from nova0.controller.db.network_tables import NetworkRow, PortRow, SecurityGroupRow
+from nova0.controller.network import bindings
 from nova0.controller.network.groups import check_alike, default_group
 
 _ADMIN_ONLY = ("binding:host_id", "binding:profile")
@@ -18,8 +18,6 @@ def only_admin(request: Request, item: dict[str, Any]) -> None:
     for key in _ADMIN_ONLY:
         if item.get(key) and not request.context.is_admin:
             raise errors.Forbidden(f"{key}: only an admin may set it.", "PolicyNotAuthorized")
-    if item.get("binding:host_id"):
-        raise errors.BadRequest("binding:host_id: a port is bound where its server is; boot a server with it.")
 
 
 def not_a_servers(item: dict[str, Any], row: PortRow | None = None) -> None:
@@ -85,8 +83,9 @@ def not_under_a_guest(row: PortRow, item: dict[str, Any]) -> None:
     ):
         if key in item and item[key] != now_is:
             raise errors.Conflict(f"{key}: port {row.id} is in use by server {row.device_id}.", "PortInUse")
-    if "fixed_ips" in item:
-        have = {one.ip_address for one in FixedAddressRow.select().where(FixedAddressRow.port_id == row.id)}
-        named = [one.get("ip_address") for one in item["fixed_ips"]]
-        if {address and addresses.canonical("fixed_ips", address) for address in named} != have:
-            raise errors.Conflict(f"fixed_ips: port {row.id} is in use by server {row.device_id}.", "PortInUse")
+    if item.get("fixed_ips") == []:
+        message = f"fixed_ips: port {row.id} is in use by server {row.device_id}, so it keeps one: detach it first."
+        raise errors.Conflict(message, "PortInUse")
+    if (host := item.get("binding:host_id")) and host != bindings.hosts_of([row.id]).get(row.id):
+        message = f"binding:host_id: port {row.id} is in use by server {row.device_id}, and follows it: migrate that."
+        raise errors.Conflict(message, "PortInUse")

@@ -61,7 +61,7 @@ def options(had: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[
             fields.checked(DhcpOption(name=name, value=value or ""))
         except msgspec.ValidationError:
             raise errors.BadRequest(
-                f"extra_dhcp_opts: {name!r}: opt_name takes 1 to 64 small letters, digits and hyphens, opt_value "
+                f"extra_dhcp_opts: {name!r}: opt_name takes 1 to 64 small letters, digits, - and _, opt_value "
                 'printable ASCII without ", # and \\.',
                 "InvalidInput",
             ) from None

@@ -31,6 +31,7 @@ RESOURCE = Resource(
         "allowed-address-pairs": ("Allowed Address Pairs", "A port may use more addresses, which others may, too."),
         "extra_dhcp_opt": ("Neutron Extra DHCP options", "DHCP options of single ports."),
         "binding": ("Port Binding", "Where a port is bound."),
+        "binding-extended": ("Port Bindings Extended", "A server's port is bound to several hosts, active on one."),
         "ip-substring-filtering": ("IP address substring filtering", "Ports are found by a part of an address."),
         "port-security": ("Port Security", "Anti-spoofing that can be turned off for a port."),
     },
@@ -48,14 +49,14 @@ _CHANGEABLE = {
     "device_id": _PLAIN,
     "device_owner": _PLAIN,
     "mac_address": v.MAC,
-    "binding:host_id": {"type": ["string", "null"], "maxLength": 255},
+    "binding:host_id": v.or_null(_PLAIN),
     "binding:vnic_type": v.missing("ports on cards of their hosts", "normal"),
     "binding:profile": {**v.obj({}, extra=True), "type": ["object", "null"]},
     "allowed_address_pairs": port_extras.PAIRS,
     "data_plane_status": v.missing("a port's state as others report it"),
     "device_profile": v.missing("accelerators"),
     "dns_domain": v.missing("domains of single ports (a network has one)", ""),
-    "dns_name": {"type": "string", "maxLength": 63, "pattern": "([A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)?"},
+    "dns_name": v.TEXT,
     "extra_dhcp_opts": port_extras.OPTIONS,
     "hints": v.missing("hints for ports", {}),
     "mac_learning_enabled": v.missing("ports that learn addresses", False),
@@ -75,6 +76,7 @@ _CREATE = v.obj(
 )
 _UPDATE = v.obj(_CHANGEABLE)
 _EXTRAS = {"allowed_address_pairs", "extra_dhcp_opts", "dns_name", "qos_policy_id"}
+_IN_METADATA = {"security_groups", "port_security_enabled", "fixed_ips"}  # of a port's server
 _ADDRESS_FILTERS_MOST = 16
 
 
@@ -113,7 +115,7 @@ _FILTERS = {
 }
 _HOST = PortBindingRow.select(PortBindingRow.host).where(PortBindingRow.port_id == PortRow.id, PortBindingRow.active)
 _OF_ADMINS = {
-    "binding:host_id": peewee.fn.COALESCE(_HOST, ""),
+    "binding:host_id": peewee.fn.COALESCE(_HOST, PortRow.named_host),
     "binding:vif_type": peewee.Case(None, [(peewee.fn.EXISTS(_HOST), "tap")], "unbound"),
 }
 
@@ -138,7 +140,7 @@ def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str
     }
     if request.context.is_admin:
         shown |= {
-            "binding:host_id": host,
+            "binding:host_id": host or row.named_host,
             "binding:profile": row.binding_profile,
             "binding:vif_type": "tap" if host else "unbound",
             "binding:vif_details": {"port_filter": True} if host else {},
@@ -162,7 +164,7 @@ def _views(request: Request, rows: list[PortRow]) -> list[dict[str, Any]]:
         commits_first()
         has = fixed.get(row.id, [])
         assigned = [
-            {"ip_address": one.ip_address, "hostname": name.partition(".")[0], "fqdn": f"{name}."}
+            {"ip_address": one.ip_address, "hostname": dns.short(row.dns_name, name), "fqdn": f"{name}."}
             for name in names.get(row.id, ())[:1]
             for one in has
         ]
@@ -232,6 +234,7 @@ def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> Po
         admin_state_up=item.get("admin_state_up", True),
         security_groups=groups,
         port_security_enabled=secure,
+        named_host=item.get("binding:host_id") or "",
         binding_profile=item.get("binding:profile") or {},
         **values,
     )
@@ -251,7 +254,8 @@ def _take_extras(request: Request, network: NetworkRow, row: PortRow, item: dict
             "AddressPairAndPortSecurityRequired",
         )
     row.extra_dhcp_opts = port_extras.options(row.extra_dhcp_opts, item.get("extra_dhcp_opts") or [])
-    row.dns_name = item.get("dns_name", row.dns_name).lower()
+    if item.get("dns_name", row.dns_name) != row.dns_name:
+        row.dns_name = dns.checked_name(item["dns_name"], network, row.project_id)
     row.qos_policy_id = qos_policies.chosen(request, item, row.qos_policy_id)
 
 
@@ -275,8 +279,8 @@ def update(request: Request, id: str) -> dict[str, Any]:
 
     affected, [changed] = request.store.write(closure)
     listing.tell(request, affected)
-    if {"security_groups", "port_security_enabled"} & item.keys() and changed["device_owner"].startswith("compute:"):
-        request.services.guests.update_metadata(changed["device_id"])  # its metadata names its groups
+    if _IN_METADATA & item.keys() and changed["device_owner"].startswith("compute:"):
+        request.services.guests.update_metadata(changed["device_id"])
     return {"port": changed}
 
 
@@ -290,6 +294,8 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
         row.mac_address = port_checks.free_mac(row.network_id, item["mac_address"])
     if "binding:profile" in item:
         row.binding_profile = item["binding:profile"] or {}
+    if "binding:host_id" in item and request.context.is_admin and not row.device_owner.startswith("compute:"):
+        row.named_host = item["binding:host_id"] or ""
     groups = item.get("security_groups", row.security_groups)
     row.security_groups = port_checks.groups_for(
         request, row.project_id, [] if groups is None else groups, row.port_security_enabled
@@ -317,23 +323,3 @@ def _readdress(row: PortRow, fixed: list[dict[str, str]]) -> None:
             spare.remove(kept)
     addresses.give_back([row.id])
     making.give_addresses(row, wanted)
-
-
-@route("DELETE", "/ports/<id>", needs="member", success=204)
-def delete(request: Request, id: str) -> None:
-    def closure() -> list[str]:
-        row = _get(request, id)
-        if_match.check(request, row)
-        own_ports.check_delete(row)
-        if row.device_id and row.device_owner.startswith("compute:"):
-            raise errors.Conflict(
-                f"Port {id} is in use by server {row.device_id}: detach it first (`openstack server remove port`).",
-                "PortInUse",
-            )
-        affected = revision.ports_changed([row])
-        addresses.give_back([id])
-        row.delete_instance()
-        floating.follow([id])
-        return affected
-
-    listing.tell(request, request.store.write(closure))

@@ -35,7 +35,7 @@ RESOURCE = Resource(
 )
 _ROUTE = v.obj({"destination": v.CIDR, "nexthop": v.IP}, ["destination", "nexthop"])
 _ROUTES = {"type": ["array", "null"], "items": _ROUTE, "maxItems": 256}
-_FIXED = {"type": "array", "items": v.obj({"subnet_id": v.UUID, "ip_address": v.IP}), "maxItems": 1}
+_FIXED = {"type": "array", "items": v.obj({"subnet_id": v.UUID, "ip_address": v.IP}), "maxItems": 16}
 _GATEWAY = {
     "network_id": v.UUID,
     "enable_snat": v.BOOLEAN,
@@ -152,6 +152,8 @@ def _set_gateway(request: Request, row: RouterRow, info: dict[str, Any], livenes
         raise errors.BadRequest("external_gateway_info: it needs a network_id.", "InvalidInput")
     network = networks.get(request, info["network_id"])
     external.check_open(network, request.context, "router")
+    if len(info.get("external_fixed_ips", ())) > 1:
+        raise errors.BadRequest("external_fixed_ips: nova0 has no gateways with several addresses yet.", "InvalidInput")
     [fixed], snat = info.get("external_fixed_ips") or [{}], v.truth(info.get("enable_snat", True))
     stays = row.external_network_id == network.id
     if not request.context.is_admin:  # others may repeat what is

@@ -18,7 +18,7 @@ from nova0.controller.network import addresses, making, revision, sharing
 from nova0.controller.network.addresses import Range
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.subnet_pools import allocate
-from nova0.controller.routing import external
+from nova0.controller.routing import external, routers
 
 RESOURCE = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
 _POOL = v.obj({"start": v.IP, "end": v.IP}, ["start", "end"])
@@ -158,6 +158,8 @@ def make(request: Request, item: dict[str, Any]) -> SubnetRow:
     _check_modes(row)
     _check_among_others(row)
     revision.touch([network.id])
+    if network.external:
+        routers.address_gateways(row)
     return row
 
 

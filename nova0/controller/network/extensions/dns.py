@@ -64,6 +64,29 @@ def checked_domain(text: str) -> str:
     return text.lower()
 
 
+def checked_name(text: str, network: NetworkRow, project_id: str) -> str:
+    """A port's `dns_name` as it is kept: labels to put before its domains, or with a last dot a whole name in one of
+    them. ApiError 400."""
+    name, names = text.lower(), Names({project_id, network.project_id})
+    if not name:
+        return ""
+    domains = names.domains_of(network, project_id)
+    if not (text.isascii() and re.fullmatch(rf"{_DOMAIN}\.?", name)):
+        why = "each label is 1 to 63 letters, digits and hyphens, with no hyphen at an end"
+    elif name.endswith(".") and not any(name.endswith(f".{domain}.") for domain in domains):
+        why = f"with a last dot it is a whole name, and must lie below {' or '.join(domains)}"
+    elif len(names.of_port(network, project_id, name)) < len(domains):
+        why = f"before {domains[0]} it is longer than {_MOST} characters, or one of the projects' names"
+    else:
+        return name
+    raise errors.BadRequest(f"dns_name: {text} can't be taken: {why}.", "InvalidInput")
+
+
+def short(dns_name: str, whole: str) -> str:
+    """What `dns_assignment` shows as the host name of a port that has this whole name."""
+    return dns_name if dns_name and not dns_name.endswith(".") else whole.partition(".")[0]
+
+
 def hostnames(servers: Iterable[str]) -> dict[str, str]:
     """server uuid -> its host name."""
     return dict(_among('SELECT "uuid", "hostname" FROM "instance" WHERE "uuid" IN ', servers))
@@ -89,24 +112,34 @@ class Names:
         own: str = network.dns_domain.removesuffix(".")
         return own if own and not _is_clouds(own) else self._domains[network.project_id]
 
-    def of_port(self, network: NetworkRow, project_id: str, name: str) -> tuple[str, ...]:
-        """`name`: its `dns_name`, else its server's host name. None where no label is left of that."""
-        label = _label(name.partition(".")[0])
-        domains = [self._domains[project_id]] if label else []
-        if label and network.dns_domain and project_id == network.project_id:
-            domains.insert(0, self.domain(network))
-        return tuple(f"{label}.{domain}" for domain in dict.fromkeys(domains) if len(label) + len(domain) < _MOST)
+    def domains_of(self, network: NetworkRow, project_id: str) -> list[str]:
+        """Below which a port of that project is named; the project's own is the last."""
+        own = self._domains[project_id]
+        first = self.domain(network) if network.dns_domain and project_id == network.project_id else own
+        return list(dict.fromkeys([first, own]))
+
+    def of_port(self, network: NetworkRow, project_id: str, dns_name: str, hostname: str = "") -> tuple[str, ...]:
+        """By its `dns_name`, else by the first label of its server's host name. None where no label is left of that.
+        Of a whole name whose domain has changed the first label is left."""
+        domains, name = self.domains_of(network, project_id), dns_name or _label(hostname.partition(".")[0])
+        if name.endswith("."):
+            below = (name.removesuffix(f".{domain}.") for domain in domains if name.endswith(f".{domain}."))
+            name = min(below, key=len, default=name.partition(".")[0])
+        whole = [f"{name}.{domain}" for domain in domains] if name else []
+        return tuple(one for one in whole if len(one) <= _MOST and (one == whole[-1] or not _is_clouds(one)))
 
 
 def of_ports(ports: list[PortRow]) -> dict[str, tuple[str, ...]]:
     """port id -> its names; for a page of ports."""
     servers = {port.id: port.device_id for port in ports if port.device_owner.startswith("compute:")}
     known = hostnames(servers.values())
-    named = [(port, name) for port in ports if (name := port.dns_name or known.get(servers.get(port.id, "")))]
+    named = [(port, name) for port in ports if (name := known.get(servers.get(port.id, ""), "")) or port.dns_name]
     ids = list({port.network_id for port, _ in named})
     networks = {row.id: row for row in NetworkRow.where(f'"id" IN {placeholders(len(ids))}', *ids)} if ids else {}
     names = Names({port.project_id for port, _ in named})
-    return {port.id: names.of_port(networks[port.network_id], port.project_id, name) for port, name in named}
+    return {
+        port.id: names.of_port(networks[port.network_id], port.project_id, port.dns_name, name) for port, name in named
+    }
 
 
 def project_renamed(project_id: str) -> list[str]:
