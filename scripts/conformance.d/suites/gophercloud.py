@@ -1,4 +1,4 @@
-"""the acceptance tests of gophercloud 0.12.0, as Debian packs them: identity, image, compute"""
+"""the acceptance tests of gophercloud 0.12.0, as Debian packs them: identity, image, compute, networking"""
 
 import re
 
@@ -13,6 +13,18 @@ PACKAGES = (
 _ACCEPTANCE = "github.com/gophercloud/gophercloud/acceptance/openstack"
 _RESULT = re.compile(r"^=== RUN +(\w+)\n(.*?)^--- (PASS|FAIL|SKIP): \1 ", re.M | re.S)
 _WORDS = {"PASS": PASSED, "FAIL": FAILED, "SKIP": SKIPPED}
+_EXTENSIONS = (  # all but those of load balancers, firewalls, VPNs, trunks and VLANs of guests
+    "agents", "dns", "layer3", "mtu", "networkipavailabilities", "portsbinding", "qos/policies", "qos/rules",
+    "qos/ruletypes", "quotas", "rbacpolicies", "subnetpools",
+)  # fmt: skip
+_TESTED = {  # what its tests are called here -> a package
+    "identity": "identity/v3",
+    "imageservice": "imageservice/v2",
+    "compute": "compute/v2",
+    "networking": "networking/v2",
+    "extensions": "networking/v2/extensions",
+    **{name.replace("/", "-"): f"networking/v2/extensions/{name}" for name in _EXTENSIONS},
+}
 _FROM_THE_INTERNET = ("TestImageStage", "TestCreateImport")
 
 
@@ -35,16 +47,17 @@ def steps(cloud, choice):
     }  # fmt: skip
     variables = cloud.variables() | {
         "OS_DOMAIN_ID": "default", "OS_IMAGE_ID": cloud.images[0], "OS_FLAVOR_ID": "42", "OS_FLAVOR_ID_RESIZE": "84",
-        "OS_NETWORK_ID": cloud.network, "OS_POOL_NAME": "public", "OS_EXTGW_ID": "none", "OS_BRANCH": "master",
+        "OS_NETWORK_ID": cloud.network, "OS_POOL_NAME": "public", "OS_EXTGW_ID": cloud.public, "OS_BRANCH": "master",
+        "OS_PORTFORWARDING_ENVIRONMENT": "1",
     }  # fmt: skip
     found = {}
-    for package in ("identity/v3", "imageservice/v2", "compute/v2"):
-        service = package.partition("/")[0]
+    for service, package in _TESTED.items():
         program = root / f"{service}.test"
         if not program.exists():
             words = ("test", "-c", "-vet=off", "-tags", "acceptance", "-o", program, f"{_ACCEPTANCE}/{package}")
             print(cloud.run(f"{go['GOROOT']}/bin/go", *words, environment=go), end="")
-        tests = cloud.run(program, "-test.list", choice.only or ".").split()
+        every = cloud.run(program, "-test.list", ".").split()
+        tests = [test for test in every if choice.among([f"{service}.{test}"])]
         found |= not_run([f"{service}.{test}" for test in tests])
         for test in tests:  # a process each, for a panic in one ends all
             if test in _FROM_THE_INTERNET:

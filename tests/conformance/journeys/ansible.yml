@@ -36,6 +36,33 @@
     - name: make the subnet again
       subnet: *subnet
       <<: *unchanged
+    - name: make a subnet pool
+      subnet_pool: {name: play, prefixes: ["fd00:77::/48"], default_prefix_length: 64}
+    - name: cut a subnet of IPv6 from it
+      subnet: &subnet6
+        {name: play6, network_name: play, ip_version: 6, subnet_pool: play, ipv6_address_mode: slaac, ipv6_ra_mode: slaac}
+    - name: cut that subnet again
+      subnet: *subnet6
+      <<: *unchanged
+    - name: find the network
+      networks_info: {name: play}
+      register: networks
+    - name: find the project
+      project_info: {name: play}
+      register: projects
+    - name: share the network with the project
+      neutron_rbac_policy:
+        {object_type: network, object_id: "{{ networks.networks[0].id }}", action: access_as_shared,
+         target_project_id: "{{ projects.projects[0].id }}", project_id: "{{ networks.networks[0].project_id }}"}
+    - name: make a router
+      router: &router {name: play, network: public, interfaces: [play, play6]}
+    - name: make the router again
+      router: *router
+      <<: *unchanged
+    - name: find the router with its gateway
+      routers_info: {name: play}
+      register: result
+      failed_when: not result.routers[0].external_gateway_info.external_fixed_ips[0].ip_address.startswith("172.24.4.")
     - name: make a security group
       security_group: {name: play}
     - name: make a rule
@@ -44,7 +71,13 @@
       security_group_rule: *rule
       <<: *unchanged
     - name: make a port
-      openstack.cloud.port: {name: play, network: play, security_groups: [play]}
+      openstack.cloud.port: &port
+        {name: play, network: play, security_groups: [play], dns_name: www.play,
+         allowed_address_pairs: [{ip_address: 10.77.0.200, mac_address: "02:00:00:00:00:77"}],
+         extra_dhcp_opts: [{opt_name: bootfile-name, opt_value: pxelinux.0, ip_version: 4}]}
+    - name: make the port again
+      openstack.cloud.port: *port
+      <<: *unchanged
     - name: make a server group
       server_group: {name: play, policy: anti-affinity}
     - name: boot a server
@@ -54,6 +87,15 @@
     - name: boot the server again
       server: *server
       <<: *unchanged
+    - name: give it a floating IP
+      floating_ip: &floating {server: play, network: public, wait: true, timeout: 60}
+    - name: give it the floating IP again
+      floating_ip: *floating
+      <<: *unchanged
+    - name: find the floating IP
+      floating_ip_info: {floating_network: public}
+      register: floating
+      failed_when: floating.floating_ips | map(attribute="status") | list != ["ACTIVE"]
     - name: add to its metadata
       server_metadata: {name: play, metadata: {tier: front}}
     - name: stop it
@@ -72,6 +114,10 @@
       compute_service_info: {binary: nova-compute}
       register: result
       failed_when: result.compute_services | map(attribute="host") | sort != ["one", "two"]
+    - name: give the floating IP back
+      floating_ip:
+        {server: play, network: public, floating_ip_address: "{{ floating.floating_ips[0].floating_ip_address }}",
+         state: absent, purge: true}
     - name: delete the server
       server: {name: play, state: absent, timeout: 60}
     - name: delete the server group
@@ -80,8 +126,12 @@
       openstack.cloud.port: *absent
     - name: delete the security group
       security_group: *absent
+    - name: delete the router
+      router: *absent
     - name: delete the network
       network: *absent
+    - name: delete the subnet pool
+      subnet_pool: *absent
     - name: delete the key pair
       keypair: *absent
     - name: delete the image
