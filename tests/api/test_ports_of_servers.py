@@ -38,6 +38,10 @@ def where(cloud, port):
     return next(one.host for one in view.neighbours if one.mac == port["mac_address"])
 
 
+def at_host(compute, port):
+    return compute.host.records.get(port["device_id"]).instance.ports
+
+
 def bind_elsewhere(cloud, port):
     assert cloud.admin.post(port["path"] + "/bindings", {"binding": {"host": "lab8"}}).status_code == 201
     assert (bound(cloud, port), where(cloud, port)) == ({HOST: "ACTIVE", "lab8": "INACTIVE"}, HOST)
@@ -98,7 +102,7 @@ def test_the_host_that_an_admin_names_is_kept_until_a_server_has_the_port(cloud,
 def test_its_addresses_change_under_the_guest_but_it_keeps_one(cloud, compute, port):
     wanted = ["10.91.0.201", "10.91.0.202"]
     assert cloud.demo.put(port["path"], {"port": {"fixed_ips": [{"ip_address": one} for one in wanted]}}).ok
-    eventually(lambda: [one.ip for one in compute.told(port["device_id"]).ports[0].addresses] == wanted)
+    eventually(lambda: [one.ip for one in at_host(compute, port)[0].addresses] == wanted)
     refused_as(cloud.demo.put(port["path"], {"port": {"fixed_ips": []}}), 409, "PortInUse")
 
 
@@ -117,4 +121,4 @@ def test_deleting_it_takes_it_from_the_guest_first(cloud, compute, port, monkeyp
     assert cloud.demo.delete(port["path"]).status_code == 204
     assert cloud.demo.get(port["path"]).status_code == 404
     assert cloud.demo.get(interfaces).json() == {"interfaceAttachments": []}
-    eventually(lambda: not compute.told(port["device_id"]).ports)
+    eventually(lambda: not at_host(compute, port))

@@ -223,7 +223,7 @@ def test_the_store_is_looked_through_and_held_against_its_witness(tmp_path):
     look = Look(tmp_path)
     assert store.check(look) == [], "no controller was ever here"
     a_store(tmp_path)
-    assert [finding.level for finding in store.check(look)] == [OK] * 3
+    assert [finding.level for finding in store.check(look)] == [OK] * 4
     path = witness.store_of(tmp_path)
     whole = path.read_bytes()
     path.write_bytes(whole[:4096] + bytes(4096) + whole[8192:])

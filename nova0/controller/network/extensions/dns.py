@@ -50,6 +50,10 @@ def _project_label(project_id: str, name: str = "", domain_id: str = "") -> str:
     return f"{_label(name[:48]) or 'project'}--{hashlib.sha256(project_id.encode()).hexdigest()[:8]}"
 
 
+def _is_domain(text: str) -> bool:
+    return bool(re.fullmatch(_DOMAIN, text))
+
+
 def _is_clouds(domain: str) -> bool:
     return f".{domain}".endswith(f".{CONF.dns_suffix}")
 
@@ -57,7 +61,7 @@ def _is_clouds(domain: str) -> bool:
 def checked_domain(text: str) -> str:
     """A network's `dns_domain` as it is kept. ApiError 400."""
     bare = text.lower().removesuffix(".")
-    if text and not (text.endswith(".") and re.fullmatch(_DOMAIN, bare) and len(bare) <= _MOST - 2):
+    if text and not (text.endswith(".") and _is_domain(bare) and len(bare) <= _MOST - 2):
         raise errors.BadRequest(f"dns_domain: {text} is no domain with a last dot, as example.org.", "InvalidInput")
     if _is_clouds(bare):
         raise errors.BadRequest(f"dns_domain: the names below {CONF.dns_suffix} are those of projects.", "InvalidInput")
@@ -71,7 +75,7 @@ def checked_name(text: str, network: NetworkRow, project_id: str) -> str:
     if not name:
         return ""
     domains = names.domains_of(network, project_id)
-    if not (text.isascii() and re.fullmatch(rf"{_DOMAIN}\.?", name)):
+    if not (text.isascii() and _is_domain(name.removesuffix("."))):
         why = "each label is 1 to 63 letters, digits and hyphens, with no hyphen at an end"
     elif name.endswith(".") and not any(name.endswith(f".{domain}.") for domain in domains):
         why = f"with a last dot it is a whole name, and must lie below {' or '.join(domains)}"
