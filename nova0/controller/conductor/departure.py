@@ -145,6 +145,7 @@ def _forget(host: str) -> None:
     for claim in list(ClaimRow.select().where(ClaimRow.host == host, ClaimRow.purpose == claims.MOVE)):
         claims.free(claim.instance_uuid, host)
         networks.drop_binding(claim.instance_uuid, host)
+    networks.forget_host(host)
     allocations.forget_host(host)
     vpns.forget_host(host)
     exposed_ports.remove_all("host", host)
