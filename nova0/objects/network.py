@@ -221,6 +221,10 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         """The first of them, which DHCP gives to the guest and where others call it; "" where it has none."""
         return next(iter(self.ipv4), "")
 
+    def has(self, address: str) -> bool:
+        """As a fixed address, or as its link-local one."""
+        return any(one.ip == address for one in self.addresses) or (":" in address and address == link_local(self.mac))
+
 
 class Neighbour(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Any port of the network, here or elsewhere, for forwarding entries and ARP answers."""

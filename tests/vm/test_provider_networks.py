@@ -231,7 +231,7 @@ def test_the_address_that_the_labs_server_gives_is_learned_and_no_other(lab):
     driver = lab.network_drivers[lab1] = network_driver(lab1, physical_networks=ON_LAB)
     lab.apply(network)  # a view from before the store knows
     assert guest.reached(WORLD, METADATA) == {WORLD, METADATA} and far.pings("10.77.0.207")
-    assert [driver.lessee(network.id, ip) for ip in ("10.77.0.207", guest.port.ip)] == [guest.port.id, ""]
+    assert [driver.port_at(network.id, ip) for ip in ("10.77.0.207", guest.port.ip)] == [guest.port.id, ""]
     guest.run("ip", "addr", "add", f"{guest.port.ip}/24", "dev", "eth0")
     assert not guest.pings(WORLD, "-I", guest.port.ip)
     stored = replace(guest.port, addresses=(replace(guest.port.addresses[0], ip="10.77.0.207"),))

@@ -31,7 +31,6 @@ from nova0.objects.errors import InstanceNotFound, Stale
 from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
 from nova0.objects.instance import Instance, storage_of
-from nova0.objects.network import link_local
 from nova0.objects.states import PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 
@@ -227,11 +226,10 @@ class Guests:
 
     def instance_at(self, network_id: str, address: str) -> Instance | None:
         """The instance with that address on that network, for the metadata service."""
-        lessee = self.networks.driver.lessee(network_id, address)  # records learn of a lease later
+        port_id = self.networks.driver.port_at(network_id, address)  # records learn later that an address has changed
         for record in self.records.all():
             for port in record.instance.ports:
-                has = address in (*port.ipv4, *port.ipv6, link_local(port.mac)) if lessee is None else port.id == lessee
-                if port.network_id == network_id and has:
+                if port.network_id == network_id and (port.has(address) if port_id is None else port.id == port_id):
                     return record.instance
         return None
 

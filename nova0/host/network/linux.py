@@ -202,11 +202,9 @@ class LinuxNetworkDriver(NetworkDriver):
         with self._lock:
             self._leases.refuse(port_id, why)
 
-    def lessee(self, network_id: str, address: str) -> str | None:
-        view = self._views.get(network_id)
-        if view is None or not view.learns or ":" in address:
-            return None
-        return next((port.id for port in view.ports if address in port.ipv4), "")
+    def port_at(self, network_id: str, address: str) -> str | None:
+        ports = self._views[network_id].ports if network_id in self._views else ()
+        return next((port.id for port in ports if port.has(address)), "")
 
     def plug(self, port: Port) -> None:
         with self._lock:

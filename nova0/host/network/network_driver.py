@@ -72,8 +72,8 @@ class NetworkDriver(ABC):
     def unlearn(self, port_id: str, why: str) -> None:  # noqa: B027  (without devices nothing is learned)
         """The store refuses the port's lease: with the next view it has the address of that again."""
 
-    def lessee(self, network_id: str, address: str) -> str | None:
-        """Where addresses are learned: the port here that may use this one now, or "". Elsewhere None."""
+    def port_at(self, network_id: str, address: str) -> str | None:
+        """The id of the port here that its rules give this address now, or "". None from a driver that has no rules."""
         return None
 
     @abstractmethod
