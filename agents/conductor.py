@@ -50,7 +50,9 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import ExposedPorts, NetworkPiece, NetworkPieces, RouterViews
+from nova0.objects.network import NetworkPiece, NetworkPieces
+from nova0.objects.network.exposed import ExposedPorts
+from nova0.objects.network.routers import RouterViews
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI

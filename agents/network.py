@@ -7,7 +7,7 @@ is in nova0/host/network.
 from __future__ import annotations
 
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.network.tunnels import Tunnels
+from nova0.host.exposure.tunnels import Tunnels
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.network import NetworkView

@@ -23,7 +23,9 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import ExposedPorts, NetworkPieces, RouterViews
+from nova0.objects.network import NetworkPieces
+from nova0.objects.network.exposed import ExposedPorts
+from nova0.objects.network.routers import RouterViews
 from nova0.objects.states import PowerState
 
 MOST_PASSWORD = 2048  # characters of an encrypted password in base64: enough for RSA of 8192 bits

@@ -14,8 +14,7 @@ from nova0 import websocket
 from nova0.cli.cloud import clouds
 from nova0.cli.main import main
 from nova0.config import CONF
-from nova0.host.exposure import known
-from nova0.host.network import tunnels
+from nova0.host.exposure import known, tunnels
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.mesh.errors import NotAllowed, Unreachable
 from nova0.rpcapi.network import NetworkAPI

@@ -20,7 +20,7 @@ from nova0.cli.cloud import clouds
 from nova0.controller import tls
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import listen, serve
-from nova0.host.network import tunnels
+from nova0.host.exposure import tunnels
 from nova0.processes.api_ports import Place
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings

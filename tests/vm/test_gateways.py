@@ -17,11 +17,11 @@ import msgspec
 import pytest
 from gevent.event import Event
 
+from nova0.host.exposure.tunnels import Tunnels
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network import links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.linux import LinuxNetworkDriver
-from nova0.host.network.tunnels import Tunnels
 from nova0.objects.network import Rule
 from nova0.rpcapi.network import NetworkAPI
 from tests.local_net import LocalNet

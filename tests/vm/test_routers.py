@@ -9,16 +9,8 @@ import uuid
 import pytest
 from msgspec.structs import replace
 
-from nova0.objects.network import (
-    AddressPair,
-    Candidate,
-    ExternalGateway,
-    FloatingAddress,
-    PortForwarding,
-    Route,
-    RouterPort,
-    RouterView,
-)
+from nova0.objects.network import AddressPair, Route, RouterPort
+from nova0.objects.network.routers import Candidate, ExternalGateway, FloatingAddress, PortForwarding, RouterView
 from tests.vm.hosts import run
 from tests.vm.networks import PING, PING6, NetworkDrivers, network_driver, tcp
 from tests.vm.talk import Connection, resolved, seen_as, serves

@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
-from nova0.objects.network import ExposedPort, ExposedPorts
+from nova0.objects.network.exposed import ExposedPort, ExposedPorts
 
 PAGE = 1000
 USUAL_PORTS = frozenset({5000, 7740, 8774, 8778, 9292, 9696})  # of the mesh's door and the APIs

@@ -10,13 +10,12 @@ from nova0.controller.hosts import fitting, host_records
 from nova0.controller.routing import changes, own_ports, reach
 from nova0.controller.routing.tables import FloatingIpRow, RouterRow
 from nova0.objects import fields
-from nova0.objects.network import (
+from nova0.objects.network import Route, RouterPort
+from nova0.objects.network.routers import (
     Candidate,
     ExternalGateway,
     FloatingAddress,
     PortForwarding,
-    Route,
-    RouterPort,
     RouterView,
     RouterViews,
 )

@@ -1,1 +1,1 @@
-"""TCP ports of a host that lead to ports of servers, wherever those are."""
+"""TCP into guests: for `nova0 ssh`, and from ports of a host, wherever the servers are."""

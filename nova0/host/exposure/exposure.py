@@ -16,10 +16,10 @@ from gevent import socket
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.host.exposure import tunnels
 from nova0.host.exposure.known import Known
 from nova0.host.exposure.listeners import Listeners
 from nova0.host.guests.guests import OFF, Guests
-from nova0.host.network import tunnels
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, MeshError, NotAllowed
 from nova0.mesh.streams.stream import Stream

@@ -14,7 +14,7 @@ from gevent.event import AsyncResult
 from nova0 import atomic_file
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import ExposedPort
+from nova0.objects.network.exposed import ExposedPort
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)

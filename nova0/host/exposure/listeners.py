@@ -16,8 +16,8 @@ from gevent.event import Event
 from gevent.lock import Semaphore
 from gevent.pool import Group
 
-from nova0.host.network import tunnels
-from nova0.objects.network import ExposedPort
+from nova0.host.exposure import tunnels
+from nova0.objects.network.exposed import ExposedPort
 
 LOG = logging.getLogger(__name__)
 APART_S = 0.01  # between two connections of one project: each costs a call and a stream

@@ -21,7 +21,8 @@ from nova0.host.network.network_driver import NetworkDriver
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ControllerUnavailable, NetworkError
 from nova0.objects.host import Trouble
-from nova0.objects.network import NetworkPiece, NetworkView, Port, RouterView, whole
+from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
+from nova0.objects.network.routers import RouterView
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)

@@ -12,7 +12,8 @@ from collections.abc import Callable, Sequence
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.wireguard.underlay import Underlay
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
-from nova0.objects.network import NetworkView, Port, RouterView
+from nova0.objects.network import NetworkView, Port
+from nova0.objects.network.routers import RouterView
 
 
 class NetworkDriver(ABC):

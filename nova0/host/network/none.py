@@ -15,7 +15,8 @@ from nova0.host.network.namespace import Namespace
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.objects.errors import NetworkError, NotSupported
 from nova0.objects.host import Carries
-from nova0.objects.network import NetworkView, Port, RouterView
+from nova0.objects.network import NetworkView, Port
+from nova0.objects.network.routers import RouterView
 
 LOG = logging.getLogger(__name__)
 

@@ -13,7 +13,8 @@ from nova0.controller.network import views
 from nova0.controller.network.groups import Compiler
 from nova0.controller.routing import views as routers
 from nova0.controller.routing.tables import RouterRow
-from nova0.objects.network import NetworkView, Port, RouterView, Rule
+from nova0.objects.network import NetworkView, Port, Rule
+from nova0.objects.network.routers import RouterView
 
 _ROUTERS_AT = (
     'SELECT "id" FROM "router" WHERE "admin_state_up" AND ('

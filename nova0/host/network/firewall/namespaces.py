@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from nova0.host.network.firewall.nft import Ruleset, Set, Table, any_of, hook, ranges
 from nova0.host.network.firewall.packets import LINK_LOCAL
-from nova0.objects.network import METADATA, METADATA6, NetworkView, RouterView
+from nova0.objects.network import METADATA, METADATA6, NetworkView
+from nova0.objects.network.routers import RouterView
 
 BY_UPLINK = 1  # in a router: the mark, and the routing table, of what leaves here whoever holds the router's address
 _ANSWERS = "ct state established,related accept"

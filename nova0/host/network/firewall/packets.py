@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 
 from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.nft import Set, Table, hook
-from nova0.objects.network import NetworkView, RouterView
+from nova0.objects.network import NetworkView
+from nova0.objects.network.routers import RouterView
 
 LINK_LOCAL = "169.254.0.0/16"
 VXLAN_PORT = 4789

@@ -19,7 +19,8 @@ from nova0.host.network.routers import devices
 from nova0.host.network.routers.devices import Devices, Lan, Placed
 from nova0.host.network.routers.election import SILENCE_S, ArpLink, Claim, Election
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import NetworkView, RouterView
+from nova0.objects.network import NetworkView
+from nova0.objects.network.routers import RouterView
 
 LOG = logging.getLogger(__name__)
 FILE = "router.json"

@@ -29,8 +29,6 @@ from nova0.objects.fields import (
     OptionName,
     OptionValue,
     PageMark,
-    PathPart,
-    PortNumber,
     PrefixLength,
     PrefixLength6,
     Remote,
@@ -362,97 +360,6 @@ class NetworkPieces(msgspec.Struct, frozen=True, kw_only=True):
 
     pieces: tuple[NetworkPiece, ...]
     after: PageMark
-
-
-class Candidate(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A host that may hold a router's external address."""
-
-    host: HostName
-    tunnel_address: AddressOrNone
-
-
-class ExternalGateway(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A router's way out. Where no host is on its external network (not `on_link`), its only candidate keeps that
-    network to itself, and lets it out under the host's own address."""
-
-    address: Ipv4
-    ranges: tuple[Cidr4, ...]  # of the external network
-    nexthop: Ipv4 | None  # the gateway of the subnet that `address` is of
-    snat: bool = True
-    on_link: bool = True
-    candidates: tuple[Candidate, ...] = ()  # the preferred first
-
-
-class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """An external address that stands for a fixed one. `host`: the guest's, where that is on the external network;
-    None: whichever holds the router's address. `generation` grows whenever `host` or `fixed` changes."""
-
-    address: Ipv4
-    fixed: Ipv4
-    host: HostName | None = None
-    generation: Generation = 0
-
-
-class PortForwarding(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A port of an external address that leads to a guest's; translated where the router's address is held."""
-
-    address: Ipv4
-    protocol: Literal["tcp", "udp"]
-    port: PortNumber
-    fixed: Ipv4
-    fixed_port: PortNumber
-
-
-class RouterView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """All a host must know to run one router; it carries the networks of all its `ports`, too. `generation` grows
-    whenever its gateway's address or candidates change."""
-
-    id: Uuid
-    name: Name
-    generation: Generation
-    vni: Vni  # of the link between its hosts; no network has it
-    ports: tuple[RouterPort, ...] = ()
-    routes: tuple[Route, ...] = ()
-    gateway: ExternalGateway | None = None
-    floating: tuple[FloatingAddress, ...] = ()
-    forwardings: tuple[PortForwarding, ...] = ()
-
-    @property
-    def uplink(self) -> str:
-        """The host's end of the pair through which it reaches its external network."""
-        return "n0u" + self.id.replace("-", "")[:11]
-
-    @property
-    def external(self) -> list[str]:
-        """All its addresses on that network."""
-        translated = [*(one.address for one in self.floating), *(one.address for one in self.forwardings)]
-        return list(dict.fromkeys([self.gateway.address, *translated])) if self.gateway else []
-
-
-class RouterViews(msgspec.Struct, frozen=True, kw_only=True):
-    """A page of the routers that a host must run, by id. `after`: what to ask the next page with; None at the end."""
-
-    routers: tuple[RouterView, ...]
-    after: Uuid | None = None
-
-
-class ExposedPort(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """A TCP port of `host` that leads to one of a server's. `server_host`: where that is now; None: nowhere."""
-
-    id: Uuid
-    project_id: PathPart
-    host: HostName
-    host_port: PortNumber
-    server_id: Uuid
-    server_host: HostName | None
-    port: PortNumber
-
-
-class ExposedPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """A page of them, by id. `after`: what to ask the next page with; None at the end."""
-
-    ports: tuple[ExposedPort, ...]
-    after: Uuid | None = None
 
 
 def kept_view(text: bytes) -> NetworkView:
