@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from compute_cloud import HOST
-from network_requests import V2, make_port, refused, refused_as
+from network_requests import V2, make_inside, make_port, refused, refused_as
 
 from nova0.controller.api.network import port_removal
 from nova0.controller.db.compute_tables import HostRow
@@ -106,7 +106,7 @@ def test_its_addresses_change_under_the_guest_but_it_keeps_one(cloud, compute, p
     refused_as(cloud.demo.put(port["path"], {"port": {"fixed_ips": []}}), 409, "PortInUse")
 
 
-@pytest.mark.covers("S283")
+@pytest.mark.covers("S283", "S306")
 def test_deleting_it_takes_it_from_the_guest_first(cloud, compute, port, monkeypatch):
     interfaces = f"/v2.1/servers/{port['device_id']}/os-interface"
     made = cloud.demo.post(interfaces, {"interfaceAttachment": {"net_id": compute.network_id}}).json()
@@ -122,3 +122,20 @@ def test_deleting_it_takes_it_from_the_guest_first(cloud, compute, port, monkeyp
     assert cloud.demo.get(port["path"]).status_code == 404
     assert cloud.demo.get(interfaces).json() == {"interfaceAttachments": []}
     eventually(lambda: not at_host(compute, port))
+
+
+@pytest.mark.covers("S296", "S301", "S307", "S309")
+def test_a_server_has_what_it_asked_for_and_the_default_group_before_it_is_active(cloud, compute):
+    (first, _), (second, _) = make_inside(cloud.demo, "10.61.0.0/24"), make_inside(cloud.demo, "10.62.0.0/24")
+    given = make_port(cloud.demo, {"id": compute.network_id})
+    asked = [{"uuid": first["id"]}, {"uuid": second["id"], "fixed_ip": "10.62.0.77"}, {"port": given["id"]}]
+    with compute.held("start") as waiting:
+        server = compute.boot("asking", networks=asked, wait=False)
+        assert waiting.wait(30)
+        shown = cloud.demo.get(f"/v2.1/servers/{server}").json()["server"]
+    has = {one["addr"] for each in shown["addresses"].values() for one in each}
+    assert (shown["status"], has) == ("BUILD", {"10.61.0.2", "10.62.0.77", given["fixed_ips"][0]["ip_address"]})
+    assert {one["name"] for one in compute.wait(server, "ACTIVE")["security_groups"]} == {"default"}
+    cloud.demo.delete(f"/v2.1/servers/{server}")
+    compute.wait(server, "gone")
+    assert make_port(cloud.demo, second, fixed_ips=[{"ip_address": "10.62.0.77"}])

@@ -144,6 +144,11 @@ def test_they_reach_each_other_by_name_and_by_both_families_as_their_rules_say(r
     assert db in real.ssh("nslookup db.demo.nova0.internal", "web")
     real.change("DELETE", f"security-group-rules/{rule}")
     soon(lambda: not real.ask_from("web", db), "without the rule it is closed")
+    real.groups["open"] = real.make("security_group", name="open")["id"]
+    real.allow("open", 80)
+    for action, answer in (("addSecurityGroup", "?"), ("removeSecurityGroup", "")):
+        assert real.act(real.servers["db"], action, {"name": "open"}).status == 202
+        soon(lambda answer=answer: real.ask_from("web", db) == answer, action)
 
 
 @pytest.mark.covers("S299", "S275", "S172")
