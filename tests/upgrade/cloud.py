@@ -43,6 +43,8 @@ ASKED = (
     ("admin", "/network/v2.0/ports"),
     ("admin", "/network/v2.0/security-groups"),
     ("admin", "/network/v2.0/quotas"),
+    *(("admin", f"/network/v2.0/{kind}") for kind in ("routers", "floatingips", "subnetpools", "rbac-policies")),
+    *(("admin", f"/identity/v3/{kind}") for kind in ("groups", "credentials", "regions", "registered_limits")),
 )
 
 

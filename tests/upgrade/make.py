@@ -13,7 +13,9 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
+import uuid
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +30,7 @@ FOR_EVER = "start:100000,remove:100000"  # seconds that hosts take for what is u
 # what nothing in nova0 writes yet, so that its table has a row to migrate, too
 BY_HAND = (
     """INSERT INTO outbox (event_type, payload, created_at) VALUES ('test', '{"a": 1}', 1.5)""",
+    "INSERT INTO image_removal (image_id, store) VALUES ('00000000-0000-4000-8000-000000000000', 'away')",
     "INSERT INTO debt (host, method, arguments, created_at) VALUES ('away', 'delete', '[]', 1.5)",
 )
 
@@ -65,6 +68,9 @@ def use(cloud: Cloud) -> dict[str, Any]:
     servers(cloud, demo, told["image"], port)
     hosts(admin)
     operations(cloud, admin, demo)
+    more_identity(admin, demo)
+    routing(admin, demo, port)
+    placement(admin, demo)
     told["api"] = cloud.told()
 
     past = cloud.boot(demo, "past")
@@ -111,6 +117,10 @@ def image(admin: Api, demo: Api) -> str:
     made = demo("POST", "/image/v2/images", {**body, "tags": ["old"]})["id"]
     demo("PUT", f"/image/v2/images/{made}/file", data=BYTES, headers={"Content-Type": "application/octet-stream"})
     demo("POST", f"/image/v2/images/{made}/members", {"member": admin.ids["project"]})
+    staged = demo("POST", "/image/v2/images", {**body, "name": "staged"})["id"]
+    demo("PUT", f"/image/v2/images/{staged}/stage", data=BYTES, headers={"Content-Type": "application/octet-stream"})
+    demo("POST", f"/image/v2/images/{staged}/import", {"method": {"name": "glance-direct"}})
+    admin("POST", "/image/v2/metadefs/namespaces", {"namespace": "Lab::Old"})
     return str(made)
 
 
@@ -168,6 +178,66 @@ def operations(cloud: Cloud, admin: Api, demo: Api) -> None:
         admin("POST", f"/v2.1/servers/{server}/action", {action: None})
         cloud.rested(demo, server, status)
     demo("POST", "/nova0/v1/backup-plans", {"backup_plan": {"tag": "nightly", "period": "daily", "rotation": 2}})
+
+
+def more_identity(admin: Api, demo: Api) -> None:
+    """A group, a role that implies another, delegations, a service of one's own with a limit, a user's quota."""
+
+    def make(kind: str, who: Api = admin, under: str = "", **values: Any) -> str:
+        return str(who("POST", f"/identity/v3/{under}{kind}s", {kind: values})[kind]["id"])
+
+    user, project = demo.ids["user"], demo.ids["project"]
+    admin("PUT", f"/identity/v3/groups/{make('group', name='class')}/users/{user}")
+    admin("PUT", f"/identity/v3/roles/{make('role', name='tutor')}/implies/{make('role', name='pupil')}")
+    rules = [{"service": "compute", "method": "GET", "path": "/v2.1/servers"}]
+    make("application_credential", demo, "users/{user}/", name="narrow", access_rules=rules)
+    make("credential", type="cert", blob="old", user_id=user)
+    trust = {"trustor_user_id": user, "trustee_user_id": admin.ids["user"], "impersonation": False}
+    make("trust", demo, "OS-TRUST/", project_id=project, roles=[{"name": "member"}], **trust)
+    region, service = make("region", id="annex"), make("service", type="dns", name="names")
+    make("endpoint", service_id=service, region_id=region, interface="public", url="http://192.0.2.1")
+    limits = [{"service_id": service, "resource_name": "zones", "default_limit": 3}]
+    admin("POST", "/identity/v3/registered_limits", {"registered_limits": limits})
+    admin("PUT", f"/v2.1/os-quota-sets/{project}?user_id={user}", {"quota_set": {"instances": 16}})
+
+
+def routing(admin: Api, demo: Api, port_id: str) -> None:
+    """That port behind a router and reached in every way; and one of each other thing that networks have."""
+
+    def make(who: Api, path: str, kind: str, **values: Any) -> str:
+        return str(who("POST", f"/network/v2.0/{path}", {kind: values})[kind]["id"])
+
+    port = demo("GET", f"/network/v2.0/ports/{port_id}")["port"]
+    [fixed], network = port["fixed_ips"], port["network_id"]
+    public = make(admin, "networks", "network", name="public", **{"router:external": True})
+    make(admin, "subnets", "subnet", network_id=public, ip_version=4, cidr="192.0.2.0/24")
+    router = make(demo, "routers", "router", name="out", external_gateway_info={"network_id": public})
+    demo("PUT", f"/network/v2.0/routers/{router}/add_router_interface", {"subnet_id": fixed["subnet_id"]})
+    make(demo, "floatingips", "floatingip", floating_network_id=public, port_id=port_id)
+    shared = make(demo, "floatingips", "floatingip", floating_network_id=public)
+    other = make(demo, "ports", "port", network_id=network, fixed_ips=[{"ip_address": "10.99.0.43"}])
+    inside = {"internal_port_id": other, "internal_ip_address": "10.99.0.43", "internal_port": 80}
+    make(demo, f"floatingips/{shared}/port_forwardings", "port_forwarding", protocol="tcp", external_port=80, **inside)
+    make(demo, "subnetpools", "subnetpool", name="pool", prefixes=["10.64.0.0/16"])
+    make(demo, "address-groups", "address_group", name="office", addresses=["198.51.100.0/24"])
+    make(admin, "qos/policies", "policy", name="slow")
+    agent = admin("GET", "/network/v2.0/agents")["agents"][0]["id"]
+    admin("PUT", f"/network/v2.0/agents/{agent}", {"agent": {"description": "old"}})
+    vpn = demo("POST", "/nova0/v1/vpns", {"vpn": {"network_id": network}})["vpn"]["id"]
+    demo("POST", f"/nova0/v1/vpns/{vpn}/clients", {"client": {"name": "laptop", "public_key": "A" * 43 + "="}})
+    demo("POST", "/nova0/v1/exposed-ports", {"exposed_port": {"server_id": port["device_id"], "port": 80}})
+
+
+def placement(admin: Api, demo: Api) -> None:
+    """A provider that is no host, of which something is taken."""
+    ask = partial(admin, headers={"OpenStack-API-Version": "placement 1.28"})
+    ask("PUT", "/placement/resource_classes/CUSTOM_SEAT")
+    provider = ask("POST", "/placement/resource_providers", {"name": "room"})["uuid"]
+    seats = {"resource_provider_generation": 0, "inventories": {"CUSTOM_SEAT": {"total": 30}}}
+    ask("PUT", f"/placement/resource_providers/{provider}/inventories", seats)
+    owner = {"project_id": demo.ids["project"], "user_id": demo.ids["user"], "consumer_generation": None}
+    taken = {"allocations": {provider: {"resources": {"CUSTOM_SEAT": 1}}}}
+    ask("PUT", f"/placement/allocations/{uuid.uuid4()}", owner | taken)
 
 
 def in_store(cloud: Cloud, question: str) -> list[Any]:
