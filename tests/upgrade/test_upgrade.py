@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from nova0.cli.machine import state
 from tests.upgrade import fixture
-from tests.upgrade.cloud import Api, Cloud, lost
+from tests.upgrade.cloud import MACHINES, Api, Cloud, lost
 
 
 @pytest.mark.slow
@@ -42,5 +43,8 @@ def test_a_cloud_of_an_earlier_commit_goes_on(archive, tmp_path):
             **{"runs": "SHUTOFF", "runs-too": "SHUTOFF", "coming": "SHUTOFF", "off": "SHUTOFF"},
             **{"paused": "PAUSED", "broken": "ERROR", "new": "ACTIVE"},
         }
+        cloud.down()
+        for machine in MACHINES:
+            assert state.remove(tmp_path / machine) and not (tmp_path / machine).exists(), "a purge knows all its files"
     finally:
         cloud.kill()

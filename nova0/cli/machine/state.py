@@ -19,7 +19,7 @@ _ROLE = ("role.*", "leaving.json*", "outside.json*")  # last: by these an interr
 OURS = (
     *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "store.sqlite*"),
     *("images", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
-    *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*"),
+    *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),
     *_ROLE,
 )
 _MAY_BE_THERE = ("run", "log", "clouds.yaml", "lost+found")  # in a folder that is taken as new

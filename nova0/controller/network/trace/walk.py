@@ -297,7 +297,7 @@ class _Walk:
             address = machines.get(self.host, UPLINKS)
             self._hidden = None if model.shows_hosts else address
             self.packet = replace(packet, source=address)
-            self._hop("nat", f"the host gives it {address} (guest_nat={nat})")
+            self._hop("nat", f"the host gives it {'its own address' if self._hidden else address} (guest_nat={nat})")
         if target is not None:
             return self._in(target)
         unless = "" if model.shows_hosts else ", unless it is for one of the cluster's machines"
