@@ -88,6 +88,17 @@ def test_each_answers_what_only_the_controller_knows(cloud, both):
             assert at.post("/mesh/v1/call", json={"agent": "compute@lab1", "method": method}).status_code == status
 
 
+def test_a_host_hears_at_once_of_a_vpns_clients(cloud, both):
+    """Its own comparison with the store comes every half minute, and can't be in time for all."""
+    one, other = both
+    vpn = one.post("/nova0/v1/vpns", json={"vpn": {}}).json()["vpn"]
+    path = f"/nova0/v1/vpns/{vpn['id']}"
+    for name in "ABC":
+        assert other.post(f"{path}/clients", json={"client": {"name": name, "public_key": f"{name * 41}BA="}}).ok
+        until(lambda: one.get(path).json()["vpn"]["status"] != "PENDING", 9, "its host has answered")
+    assert one.delete(path).ok
+
+
 def test_a_token_taken_back_at_one_is_refused_by_the_other_at_once(cloud, both):
     one, other = both
     token = log_in(one, (cloud.controller.state / "secrets/demo.password").read_text()).headers["X-Subject-Token"]
