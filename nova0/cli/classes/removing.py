@@ -21,10 +21,14 @@ KINDS = {  # in the order in which they can go: service, path, the filter by pro
         [{"all_tenants": 1}, {"all_tenants": 1, "status": "SOFT_DELETED"}],
     ),
     "images": ("image", "/images", "owner", [{"visibility": "all"}, {"visibility": "all", "os_hidden": "true"}]),
+    "floatingips": ("network", "/floatingips", "project_id", [{}]),
+    "routers": ("network", "/routers", "project_id", [{}]),
     "ports": ("network", "/ports", "project_id", [{}]),
     "networks": ("network", "/networks", "project_id", [{}]),
     "subnetpools": ("network", "/subnetpools", "project_id", [{}]),
     "security_groups": ("network", "/security-groups", "project_id", [{}]),
+    "address_groups": ("network", "/address-groups", "project_id", [{}]),
+    "policies": ("network", "/qos/policies", "project_id", [{}]),
 }
 
 
@@ -62,4 +66,9 @@ def _delete(admin: Cloud, service: str, path: str) -> None:
         change = [{"op": "replace", "path": "/protected", "value": False}]
         patch = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
         admin.ask("PATCH", service, path, json=change, headers=patch)
+    if path.startswith("/routers/"):
+        admin.ask("PUT", service, path, json={"router": {"routes": []}})
+        interfaces = {"device_id": path.rpartition("/")[2], "device_owner": "network:router_interface"}
+        for port in list(admin.pages(service, "/ports", "ports", **interfaces)):
+            admin.ask("PUT", service, f"{path}/remove_router_interface", json={"port_id": port["id"]})
     admin.delete(service, path)

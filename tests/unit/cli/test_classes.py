@@ -8,8 +8,10 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 
 from nova0.cli.classes import class_list
+from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from tests.api.served import clients_bin
 from tests.unit.cli.test_up import box as box  # a fixture
@@ -51,6 +53,36 @@ def test_a_wrong_row_is_named(tmp_path, row, message):
         class_list.read(tmp_path / "list")
 
 
+def signed_in(file, name: str) -> Cloud:
+    entry = yaml.safe_load(file.read_text())["clouds"][name]
+    cloud = Cloud(entry | {"cacert": str(file.parent / entry["cacert"].removeprefix("~/.config/openstack/"))})
+    cloud.sign_in()
+    return cloud
+
+
+def use_all_of_networks(admin: Cloud, student: Cloud) -> None:
+    """Her server gets a router with a route, a floating address, an exposed port and a VPN beside it."""
+
+    def make(cloud: Cloud, path: str, name: str, **values) -> str:
+        return cloud.post("network", path, {name: values})[name]["id"]
+
+    outside = make(admin, "/networks", "network", **{"router:external": True})
+    make(admin, "/subnets", "subnet", network_id=outside, cidr="203.0.113.0/24", ip_version=4)
+    [port] = student.get("network", "/ports")["ports"]
+    [fixed] = port["fixed_ips"]
+    router = make(student, "/routers", "router", external_gateway_info={"network_id": outside})
+    student.ask("PUT", "network", f"/routers/{router}/add_router_interface", json={"subnet_id": fixed["subnet_id"]})
+    routes = [{"destination": "192.0.2.0/24", "nexthop": fixed["ip_address"]}]
+    student.ask("PUT", "network", f"/routers/{router}", json={"router": {"routes": routes}})
+    make(student, "/floatingips", "floatingip", floating_network_id=outside, port_id=port["id"])
+    group = make(student, "/address-groups", "address_group", addresses=["192.0.2.1/32"])
+    rule = {"security_group_id": port["security_groups"][0], "direction": "ingress", "remote_address_group_id": group}
+    make(student, "/security-group-rules", "security_group_rule", **rule)
+    make(admin, "/qos/policies", "policy", project_id=student.project_id)
+    student.post("nova0", "/exposed-ports", {"exposed_port": {"server_id": port["device_id"], "port": 80}})
+    student.post("nova0", "/vpns", {"vpn": {}})
+
+
 @pytest.mark.slow
 def test_a_term(box, tmp_path):
     one, listed, out, home = box("lab1"), tmp_path / "os101.csv", tmp_path / "out", tmp_path / "alice"
@@ -80,6 +112,7 @@ def test_a_term(box, tmp_path):
     rows = {row["user"]: row for row in one.json("class", "list")}
     assert rows["alice"]["servers"] == 1 and rows["alice"]["expires_at"] < "2999" < rows["bob"]["expires_at"]
     assert "is ready" in student("nova0 snapshot web kept >/dev/null && echo is ready")
+    use_all_of_networks(signed_in(one.clouds, "nova0-admin"), signed_in(out / "alice/clouds.yaml", "nova0"))
     one.run("class", "expire", "os101", "now")
     assert "The user alice expired at" in student("nova0 ps")
     assert "3 users, 2 projects, 1 servers, 1 images, 2 networks" in one.run("class", "rm", "os101", code=2).stderr
