@@ -160,3 +160,17 @@ def test_a_port_shows_the_address_that_its_host_has_learned(lab, monkeypatch):
     assert "not bound to lab2" in carries(lab, "lab2").conductor().report_lease(ports[first], "10.77.0.208")
     tenant = lab.boot(availability_zone="nova:lab1")
     assert "the cloud's to give" in machine.conductor().report_lease(lab.record(tenant).ports[0].id, "10.9.0.99")
+
+
+def test_a_vpn_and_a_binding_go_only_to_a_host_that_can_carry_their_network(lab):
+    vlan = make(lab, "vlan", "lab", 12)
+
+    def vpn(**more):
+        return lab.request("POST", "/nova0/v1/vpns", {"vpn": {"network_id": vlan, **more}})
+
+    refused = vpn(host="lab3")
+    assert refused.status_code == 409 and "lab3 is not on the physical network lab" in refused.text
+    assert vpn().json()["vpn"]["host"] == "lab2"
+    port = lab.record(lab.boot(networks=[{"uuid": vlan}])).ports[0].id
+    refused = lab.request("POST", f"{V2}/ports/{port}/bindings", {"binding": {"host": "lab3"}})
+    assert refused.status_code == 409 and "lab3 is not on the physical network lab" in refused.text

@@ -24,11 +24,11 @@ from nova0.controller.conductor.operation import (
     set_instance,
 )
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import debts, host_records
+from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
 from nova0.controller.network import sharing
 from nova0.controller.network.physical import needs
@@ -59,8 +59,7 @@ class AttachInterface(StagedOperation):
         if "port" not in entry:
             limits.check(ports.RESOURCE, row.project_id)
         port = networks.add_port(row, entry, min(free))
-        state = host_records.state_of(host) if (host := HostRow.one("host", row.host or "")) else None
-        if state is not None and (why := needs.of_ports([port.id]).refusal(state)):
+        if why := needs.of_ports([port.id]).refusal_of(row.host or ""):
             raise BadRequest(f"The host of instance {row.uuid} can't carry network {port.network_id}: {why}.")
         networks.bind(row.uuid, row.host)
         asked = list(row.spec.requested_networks) if isinstance(row.spec.requested_networks, list) else []

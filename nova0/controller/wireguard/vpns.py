@@ -16,6 +16,7 @@ from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortR
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
 from nova0.controller.network import groups, making, revision
+from nova0.controller.network.physical import needs
 from nova0.controller.routing import floating, own_ports
 from nova0.controller.routing.candidates import Liveness
 from nova0.controller.wireguard.tables import VpnClientRow, VpnRow
@@ -55,8 +56,8 @@ def clients_of(vpn_id: str) -> list[VpnClientRow]:
 
 
 def make(project_id: str, network: NetworkRow, host: str | None, liveness: Liveness) -> VpnRow:
-    """On that host; else on the controller's machine, else on any that is up. Its port is in the project's default
-    security group. ApiError 400, 403, 409."""
+    """On that host; else on the controller's machine, else on any that is up and can carry the network. Its port is in
+    the project's default security group. ApiError 400, 403, 409."""
     others = of_project(project_id)
     for other in others:
         if other.network_id == network.id:
@@ -65,7 +66,6 @@ def make(project_id: str, network: NetworkRow, host: str | None, liveness: Liven
         raise errors.Forbidden(f"A project has at most {CONF.vpns_per_project} VPNs here (option vpns_per_project).")
     if network.external:
         raise errors.BadRequest(f"network_id: {network.id} is an external network: a VPN leads to one of servers.")
-    host, listen_port = _place(host, liveness)
     vpn_id, secured = new_id(), network.port_security_enabled
     port = making.port(
         network,
@@ -78,24 +78,31 @@ def make(project_id: str, network: NetworkRow, host: str | None, liveness: Liven
         security_groups=[groups.default_group(project_id).id] if secured else [],
     )
     own_ports.give_ipv4(port)
+    host, listen_port = _place(host, liveness, needs.of_ports([port.id]))
     PortBindingRow.create(port_id=port.id, host=host, generation=0, active=True)
     notify(Topic.VPNS, host)
     where = {"network_id": network.id, "port_id": port.id, "host": host, "listen_port": listen_port}
     return VpnRow.create(id=vpn_id, project_id=project_id, **where)
 
 
-def _place(wanted: str | None, liveness: Liveness) -> tuple[str, int]:
+def _place(wanted: str | None, liveness: Liveness, needed: needs.Needs) -> tuple[str, int]:
     known = {row.host for row in HostRow.select(HostRow.host)} - liveness.evicted
     if wanted is not None and wanted not in known:
         raise errors.BadRequest(f"host: there is no host {wanted}.")
     able = known & liveness.up & ({wanted} if wanted else known)
     if not able:
         raise errors.Conflict(f"Host {wanted} is not up." if wanted else "No host is up that could run a VPN.")
+    refusals = []
     for host in sorted(able, key=lambda host: (host != liveness.own, host)):
+        if why := needed.refusal_of(host):
+            refusals.append(why)
+            continue
         taken = {row.listen_port for row in VpnRow.where("host = ?", host)}
         free = next((port for port in CONF.vpn_ports if port not in taken), None)
         if free is not None and len(taken) < MOST_VPNS:
             return host, free
+    if len(refusals) == len(able):
+        raise errors.Conflict(f"No host that could run the VPN can carry its network: {refusals[0]}.")
     raise errors.Conflict(f"No UDP port is free for a VPN: a host has those of vpn_ports, at most {MOST_VPNS}.")
 
 

@@ -19,6 +19,7 @@ from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.network_tables import PortBindingRow, PortRow
 from nova0.controller.hosts import migrations
 from nova0.controller.network import bindings, revision
+from nova0.controller.network.physical import needs
 
 _FILTERS = ("host", "status", "vif_type", "vnic_type")
 _BINDING = {
@@ -96,6 +97,8 @@ def create(request: Request, id: str) -> dict[str, Any]:
             raise errors.Conflict(f"Binding for port {id} on host {host} already exists.", "PortBindingAlreadyExists")
         if HostRow.one("host", host) is None:
             raise errors.BadRequest(f"host: there is no host {host}; `nova0 agents` shows them.", "PortBindingError")
+        if why := needs.of_ports([id]).refusal_of(host):
+            raise errors.Conflict(f"Port {id} can't be bound there: {why}.", "PortBindingError")
         PortBindingRow.create(port_id=id, host=host, generation=server.generation, active=False)
         return _on(request, id, host)
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from nova0.controller.db.base_table import placeholders
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.hosts import host_records
 from nova0.objects.host import HostState, lacking
 from nova0.objects.states import VmState
 
@@ -38,6 +39,11 @@ class Needs(NamedTuple):
             if has[name] < mtu:
                 return f"{host} has an MTU of {has[name]} on the physical network {name}: raise it to {mtu}"
         return next((lacking(host, one) for one in state.carries.kernel_lacks if one in self.kernel), "")
+
+    def refusal_of(self, host: str) -> str:
+        """The same by its last report, where there is one. Inside a store closure."""
+        state = host_records.state_of(row) if (row := HostRow.one("host", host)) else None
+        return self.refusal(state) if state else ""
 
 
 def of_server(row: InstanceRow) -> Needs:
