@@ -106,6 +106,23 @@ def test_its_addresses_change_under_the_guest_but_it_keeps_one(cloud, compute, p
     refused_as(cloud.demo.put(port["path"], {"port": {"fixed_ips": []}}), 409, "PortInUse")
 
 
+def test_one_that_is_set_down_or_whose_network_is_is_so_for_its_host_and_in_its_status(cloud, compute, port):
+    demo, of_it = cloud.demo, f"{V2}/ports?device_id={port['device_id']}"
+
+    def seen():
+        view = cloud.store.read(lambda: facade.view(port["network_id"], HOST))
+        eventually(lambda: compute.host.networks.carried()[view.id] >= view.revision)
+        [interface] = demo.get(f"/v2.1/servers/{port['device_id']}/os-interface").json()["interfaceAttachments"]
+        status = demo.get(port["path"]).json()["port"]["status"]
+        assert interface["port_state"] == status and len(demo.get(f"{of_it}&status={status}").json()["ports"]) == 1
+        return next(one.admin_state_up for one in view.ports if one.id == port["id"]), status
+
+    for kind, path in (("port", port["path"]), ("network", f"{V2}/networks/{port['network_id']}")):
+        for up, status in ((False, "DOWN"), (True, "ACTIVE")):
+            assert cloud.admin.put(path, {kind: {"admin_state_up": up}}).ok
+            assert seen() == (up, status)
+
+
 @pytest.mark.covers("S283")
 def test_deleting_it_takes_it_from_the_guest_first(cloud, compute, port, monkeypatch):
     interfaces = f"/v2.1/servers/{port['device_id']}/os-interface"

@@ -132,6 +132,14 @@ class PortRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    def shown_status(self, network_is_up: bool | None = None) -> str:
+        """`status` says whether it is wired; one that is set down, or whose network is, passes nothing all the same."""
+        if self.status != "ACTIVE":
+            return str(self.status)
+        if network_is_up is None:
+            network_is_up = NetworkRow.known("id", self.network_id).admin_state_up
+        return "ACTIVE" if self.admin_state_up and network_is_up else "DOWN"
+
     class Meta:
         table_name = "port"
         indexes = ((("network_id", "mac_address"), True), (("network_id", "id"), False), (("project_id", "id"), False))

@@ -94,17 +94,17 @@ def _addresses(request: Request, server_id: str) -> list[Address]:
 
 
 def _interfaces(request: Request, server_id: str) -> list[dict[str, Any]]:
-    def closure() -> tuple[InstanceRow, list[PortRow], list[Address]]:
+    def closure() -> list[dict[str, Any]]:
         row = instances.get(server_id, request.context)
-        return row, instances.ports_of(server_id), instances.addresses_of([server_id])[server_id]
+        ports, several = instances.ports_of(server_id), instances.addresses_of([server_id])[server_id]
+        return [_interface(request, row, port, [one for one in several if one.port_id == port.id]) for port in ports]
 
-    row, ports, several = request.store.read(closure)
-    return [_interface(request, row, port, [one for one in several if one.port_id == port.id]) for port in ports]
+    return request.store.read(closure)
 
 
 def _interface(request: Request, row: InstanceRow, port: PortRow, several: list[Address]) -> dict[str, Any]:
     view: dict[str, Any] = {
-        "port_state": port.status,
+        "port_state": port.shown_status(),
         "port_id": port.id,
         "net_id": port.network_id,
         "mac_addr": port.mac_address,

@@ -56,7 +56,11 @@ _FILTERS = {
     "fixed_ip_address": FloatingIpRow.fixed_ip,
     "status": peewee.Case(None, [(FloatingIpRow.router_id.is_null(), "DOWN")], "ACTIVE"),
 }
-_OF_PORT = ("name", "network_id", "mac_address", "admin_state_up", "status", "device_id", "device_owner")
+_OF_PORT = ("name", "network_id", "mac_address", "admin_state_up", "device_id", "device_owner")
+
+
+def _details(port: PortRow) -> dict[str, Any]:
+    return {name: getattr(port, name) for name in _OF_PORT} | {"status": port.shown_status()}
 
 
 def view(row: FloatingIpRow) -> dict[str, Any]:
@@ -70,7 +74,7 @@ def view(row: FloatingIpRow) -> dict[str, Any]:
         "port_id": row.port_id,
         "fixed_ip_address": row.fixed_ip,
         "status": "ACTIVE" if row.router_id else "DOWN",
-        "port_details": {name: getattr(port, name) for name in _OF_PORT} if port else None,
+        "port_details": _details(port) if port else None,
         "port_forwardings": [forwarding_view(one) for one in forwardings],
     }
 

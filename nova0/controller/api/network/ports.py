@@ -105,8 +105,11 @@ def _addressed(asked: list[str]) -> Any:
 
 
 _NETWORKS_POLICY = NetworkRow.select(NetworkRow.qos_policy_id).where(NetworkRow.id == PortRow.network_id)
+_ON_DOWN_NETWORK = PortRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(~NetworkRow.admin_state_up))
+_SET_DOWN = (PortRow.status == "ACTIVE") & (~PortRow.admin_state_up | _ON_DOWN_NETWORK)
 _FILTERS = {
-    **listing.columns(PortRow, "network_id", "mac_address", "device_id", "device_owner", "status"),
+    **listing.columns(PortRow, "network_id", "mac_address", "device_id", "device_owner"),
+    "status": peewee.Case(None, [(_SET_DOWN, "DOWN")], PortRow.status),
     **listing.columns(PortRow, "admin_state_up", "port_security_enabled", "dns_name", "qos_policy_id"),
     **dict.fromkeys(("binding:host_id", "binding:vif_type")),
     "binding:vnic_type": PortRow.vnic_type,
@@ -127,7 +130,6 @@ def view(request: Request, row: PortRow, fixed: list[FixedAddressRow], host: str
         "network_id": row.network_id,
         "mac_address": row.mac_address,
         "admin_state_up": row.admin_state_up,
-        "status": row.status,
         "device_id": row.device_id,
         "device_owner": row.device_owner,
         "security_groups": row.security_groups,
@@ -158,8 +160,11 @@ def _views(request: Request, rows: list[PortRow]) -> list[dict[str, Any]]:
         fixed.setdefault(one.port_id, []).append(one)
     hosts = bindings.hosts_of(ids) if request.context.is_admin else {}
     names = dns.of_ports(rows)
-    limited = NetworkRow.select(NetworkRow.id, NetworkRow.qos_policy_id).where(NetworkRow.qos_policy_id.is_null(False))
-    policies = {one.id: one.qos_policy_id for one in limited.where(NetworkRow.id.in_({row.network_id for row in rows}))}
+    read = NetworkRow.select(NetworkRow.id, NetworkRow.qos_policy_id, NetworkRow.admin_state_up)
+    read = read.where(NetworkRow.qos_policy_id.is_null(False) | ~NetworkRow.admin_state_up)
+    unusual = list(read.where(NetworkRow.id.in_({row.network_id for row in rows})))
+    policies = {one.id: one.qos_policy_id for one in unusual}
+    down = {one.id for one in unusual if not one.admin_state_up}
     shown = []
     for row in rows:
         commits_first()
@@ -170,6 +175,7 @@ def _views(request: Request, rows: list[PortRow]) -> list[dict[str, Any]]:
             for one in has
         ]
         more = {"dns_assignment": assigned, "qos_network_policy_id": policies.get(row.network_id)}
+        more["status"] = row.shown_status(row.network_id not in down)
         shown.append(view(request, row, has, hosts.get(row.id, "")) | more)
     return shown
 
