@@ -29,6 +29,7 @@ def made(cloud, compute):
     make_subnet(demo, network, "fd00:1::/64", ip_version=6)
     make_port(demo, network, fixed_ips=[{"ip_address": "fd00:1::a"}, {"ip_address": "fd00:1::b"}])
     make_port(demo, make_inside(demo, "10.1.0.0/24")[0], fixed_ips=[{"ip_address": "10.1.0.2"}])  # no double
+    assert demo.post("/nova0/v1/vpns", {"vpn": {"network_id": make_inside(demo, "10.2.0.0/24")[0]["id"]}}).ok
 
 
 def found_after(cloud, damage):
@@ -56,6 +57,8 @@ def test_what_clients_have_made_is_in_order(cloud):
         ("UPDATE instance SET deleted_at = 1", "leaked: 10.1.0.2 is kept"),
         ("DELETE FROM floating_ip WHERE port_id IS NOT NULL", "leaked: 198.51.100.3 is kept"),
         ("UPDATE router SET gateway_port_id = NULL", "leaked: 198.51.100.2 is kept"),
+        ("DELETE FROM vpn", "leaked: 10.2.0.2 is kept"),
+        ("DELETE FROM fixed_address WHERE ip_address = '10.2.0.2'", "not kept: port"),
         ("DELETE FROM router_interface", "leaked: 10.1.0.1 is kept"),
         ("DELETE FROM fixed_address WHERE ip_address = '198.51.100.3'", "not kept: floating IP 198.51.100.3"),
         ("DELETE FROM fixed_address WHERE ip_address = '10.1.0.1'", "not kept: interface"),

@@ -12,6 +12,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from nova0.controller.routing.own_ports import FLOATING, GATEWAY, INTERFACE
+from nova0.controller.wireguard.vpns import OWNER as VPN
 
 # ruff: noqa: S608 - words of our own
 Rows = Callable[[str], Iterable[Any]]  # runs a statement; all calls see the same moment of the store
@@ -38,6 +39,12 @@ _FAULTS = {  # what is said of each row -> the statement that finds them
     "leaked: {} is kept for port {}, which is no interface of router {}": (
         f"{_HELD} device_owner = '{INTERFACE}' AND NOT EXISTS (SELECT 1 FROM router_interface i "
         "JOIN router ON router.id = router_id WHERE router_id = device_id AND i.port_id = port.id)"
+    ),
+    "leaked: {} is kept for port {} of VPN {}, which is gone": (
+        f"{_HELD} device_owner = '{VPN}' AND NOT EXISTS (SELECT 1 FROM vpn WHERE vpn.port_id = port.id)"
+    ),
+    "not kept: port {} of VPN {} is gone or has no address": (
+        "SELECT port_id, id FROM vpn WHERE port_id NOT IN (SELECT port_id FROM fixed_address)"
     ),
     "not kept: floating IP {} ({}) has its address from no port, so it can be given again": (
         "SELECT address, id FROM floating_ip f "
