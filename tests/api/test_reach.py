@@ -7,7 +7,16 @@ from types import SimpleNamespace
 
 import gevent
 import pytest
-from network_requests import V2, make_external, make_floating, make_inside, make_port, make_router
+from network_requests import (
+    V2,
+    make_external,
+    make_floating,
+    make_inside,
+    make_network,
+    make_port,
+    make_router,
+    make_subnet,
+)
 from served import PASSWORD
 
 from nova0 import websocket
@@ -17,6 +26,7 @@ from nova0.config import CONF
 from nova0.host.exposure import known, tunnels
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.mesh.errors import NotAllowed, Unreachable
+from nova0.objects.host import Carries
 from nova0.rpcapi.network import NetworkAPI
 from tests.unit.host.lab import eventually, kill_host, start_host
 
@@ -161,6 +171,17 @@ def test_a_port_is_exposed_listed_and_removed_and_the_rule_that_it_lacks_is_name
     assert connection.recv(1) == b"" and lab.reaches(exposed) == "refused"
     assert [lab.reaches(one) for one in lab.listed()] == ["east"]
     assert nova0("expose", "web", 81, "--rm")[0] == 1 and nova0("expose", "web", "80:x")[0] == 2
+
+
+def test_on_a_provider_network_the_rule_that_is_named_is_not_for_the_labs_router(lab):
+    """Connections come from the network's namespace, which has only the address of the metadata service there."""
+    lab.hosts["east"].networks.driver._carries = Carries(physical_networks={"lab": 1500})
+    lab.hosts["east"].resources.report()
+    segment = {"provider:network_type": "flat", "provider:physical_network": "lab"}
+    network = make_network(lab.cloud.admin, "lab", project_id=lab.cloud.demo.project_id, **segment)
+    make_subnet(lab.cloud.admin, network, "10.77.0.0/24")
+    exposed = lab.expose(lab.boot("wired", network=network["id"]), port=81).json()["exposed_port"]
+    assert "--dst-port 81 --remote-ip 169.254.169.254/32" in exposed["blocked"]
 
 
 def test_its_address_stays_through_a_move_and_restarts_and_goes_with_the_server(lab, monkeypatch):

@@ -11,6 +11,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden, NotFound
 from nova0.controller.exposure import exposed_ports
 from nova0.controller.exposure.exposed_ports import ExposedPortRow
@@ -116,7 +117,8 @@ def _blocked(model: StoreModel, ports: list[Port], number: int) -> str | None:
     port, own = next(((p, one) for p in ports for one in p.addresses if isinstance(one, FixedIpv4)), (None, None))
     if port is None or own is None:
         return "openstack server add network SERVER NETWORK"
-    packet = rules.Packet(source=own.gateway or METADATA, destination=own.ip, protocol=PROTOCOLS["tcp"], port=number)
+    gateway = None if NetworkRow.known("id", port.network_id).physical_network else own.gateway  # there another's
+    packet = rules.Packet(source=gateway or METADATA, destination=own.ip, protocol=PROTOCOLS["tcp"], port=number)
     needed = [("ingress", packet), *([] if port.stateful else [("egress", packet.answer())])]
     lacking = [(way, one) for way, one in needed if port.port_security and not rules.allowing(port, way, one)]
     group = model.group(port) if lacking else None
