@@ -139,6 +139,14 @@ def test_a_vpn_outlives_its_agent_is_mended_and_has_its_key_again_after_a_reboot
     assert processes(host) == [] and not folder.exists() and "n0" not in host.run("ip", "-br", "link")
 
 
+def test_a_client_is_revoked_by_a_store_that_was_put_back(cloud, vpn):
+    guest, laptop = cloud.boot(vpn.network, cloud.hosts[1], 5, PING), vpn.client()
+    vpn.set(), vpn.set()
+    assert laptop.pings_soon(guest.port.ip)
+    vpn.view = replace(vpn.view, revision=1)
+    assert vpn.set(clients=()).revision == 2 and not laptop.pings(guest.port.ip)
+
+
 def test_a_vpn_that_cannot_run_says_why_and_runs_when_it_can(vpn, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(device, "PATH", "/nowhere")

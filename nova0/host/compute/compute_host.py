@@ -125,6 +125,7 @@ class ComputeHost:
             metadata=metadata,
             fetch_routers=lambda: fetch_routers(self.conductor()),
             conductor=self.conductor,
+            store_mismatch=self.bus.store_mismatch,
         )
         self.guests = Guests(
             host=self.host,

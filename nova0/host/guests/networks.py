@@ -70,7 +70,8 @@ def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
 class Networks:
     """`fetch` and `fetch_routers` ask the controller for the whole desired state; `in_use` tells the networks that
     instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist.
-    `conductor` is asked for VPNs and the underlay's peers, and is sent the leases of guests."""
+    `conductor` is asked for VPNs and the underlay's peers, and is sent the leases of guests. `store_mismatch`: why
+    the controller's store may not be the right one."""
 
     def __init__(
         self,
@@ -81,8 +82,9 @@ class Networks:
         metadata: MetadataServer | None,
         fetch_routers: Callable[[], list[RouterView]] = list,
         conductor: Callable[[], ConductorAPI] | None = None,
+        store_mismatch: Callable[[], str] = lambda: "",
     ) -> None:
-        self._conductor, self._asking = conductor, RLock()
+        self._conductor, self._asking, self.store_mismatch = conductor, RLock(), store_mismatch
         self.peers_wanted = True  # those of the underlay, with the next refresh: they change seldom, and are all hosts
         self._leased = Event()
         self._learner: gevent.Greenlet | None = None
@@ -146,9 +148,12 @@ class Networks:
         if {port.router_id for port in view.router_ports} - self.driver.routers().keys():
             self.refresh_soon()
 
-    def _apply(self, view: NetworkView) -> None:
+    def _apply(self, view: NetworkView, before: int = 0) -> None:
+        """`before`: the revision that was carried when this view was asked for. A lower one is of a store that was put
+        back, which counts once it is accepted."""
         with self._lock, self._disk(f"network {view.name or view.id}"):
-            self.driver.apply(view)
+            went_back = view.revision < before and self.driver.carried().get(view.id) == before
+            self.driver.apply(view, even_older=went_back and not self.store_mismatch())
             self._serve(view.id)
 
     def plug(self, port: Port) -> None:
@@ -192,7 +197,7 @@ class Networks:
     def refresh(self) -> None:
         """Fetch the desired state and make it so. Raises the mesh's errors when the controller does not
         answer (nothing is changed then), NetworkError after trying all when some network failed."""
-        failed = self._report_leases()
+        failed, before = self._report_leases(), self.driver.carried()
         views, routers = self._fetch(), self._fetch_routers()
         try:
             self._refresh_underlay()
@@ -200,7 +205,7 @@ class Networks:
             failed.append(error.message)
         for view in views:
             try:
-                self._apply(view)
+                self._apply(view, before.get(view.id, 0))
             except NetworkError as error:
                 failed.append(error.message)
             except Exception as error:  # one network never keeps the others waiting
@@ -273,6 +278,8 @@ class Networks:
         if self._conductor is not None:
             with self._asking:  # an older list, applied later, would remove a new VPN with its key
                 vpns = self._conductor().vpns()
+                if self.store_mismatch():  # and so would that of an older store
+                    return
                 with self._lock, self._disk("VPNs"):
                     states = self.driver.run_vpns(vpns)
             if states:

@@ -99,10 +99,10 @@ class LinuxNetworkDriver(Builder):
                     self._views.clear()
                 self.tend()
 
-    def apply(self, view: NetworkView) -> bool:
+    def apply(self, view: NetworkView, *, even_older: bool = False) -> bool:
         with self._lock:
             known = self._views.get(view.id)
-            if known is not None and view.revision < known.revision:
+            if known is not None and view.revision < known.revision and not even_older:
                 return False
             if view.segment:
                 view = self._leases.stored(without_gateways(view))

@@ -29,11 +29,11 @@ class NetworkDriver(ABC):
         the machine can't (no nft, no rights)."""
 
     @abstractmethod
-    def apply(self, view: NetworkView) -> bool:
+    def apply(self, view: NetworkView, *, even_older: bool = False) -> bool:
         """Carry exactly this view: bridge, a namespace with gateway, metadata address and DHCP, tunnel and
         forwarding entries, each local port's anti-spoofing and rules. Ports of this host that the view lacks are
-        unplugged. A view with a lower revision than the applied one is ignored (returns False). Raises
-        NetworkError."""
+        unplugged. A view with a lower revision than the applied one is ignored (returns False), unless
+        `even_older`. Raises NetworkError."""
 
     @abstractmethod
     def route(self, routers: Sequence[RouterView]) -> None:

@@ -55,8 +55,8 @@ class NoopNetworkDriver(NetworkDriver):
                     "%s: %s cannot be read (%s); its networks are asked for again", self.host, self._file, error
                 )
 
-    def apply(self, view: NetworkView) -> bool:
-        if view.revision < self._recorded.revisions.get(view.id, -1):
+    def apply(self, view: NetworkView, *, even_older: bool = False) -> bool:
+        if view.revision < self._recorded.revisions.get(view.id, -1) and not even_older:
             return False
         wanted = {port.id for port in view.ports}
         gone = [id_ for id_, port in self._recorded.plugged.items() if port.network_id == view.id and id_ not in wanted]

@@ -67,8 +67,7 @@ class Vpns:
             self._forget(vpn_id)
         changed = []
         for view in views:
-            known = self.views.get(view.id)
-            if known is None or (known != view and known.revision <= view.revision):
+            if self.views.get(view.id) != view:  # also a lower revision: its store was put back
                 self.views[view.id] = view
                 changed.append(view)
         self.tend()  # first: a full disk keeps no client in
