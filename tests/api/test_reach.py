@@ -184,6 +184,16 @@ def test_on_a_provider_network_the_rule_that_is_named_is_not_for_the_labs_router
     assert "--dst-port 81 --remote-ip 169.254.169.254/32" in exposed["blocked"]
 
 
+def test_it_leads_to_no_address_that_its_server_has_lost(lab, monkeypatch):
+    """The server's record may hear of it much later than the network, in which another project has the address now."""
+    server, host = lab.boot("readdressed"), lab.hosts["east"]
+    [theirs] = host.records.get(lab.boot("successor", lab.cloud.stranger)).instance.ports
+    exposed = lab.expose(server).json()["exposed_port"]
+    assert lab.reaches(exposed) == "east"
+    monkeypatch.setattr(host.networks.driver, "port_at", lambda network_id, address: theirs.id)
+    assert lab.reaches(exposed) == ""
+
+
 def test_its_address_stays_through_a_move_and_restarts_and_goes_with_the_server(lab, monkeypatch):
     server = lab.boot("mover")
     exposed = lab.expose(server).json()["exposed_port"]

@@ -95,6 +95,8 @@ class Exposure:
         port = next((port for port in record.instance.ports if port.ip), None) if record else None
         if port is None or found is None or found.power_state in OFF:
             raise InstanceNotFound(f"{self._host}: server {exposed.server_id} does not run here with an IPv4 address")
+        if self._guests.networks.driver.port_at(port.network_id, port.ip) not in (None, port.id):  # maybe another's now
+            raise NetworkError(f"{self._host}: the address of server {exposed.server_id} is changing: try again")
         return self._tunnels.open(port.network_id, port.ip, exposed.port, exposed.project_id)
 
     def _listen(self) -> None:
