@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import sqlite3
 import time
 from collections.abc import Iterator
@@ -131,6 +132,13 @@ print(cloud.get_server("a").status, ours.connect("nova0-admin").identity.find_us
         assert tested.contents() == tested.at_start
         assert len(demo.get(f"/image/v2/images/{tested.image}/file").content) == 64 * 1024
         assert tested.built(tested.boot())["status"] == "ACTIVE"
+
+    def test_a_reset_closes_exposed_ports(self, tested):
+        wanted = {"server_id": tested.built(tested.boot())["id"], "port": 80}
+        exposed = tested.demo.post("/nova0/v1/exposed-ports", {"exposed_port": wanted}).json()["exposed_port"]
+        tested.cloud.reset()
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((exposed["address"], exposed["host_port"])).close()
 
     def test_a_reset_ends_operations_and_requests_that_are_under_way(self, tested):
         events = tested.demo.get("/nova0/v1/events", stream=True)

@@ -71,6 +71,9 @@ class EphemeralProcess:
             self.faults.forget()
             extras["tokens"].forget()
             extras["attempts"] = Attempts()
+        machine = self._host.machine
+        if machine is not None and machine.exposure.known.ports:
+            machine.exposure.known.refresh()
 
     def _remove_guests(self) -> None:
         """Also those that the host has not heard of yet: their tombstones refuse what is on its way."""
