@@ -107,7 +107,7 @@ def test_zones_and_providers_are_filtered(cloud):
 
 def test_a_gateway_gets_its_address_with_the_first_subnet_that_has_one_for_it(cloud):
     def addresses(router):
-        fields.checked(cloud.store.read(lambda: views._view(router["id"])))  # hosts take it
+        fields.checked(cloud.store.read(lambda: views.view(router["id"])))  # hosts take it
         shown = cloud.demo.get(f"{V2}/routers/{router['id']}").json()["router"]["external_gateway_info"]
         return [one["ip_address"] for one in shown["external_fixed_ips"]]
 
