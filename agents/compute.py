@@ -35,7 +35,7 @@ from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, M
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
-from nova0.objects.states import MigrationWish, SourceState, TargetOrder, TargetState
+from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.rpcapi.compute import ComputeAPI
 
 LOG = logging.getLogger(__name__)
@@ -205,6 +205,20 @@ class ComputeAgent(ComputeAPI):
 
     def console_log(self, uuid: str, most_bytes: int) -> bytes:
         return self.machine.driver.console_log(uuid, most_bytes)
+
+    # consoles
+
+    def console_kinds(self, uuid: str) -> list[ConsoleKind]:
+        return self.machine.driver.consoles().kinds(uuid)
+
+    def open_console(self, uuid: str, kind: ConsoleKind, project_id: str) -> Ticket:
+        return self.machine.consoles.offer(uuid, kind, project_id)
+
+    def open_console_here(self, uuid: str, kind: ConsoleKind) -> str:
+        return str(self.machine.consoles.offer_here(uuid, kind))
+
+    def screenshot(self, uuid: str, project_id: str) -> bytes:
+        return self.machine.consoles.screenshot(uuid, project_id)
 
     # timers
 

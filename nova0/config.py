@@ -72,6 +72,17 @@ declare(
         ),
     ]
 )
+declare(
+    [
+        cfg.BoolOpt(
+            "enabled",
+            default=True,
+            deprecated_opts=[cfg.DeprecatedOpt("vnc_enabled", group="DEFAULT")],
+            help="Screens of servers. Off at the controller, it gives none out; at a host, new guests have none.",
+        )
+    ],
+    group="vnc",
+)
 
 
 def value_of(name: str) -> Any:

@@ -17,6 +17,16 @@ class InstanceNotFound(MeshError):
 
 
 @wire_error
+class NotRunning(MeshError):
+    """The guest is there, but off."""
+
+
+@wire_error
+class TooManyConsoles(MeshError):
+    """A host, the cloud or a project has as many open as it may."""
+
+
+@wire_error
 class NoSpace(MeshError):
     """The host lacks disk or memory for it."""
 

@@ -66,6 +66,13 @@ class TaskState(StrEnum):
     MIGRATING = "migrating"
 
 
+class ConsoleKind(StrEnum):
+    """By the API's word for its protocol."""
+
+    VNC = "vnc"
+    SERIAL = "serial"
+
+
 class SourceState(StrEnum):
     """What the source of a live migration says of its guest, once nothing more is sent."""
 

@@ -23,7 +23,7 @@ from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, M
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port
-from nova0.objects.states import MigrationWish, SourceState, TargetOrder, TargetState
+from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 
 
 class ComputeAPI(Surface):
@@ -237,6 +237,24 @@ class ComputeAPI(Surface):
     @call(timeout=SHORT, allow=(CONTROLLER, SELF), repeatable=True)
     def console_log(self, uuid: Uuid, most_bytes: Count) -> bytes:  # type: ignore[empty-body]
         """The last `most_bytes` of the guest's serial log. Raises InstanceNotFound, NotSupported."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def console_kinds(self, uuid: Uuid) -> list[ConsoleKind]:  # type: ignore[empty-body]
+        """The consoles that the guest has. Raises InstanceNotFound, DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
+    def open_console(self, uuid: Uuid, kind: ConsoleKind, project_id: Name) -> Ticket:  # type: ignore[empty-body]
+        """A ticket for a stream with the bytes of its screen (RFB) or its serial port, counted for that project.
+        Raises as `console_kinds`, and NotRunning, TooManyConsoles."""
+
+    @call(timeout=NORMAL, allow=SELF)
+    def open_console_here(self, uuid: Uuid, kind: ConsoleKind) -> Line:  # type: ignore[empty-body]
+        """The same for a person at this machine: the path of a UNIX socket that takes one connection of the host
+        process's own user."""
+
+    @call(timeout=NORMAL, allow=(CONTROLLER, SELF), repeatable=True)
+    def screenshot(self, uuid: Uuid, project_id: Name) -> bytes:  # type: ignore[empty-body]
+        """Its screen as a PNG. Raises as `open_console`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def update_metadata(self, instance: Instance) -> None:

@@ -57,6 +57,8 @@ ALLOWED = {
     ("nova0/cli/cloud/clouds.py", "merge"): "YAML into memory",
     ("nova0/cli/servers/tunnel.py", "Pipes.send"): "standard output, with its own full-write loop",
     ("nova0/cli/servers/tunnel.py", "Pipes.end"): "/dev/null, in place of an output that has ended",
+    ("nova0/host/virt/libvirt/domain/consoles.py", "Terminal.__init__"): "no file: a guest's serial port",
+    ("nova0/host/virt/libvirt/domain/consoles.py", "Terminal.send"): "the same, with its own full-write loop",
     ("nova0/cli/ephemeral/__main__.py", "main"): "a pipe; and moves its folder aside to remove it",
     ("nova0/testing/cloud.py", "EphemeralCloud.start"): "a folder of its own",
     ("nova0/testing/cloud.py", "EphemeralCloud._run"): "a log that its child writes",

@@ -19,6 +19,7 @@ from nova0.host.compute.power_watch import PowerWatch
 from nova0.host.compute.resources import Resources
 from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.compute.upkeep import Upkeep
+from nova0.host.consoles.sessions import Sessions
 from nova0.host.disk import ownership
 from nova0.host.exposure.exposure import Exposure
 from nova0.host.guests.guests import Guests
@@ -145,6 +146,7 @@ class ComputeHost:
         self.guests.lease.open()
         self.self_fence = SelfFencing(self.guests, self.bus, lambda: self.adoption.adopt_soon())
         self.exposure = Exposure(self.bus, self.guests, s.state_dir, s.address)
+        self.consoles = Sessions(self.bus, self.driver, s.state_dir)
         self.resources = Resources(
             self.driver,
             self.conductor,
@@ -179,6 +181,7 @@ class ComputeHost:
 
     def close(self) -> None:
         """End what only serves this process; guests, networks and records stay."""
+        self.consoles.close()
         self.exposure.close()
         self.self_fence.close()
         self.upkeep.close()

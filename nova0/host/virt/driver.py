@@ -16,6 +16,7 @@ from typing import ClassVar
 from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
+from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.live_migration import LiveMigration
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, NotSupported
@@ -192,6 +193,9 @@ class Driver(ABC):
 
     def live_migration(self) -> LiveMigration:
         raise NotSupported(f"{self.host}: the {self.name} driver cannot migrate a server while it runs")
+
+    def consoles(self) -> GuestConsoles:
+        raise NotSupported(f"{self.host}: the {self.name} driver has no consoles")
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         """To its definition, and to the guest if it runs. The tap is there."""

@@ -21,6 +21,7 @@ from oslo_config import cfg
 from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
+from nova0.host.virt.fake_consoles import FakeConsoles
 from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
@@ -100,6 +101,7 @@ class FakeDriver(Driver):
         self._file = state_dir / "fake-guests.json"
         self._all: dict[str, FakeGuest] = {}
         self._started_at = time.time()
+        self._consoles = FakeConsoles(host, lambda uuid: self._guest(uuid).power)
 
     def needs_files(self) -> bool:
         return CONF.fake.fetch_images
@@ -219,6 +221,9 @@ class FakeDriver(Driver):
     def live_migration(self) -> LiveMigration:
         return FakeMigration(self)
 
+    def consoles(self) -> FakeConsoles:
+        return self._consoles
+
     def attach_interface(self, instance: Instance, port: Port) -> None:
         guest = self._guest(instance.uuid)
         self._work("attach_interface", guest)
@@ -257,6 +262,7 @@ class FakeDriver(Driver):
         self._work("remove", guest)
         shutil.rmtree(guest.directory, ignore_errors=True)
         self._all.pop(uuid, None)
+        self._consoles.changed(uuid, PowerState.SHUTDOWN)
         self._save()
 
     def find(self, uuid: str) -> Found | None:
@@ -327,6 +333,7 @@ class FakeDriver(Driver):
         if power == PowerState.RUNNING and guest.power not in (PowerState.PAUSED, PowerState.SUSPENDED):
             guest.boots += 1
         guest.power, guest.reason, guest.migration = power, reason, migration
+        self._consoles.changed(uuid, power)
         self._save()
         self.on_event(GuestEvent(uuid=uuid, kind=kind))
 

@@ -46,6 +46,7 @@ from nova0.host.virt.libvirt.domain import (
     numa,
     power,
 )
+from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
@@ -108,7 +109,7 @@ class LibvirtDriver(Driver):
     ) -> None:
         super().__init__(host, cluster_id, state_dir, address=address, tunnel_address=tunnel_address)
         self._wanted_type = CONF.libvirt.virt_type if virt_type is None else virt_type
-        self._vnc = CONF.libvirt.vnc if vnc is None else vnc
+        self._vnc = CONF.libvirt.vnc and CONF.vnc.enabled if vnc is None else vnc
         self._dedicated = numa.cpu_set(CONF.libvirt.cpu_dedicated_set)
         self._placing = RLock()  # two guests at once would find the same processors free
         self._slow = BoundedSemaphore(3)  # for calls that a guest can drag out: libvirtd takes five at a time
@@ -255,6 +256,9 @@ class LibvirtDriver(Driver):
 
     def live_migration(self) -> PeerToPeer:
         return PeerToPeer(self)
+
+    def consoles(self) -> DomainConsoles:
+        return DomainConsoles(self.host, self.on_guest, self._owner.uid)
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         element = guest_xml.interface(port, instance.image_properties)

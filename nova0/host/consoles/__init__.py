@@ -1,0 +1,1 @@
+"""Screens and serial consoles of this host's guests, for viewers elsewhere."""
