@@ -29,6 +29,7 @@ from wsproto.utilities import ProtocolError, generate_accept_token
 from nova0.relay import PIECE, notice_death
 
 GOODBYE_S = 2.0  # for the other side to take the reason and to say goodbye, too
+STALLED_S = 600.0  # for a viewer of a console to take a piece
 REASON_MOST_BYTES = 123  # RFC 6455, 5.5
 REFUSAL_MOST_BYTES = 16384  # of the body of an answer that is no WebSocket
 
@@ -126,6 +127,32 @@ class WebSocket:
             self._is_within = False
 
 
+class ConsoleSocket(WebSocket):
+    """As browsers' consoles use one: text is taken as its bytes, an empty message says nothing, and closing is the
+    usual end."""
+
+    def recv(self) -> bytes:
+        while True:
+            event = self.next_event()
+            if isinstance(event, BytesMessage | TextMessage) and event.data:
+                return event.data.encode() if isinstance(event.data, str) else bytes(event.data)
+            if isinstance(event, Ping):
+                self._say(event.response())
+            elif isinstance(event, CloseConnection):
+                raise Closed("its viewer has left")
+
+    def send(self, data: bytes) -> None:
+        with gevent.Timeout(STALLED_S, TimeoutError(f"its viewer has read nothing for {STALLED_S:g} s")):
+            super().send(data)
+
+    def end(self) -> None:
+        """Raises OSError: a console is never half closed."""
+        self._socket.shutdown(socket.SHUT_RDWR)
+
+    def close(self, error: BaseException | None = None) -> None:
+        super().close(None if isinstance(error, Closed) else error)
+
+
 def headers_of_accepting(header: Callable[[str], str | None]) -> dict[str, str] | None:
     """Of the answer 101 to a request with these headers; None when it asks for no WebSocket that is spoken here."""
     key = header("Sec-WebSocket-Key")
@@ -138,6 +165,11 @@ def headers_of_accepting(header: Callable[[str], str | None]) -> dict[str, str] 
 def accepted(connection: socket.socket, receive: Callable[[int], bytes]) -> WebSocket:
     """The server's end, once the answer 101 is sent."""
     return WebSocket(connection, receive, Connection(ConnectionType.SERVER))
+
+
+def for_console(connection: socket.socket, receive: Callable[[int], bytes]) -> WebSocket:
+    """As `accepted`."""
+    return ConsoleSocket(connection, receive, Connection(ConnectionType.SERVER))
 
 
 def connect(connection: socket.socket, host: str, path: str, headers: dict[str, str]) -> WebSocket:

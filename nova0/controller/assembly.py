@@ -15,6 +15,7 @@ from nova0.controller.conductor.engine import Engine
 from nova0.controller.conductor.instance_view import instance_of
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.removals import Removals
+from nova0.controller.consoles.streams import ConsoleStreams
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.store import Store, Topic
@@ -37,6 +38,7 @@ from nova0.native import Mailbox
 from nova0.objects import fields
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.instance import Instance
+from nova0.objects.states import ConsoleKind
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.network import NetworkAPI
 
@@ -188,10 +190,23 @@ class Guests:
 
     def __init__(self, controller: Controller) -> None:
         self._controller = controller
+        self._consoles = ConsoleStreams()
 
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes:
         """Raises the host's errors, or Unreachable / CallTimeout."""
         return self._controller.bus.stub(ComputeAPI, host).console_log(instance_uuid, most_bytes)
+
+    def console_kinds(self, host: str, instance_uuid: str) -> list[ConsoleKind]:
+        """Raises as `console_log`."""
+        return self._controller.bus.stub(ComputeAPI, host).console_kinds(instance_uuid)
+
+    def console(self, host: str, instance_uuid: str, kind: ConsoleKind, project_id: str) -> Stream:
+        """Raises as `console_log`."""
+        return self._consoles.open(self._controller.bus, host, instance_uuid, kind, project_id)
+
+    def screenshot(self, host: str, instance_uuid: str, project_id: str) -> bytes:
+        """Raises as `console_log`."""
+        return self._controller.bus.stub(ComputeAPI, host).screenshot(instance_uuid, project_id)
 
     def diagnostics(self, host: str, instance_uuid: str) -> Diagnostics:
         """Raises as `console_log`."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from nova0.controller.db.store import Store
 from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.states import ConsoleKind
 from nova0.relay import End
 
 if TYPE_CHECKING:
@@ -46,6 +47,13 @@ class Guests(Protocol):
     """What only the host of a server can answer at once. Errors are those of mesh.errors/objects.errors."""
 
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes: ...
+
+    def console_kinds(self, host: str, instance_uuid: str) -> list[ConsoleKind]: ...
+
+    def console(self, host: str, instance_uuid: str, kind: ConsoleKind, project_id: str) -> End:
+        """The bytes of a new session, counted for that project."""
+
+    def screenshot(self, host: str, instance_uuid: str, project_id: str) -> bytes: ...
 
     def diagnostics(self, host: str, instance_uuid: str) -> Diagnostics: ...
 

@@ -55,8 +55,8 @@ def test_several_tags_are_added_to_those_that_are_there(cloud):
 
 def test_a_console_is_unavailable_as_where_nova_has_none(cloud, compute):
     server = compute.boot("watched")
-    answer = compute.act(server, "os-getVNCConsole", {"type": "novnc"}, version="2.5")
-    assert (answer.status_code, "no remote consoles" in answer.text) == (400, True)
+    answer = compute.act(server, "os-getSPICEConsole", {"type": "spice-html5"}, version="2.5")
+    assert (answer.status_code, "Unavailable console type spice-html5" in answer.text) == (400, True)
 
 
 def test_lists_of_identity_compare_types_in_part(cloud):

@@ -13,7 +13,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     "compute": {
         "os-assisted-volume-snapshots": "block storage",
         "os-baremetal-nodes": "bare metal nodes",
-        "os-console-auth-tokens": "remote consoles",
         "os-snapshots": "block storage",
         "os-volumes": "block storage",
     },

@@ -21,6 +21,7 @@ from nova0.controller.conductor.operation import (
     record_fault,
     set_instance,
 )
+from nova0.controller.consoles import tokens as console_tokens
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow
 from nova0.controller.exposure import exposed_ports
@@ -124,6 +125,7 @@ class Delete(Operation):
             group.members = [member for member in group.members if member != self.uuid]
             group.save()
         exposed_ports.remove_all("server_id", self.uuid)
+        console_tokens.remove_all(self.uuid)
         if row.shelved_image_id:
             catalogue.delete(row.shelved_image_id)
         if row.shown_spec.files:

@@ -63,8 +63,8 @@ class ForWorker:
         self._uploading[project_id] += size
         return int(self.service("uploads", "add", project_id, size))
 
-    def open_tunnel(self, handle: int, *args: Any) -> None:
-        self._tunnels[handle] = self._services.guests.tunnel(*args)
+    def open_tunnel(self, handle: int, method: str, *args: Any) -> None:
+        self._tunnels[handle] = getattr(self._services.guests, method)(*args)
 
     def in_tunnel(self, handle: int, method: str, *args: Any) -> bytes:
         if handle not in self._tunnels:
@@ -180,8 +180,14 @@ class _Hosts:
 
 class _Guests(_Remote):
     def tunnel(self, *args: Any) -> End:
+        return self._open("tunnel", *args)
+
+    def console(self, *args: Any) -> End:
+        return self._open("console", *args)
+
+    def _open(self, method: str, *args: Any) -> End:
         handle = next(_handles)
-        self._channel.call("open_tunnel", handle, *args)
+        self._channel.call("open_tunnel", handle, method, *args)
         return _Tunnel(self._channel, handle)
 
 

@@ -9,7 +9,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.errors import BadRequest, NotFound, Unimplemented
+from nova0.controller.errors import NotFound, Unimplemented
 from nova0.objects import numa
 from nova0.objects.metadata import MOST_VCPUS
 
@@ -83,16 +83,3 @@ def share(request: Request, server_id: str, share_id: str) -> NoReturn:
 def attach_share(request: Request, server_id: str) -> NoReturn:
     _server(request, server_id)
     raise Unimplemented("nova0 does not attach shared file systems.")
-
-
-@route("POST", "/servers/<server_id>/action", action="os-getSerialConsole", needs="member", until="2.5")
-@route("POST", "/servers/<server_id>/action", action="os-getSPICEConsole", needs="member", until="2.5")
-@route("POST", "/servers/<server_id>/action", action="os-getVNCConsole", needs="member", until="2.5")
-@route("POST", "/servers/<server_id>/remote-consoles", needs="member", since="2.6")
-def remote_console(request: Request, server_id: str) -> NoReturn:
-    """400, as Nova answers for a kind of console that is switched off."""
-    _server(request, server_id)
-    raise BadRequest(
-        "Unavailable console type: nova0 has no remote consoles yet; "
-        "`openstack console log show` tells what the guest writes."
-    )

@@ -16,6 +16,7 @@ SHOWN_MOST = 512  # characters of a request line
 _SECRET_FIELD = re.compile(
     r"(?i)([?&][^=?&\s]{0,64}(?:pass|secret|token|auth|key|data|credential)[^=?&\s]{0,64}=)[^&\s]*"
 )
+_CONSOLE_TOKEN = re.compile(r"(?i)(token%3D|os-console-auth-tokens/)[^&\s]*")
 _LONG = re.compile(r"[A-Za-z0-9_\-%=+.~]{64,}")  # no id or name of ours is so long; a token is
 
 
@@ -53,4 +54,5 @@ class AccessLog:
 def shown(request_line: str) -> str:
     """A request line without what may be a secret."""
     line = request_line[: 4 * SHOWN_MOST].rstrip("\r\n")
+    line = _CONSOLE_TOKEN.sub(r"\1...", line)
     return _LONG.sub("...", _SECRET_FIELD.sub(r"\1...", line))[:SHOWN_MOST]

@@ -1,0 +1,117 @@
+"""The proxy of consoles: a WebSocket for whoever has a token, the page that shows a screen, and pictures of screens."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import gevent
+
+from nova0 import websocket
+from nova0.config import CONF
+from nova0.controller.api import validation as v
+from nova0.controller.api.http import connections
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.api.resource import route
+from nova0.controller.consoles import access
+from nova0.controller.db.base_table import now
+from nova0.controller.errors import ApiError, Forbidden, NotFound, Unimplemented
+from nova0.relay import relay
+
+LOG = logging.getLogger(__name__)
+
+UNUSED_S = 10.0
+FILES = Path(__file__).parents[1] / "static" / "console"
+_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
+_GUARDS = {
+    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src data: blob:; "
+    "connect-src 'self'; base-uri 'none'; form-action 'none'",
+    "Referrer-Policy": "no-referrer",  # the page's address holds the token
+    "X-Content-Type-Options": "nosniff",
+    "Cache-Control": "no-cache",
+}
+
+
+@route(
+    "GET", "/console/websocket", needs="public", success=101, raw=True, query={"token": v.TEXT},
+    also=(401, 403, 409, 426, 429, 501, 507),
+)  # fmt: skip
+def open_console(request: Request) -> Answer:
+    """101 and a WebSocket with the console's bytes; 401 no such token, 403 another client's or from another site's
+    page, 409 the server does not run, 426 without the upgrade, 429 too many consoles. A handshake without `Accept` is
+    refused without a body."""
+    headers = websocket.headers_of_accepting(request.header)
+    if headers is None:
+        why = "Ask for a WebSocket: 'Connection: Upgrade', 'Upgrade: websocket' and 'Sec-WebSocket-Version: 13'."
+        raise ApiError(426, why, headers={"Upgrade": "websocket"})
+    if "binary" in (one.strip() for one in (request.header("Sec-WebSocket-Protocol") or "").split(",")):
+        headers["Sec-WebSocket-Protocol"] = "binary"
+    try:
+        _take_over(request)
+    except ApiError as error:
+        if request.header("Accept"):
+            raise
+        # Browsers show no body here, and clients that were made for websockify take one for the console's bytes.
+        return Answer(None, error.code, error.headers | {"Connection": "close"})
+    return Answer(None, headers=headers)
+
+
+def _take_over(request: Request) -> None:
+    if request.environ.get("nova0.foreign_server"):
+        raise Unimplemented("This web server carries no consoles: use the controller's own port.")
+    origin, connection = request.header("Origin"), connections.of(request.environ)
+    if origin is not None and not access.is_allowed(request.services, origin, request.header("Host") or ""):
+        LOG.info("a page of %.100r asks for a console: it is not among console.allowed_origins", origin)
+        raise Forbidden("Origin: pages of that site may not open consoles: see the option console.allowed_origins.")
+    guest, token = access.connect(request.services, request.query.get("token") or "", connection.address)
+    connection.known = True
+    LOG.info("%s opens the %s console of server %s", connection.address, token.kind, token.server_id)
+    unused = gevent.spawn_later(UNUSED_S, guest.close)  # should the client be gone before it has its answer
+
+    def carry(socket: Any, rfile: Any) -> None:
+        unused.kill()
+        left_s = max(token.expires_at - now(), 0.001) if CONF.consoleauth.enforce_session_timeout else None
+        try:
+            socket.settimeout(None)
+            with gevent.Timeout(left_s, TimeoutError("the console's token has expired")):
+                relay(guest, websocket.for_console(socket, rfile.read1))
+        except Exception as error:  # noqa: BLE001 - both sides know
+            LOG.info("a %s console of server %s has ended: %.200r", token.kind, token.server_id, str(error))
+        finally:
+            guest.close()
+
+    request.environ["nova0.takeover"] = carry
+
+
+@route("GET", "/console/<name:path>", needs="public", gives="*/*", also=(304,))
+def page(request: Request, name: str) -> Answer:
+    """vnc.html, and what it loads."""
+    if name not in _names():
+        raise NotFound("The resource could not be found.")
+    content, tag = _file(name)
+    kind = _TYPES.get(Path(name).suffix, "text/plain")
+    headers = _GUARDS | {"ETag": tag, "Content-Type": f"{kind}; charset=utf-8"}
+    if request.header("If-None-Match") == tag:
+        return Answer(None, 304, headers)
+    return Answer(content, headers=headers)
+
+
+@route("GET", "/servers/<server_id>/screenshot", needs="member", gives="image/png", also=(409, 429, 501))
+def screenshot(request: Request, server_id: str) -> Answer:
+    """What its screen shows now."""
+    picture = access.screenshot(request.services, server_id, request.context)
+    return Answer(picture, headers={"Content-Type": "image/png", "Cache-Control": "no-store"})
+
+
+@cache
+def _names() -> frozenset[str]:
+    return frozenset(str(path.relative_to(FILES)) for path in FILES.rglob("*") if path.is_file())
+
+
+@cache
+def _file(name: str) -> tuple[bytes, str]:
+    content = (FILES / name).read_bytes()
+    return content, f'"{hashlib.sha256(content).hexdigest()[:32]}"'

@@ -1,0 +1,1 @@
+"""Remote consoles: their tokens, and the sessions that go through this controller."""

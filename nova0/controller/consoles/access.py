@@ -1,0 +1,156 @@
+"""Who gets to a server's consoles, and at which address. Not in a transaction: these wait for the host."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from urllib.parse import quote, urljoin, urlsplit
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.compute import instances, preconditions
+from nova0.controller.compute.console import HostDoesNotAnswer
+from nova0.controller.consoles import tokens
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound, Unimplemented
+from nova0.controller.services import Services
+from nova0.mesh.errors import MeshError
+from nova0.objects.errors import InstanceNotFound, NotRunning, NotSupported, TooManyConsoles
+from nova0.objects.states import ConsoleKind, TaskState
+from nova0.relay import End
+
+PAGE, WEBSOCKET = "/nova0/v1/console/vnc.html", "/nova0/v1/console/websocket"
+TYPES = {ConsoleKind.VNC: "novnc", ConsoleKind.SERIAL: "serial"}  # as the API names them
+_NOTHING = "Accepted from Nova's files, and does nothing:"
+_NO_PORT = f"{_NOTHING} a guest's screen is on no TCP port."
+_NO_PROXY = f"{_NOTHING} consoles come through the API's own port."
+_NO_XVP = f"{_NOTHING} there are no consoles of the type xvpvnc."
+
+
+def _once(name: str) -> list[cfg.DeprecatedOpt]:
+    """Where Nova had it first."""
+    return [cfg.DeprecatedOpt(name, group="DEFAULT"), cfg.DeprecatedOpt(name, group="vnc")]
+
+
+declare(
+    [
+        cfg.URIOpt(
+            "novncproxy_base_url",
+            schemes=["http", "https"],
+            deprecated_group="DEFAULT",
+            help=f"Where browsers reach {PAGE}, if not at the API's own address.",
+        ),
+        cfg.StrOpt("server_listen", deprecated_opts=_once("vncserver_listen"), help=_NO_PORT),
+        cfg.StrOpt("server_proxyclient_address", deprecated_opts=_once("vncserver_proxyclient_address"), help=_NO_PORT),
+        cfg.StrOpt("novncproxy_host", deprecated_group="DEFAULT", help=_NO_PROXY),
+        cfg.PortOpt("novncproxy_port", deprecated_group="DEFAULT", help=_NO_PROXY),
+        cfg.StrOpt("xvpvncproxy_base_url", deprecated_group="DEFAULT", help=_NO_XVP),
+        cfg.StrOpt("xvpvncproxy_host", deprecated_group="DEFAULT", help=_NO_XVP),
+        cfg.PortOpt("xvpvncproxy_port", deprecated_group="DEFAULT", help=_NO_XVP),
+    ],
+    group="vnc",
+)
+declare(
+    [
+        cfg.BoolOpt("enabled", default=True, help="Let members type into the serial consoles of their servers."),
+        cfg.URIOpt(
+            "base_url", schemes=["ws", "wss"], help=f"Where clients reach {WEBSOCKET}, if not at the API's own address."
+        ),
+    ],
+    group="serial_console",
+)
+declare(
+    [
+        cfg.ListOpt(
+            "allowed_origins",
+            default=[],
+            help="Other sites whose pages may connect to consoles, such as Horizon's: https://host:port, or a host's "
+            "name for all its ports.",
+        )
+    ],
+    group="console",
+)
+
+
+def address(services: Services, uuid: str, context: RequestContext, protocol: str, wanted: str) -> str:
+    """Of a console of that type, with a new token. ApiError 400, 404, 409, 429, 501, 503."""
+    row = services.store.read(lambda: _ready(uuid, context))
+    kind = next((one for one in ConsoleKind if TYPES[one] == wanted and _is_enabled(one)), None)
+    if kind is None:
+        raise BadRequest(f"Unavailable console type {wanted}.")
+    if protocol != kind:
+        raise BadRequest(f"Invalid console type {wanted}: its protocol is {kind}.")
+    with _asking(row) as host:
+        if kind not in services.guests.console_kinds(host, uuid):
+            raise BadRequest(f"Unavailable console type {wanted}: {host} made this server without one.")
+    token = services.store.write(lambda: tokens.add(_ready(uuid, context).uuid, kind))
+    if kind is ConsoleKind.SERIAL:
+        return f"{CONF.serial_console.base_url or 'ws' + services.url(WEBSOCKET).removeprefix('http')}?token={token}"
+    page = CONF.vnc.novncproxy_base_url or services.url(PAGE)
+    path = urlsplit(urljoin(page, "websocket")).path.lstrip("/")  # as noVNC's own pages take it
+    return f"{page}?path={quote(f'{path}?token={token}', safe='')}"
+
+
+def connect(services: Services, token: str, client: str) -> tuple[End, tokens.ConsoleTokenRow]:
+    """The guest's end of a new session. ApiError 401, 403, 404, 409, 429, 501, 503."""
+    row, server = services.store.read(lambda: tokens.check(token, client))  # a stranger has nothing written
+    kind = ConsoleKind(row.kind)
+    if not _is_enabled(kind):
+        raise Unimplemented(f"Unavailable console type {TYPES[kind]}.")
+    if not row.client or CONF.consoleauth.one_use:
+        row, server = services.store.write(lambda: tokens.use(token, client))
+    with _asking(server) as host:
+        return services.guests.console(host, server.uuid, kind, server.project_id), row
+
+
+def screenshot(services: Services, uuid: str, context: RequestContext) -> bytes:
+    """A PNG. ApiError 404, 409, 429, 501, 503."""
+    row = services.store.read(lambda: _ready(uuid, context))
+    if not _is_enabled(ConsoleKind.VNC):
+        raise Unimplemented("Screens are switched off in this cloud (vnc.enabled).")
+    with _asking(row) as host:
+        return services.guests.screenshot(host, uuid, row.project_id)
+
+
+def is_allowed(services: Services, origin: str, host: str) -> bool:
+    """Whether a page from there may connect; `host`: that of its request."""
+    found = re.fullmatch(r"https?://((\[[0-9a-f:.]{2,45}\]|[a-z0-9._-]{1,253})(:[0-9]{1,5})?)", origin.lower())
+    if found is None:
+        return False
+    own = (urlsplit(url) for url in (services.url(PAGE), CONF.vnc.novncproxy_base_url) if url)
+    named = {*(f"{url.scheme}://{url.netloc}" for url in own), *CONF.console.allowed_origins}
+    return found[1] == host.lower() or bool({found[0], found[2]} & {one.lower().rstrip("/") for one in named})
+
+
+def _is_enabled(kind: ConsoleKind) -> bool:
+    return bool(CONF.vnc.enabled if kind is ConsoleKind.VNC else CONF.serial_console.enabled)
+
+
+def _ready(uuid: str, context: RequestContext) -> InstanceRow:
+    row = instances.get(uuid, context)
+    preconditions.check("consoles", preconditions.CONSOLES, row, context)
+    if row.task_state in (TaskState.DELETING, TaskState.MIGRATING):
+        raise Conflict(f"Cannot 'get_console' instance {uuid} while it is in task_state {row.task_state}")
+    return row
+
+
+@contextmanager
+def _asking(server: InstanceRow) -> Iterator[str]:
+    """Yields its host, whose errors become the API's."""
+    if not server.host:
+        raise Conflict(f"Instance {server.uuid} is not ready")
+    try:
+        yield server.host
+    except InstanceNotFound:
+        raise NotFound(f"Unable to get console: {server.host} has no guest of instance {server.uuid}") from None
+    except NotRunning as error:
+        raise Conflict(error.message) from None
+    except NotSupported as error:
+        raise Unimplemented(error.message) from None
+    except TooManyConsoles as error:
+        raise ApiError(429, error.message, headers={"Retry-After": "5"}) from None
+    except MeshError as error:
+        raise HostDoesNotAnswer(f"{server.host} gives no console now: {error.message}") from None
