@@ -82,15 +82,22 @@ def restart(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
 @contextmanager
 def console(args: argparse.Namespace, name: str, why: NoCloud) -> Iterator[Callable[[int | None], str]]:
     """What reads the last lines (None: all) that this guest wrote to its serial console. Raises Failure."""
-    with _node(args, why) as node:
-        uuid, host = _find(held_guests.all_of(node), name)["uuid"], node.members()[0]["host"]
+    with asked_about(args, name, why) as call:
 
         def read(lines: int | None) -> str:
-            written = node.call(f"compute@{host}", "console_log", {"uuid": uuid, "most_bytes": CONSOLE_BYTES})
+            written = call("console_log", {"most_bytes": CONSOLE_BYTES})
             text = written.decode(errors="replace")
             return "".join(text.splitlines(keepends=True)[-lines:]) if lines else str(text)
 
         yield read
+
+
+@contextmanager
+def asked_about(args: argparse.Namespace, name: str, why: NoCloud) -> Iterator[Callable[[str, dict[str, Any]], Any]]:
+    """What calls a method of the compute agent, with its other arguments, for this guest. Raises Failure."""
+    with _node(args, why) as node:
+        uuid, host = _find(held_guests.all_of(node), name)["uuid"], node.members()[0]["host"]
+        yield lambda method, more: node.call(f"compute@{host}", method, {"uuid": uuid, **more})
 
 
 def explained(args: argparse.Namespace, why: NoCloud) -> str:

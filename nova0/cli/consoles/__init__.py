@@ -1,0 +1,1 @@
+"""Into the consoles of servers."""
