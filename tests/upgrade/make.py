@@ -225,6 +225,8 @@ def routing(admin: Api, demo: Api, port_id: str) -> None:
     admin("PUT", f"/network/v2.0/agents/{agent}", {"agent": {"description": "old"}})
     vpn = demo("POST", "/nova0/v1/vpns", {"vpn": {"network_id": network}})["vpn"]["id"]
     demo("POST", f"/nova0/v1/vpns/{vpn}/clients", {"client": {"name": "laptop", "public_key": "A" * 43 + "="}})
+    console = {"remote_console": {"protocol": "serial", "type": "serial"}}
+    demo("POST", f"/v2.1/servers/{port['device_id']}/remote-consoles", console)
     demo("POST", "/nova0/v1/exposed-ports", {"exposed_port": {"server_id": port["device_id"], "port": 80}})
 
 
