@@ -106,7 +106,6 @@ def test_its_addresses_change_under_the_guest_but_it_keeps_one(cloud, compute, p
     refused_as(cloud.demo.put(port["path"], {"port": {"fixed_ips": []}}), 409, "PortInUse")
 
 
-@pytest.mark.covers("S283", "S306")
 def test_one_that_is_set_down_or_whose_network_is_is_so_for_its_host_and_in_its_status(cloud, compute, port):
     demo, of_it = cloud.demo, f"{V2}/ports?device_id={port['device_id']}"
 
@@ -124,7 +123,7 @@ def test_one_that_is_set_down_or_whose_network_is_is_so_for_its_host_and_in_its_
             assert seen() == (up, status)
 
 
-@pytest.mark.covers("S283")
+@pytest.mark.covers("S283", "S306")
 def test_deleting_it_takes_it_from_the_guest_first(cloud, compute, port, monkeypatch):
     interfaces = f"/v2.1/servers/{port['device_id']}/os-interface"
     made = cloud.demo.post(interfaces, {"interfaceAttachment": {"net_id": compute.network_id}}).json()
