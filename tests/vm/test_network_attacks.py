@@ -158,6 +158,11 @@ def test_no_guest_takes_a_neighbours_lease_of_dhcpv6(lab, how):
         )
         guest.sends(ether(mac("33:33:00:01:00:02"), mac(guest.port.mac), 0x86DD, packet))
 
+    def has_link_local(guest) -> bool:
+        """The server asks that address for its client's MAC."""
+        return "fe80" in guest.run("ip", "-6", "addr", "show", "dev", "eth0", "-tentative")
+
+    soon(lambda: has_link_local(liar), "its link-local address stays tentative")
     if how == "as a relay":
         asks(liar, victim.port.mac)
     else:
@@ -169,6 +174,7 @@ def test_no_guest_takes_a_neighbours_lease_of_dhcpv6(lab, how):
         made = [ip6_packet(local, link_local(gateway), 58, icmp6(local, link_local(gateway), *one)) for one in lies]
         liar.sends(*(ether(mac(gateway), mac(liar.port.mac), 0x86DD, one) for one in made))
         asks(liar)
+    soon(lambda: has_link_local(victim), "its link-local address stays tentative")
     asks(victim)
     leases = lab1.state_dir / "networks" / network.id / "leases"
     soon(lambda: victim.port.ipv6[0] in leases.read_text(), "it is leased to nobody")
