@@ -86,6 +86,7 @@ class ConductorAgent(ConductorAPI):
             raise NotAllowed(f"{host} may not report for {state.host}")
         self._fits(state)
         is_new_peer, reported = self.store.write(lambda: (underlay.is_new(state), reports.host_reported(state)))
+        self._shared = networks.Shared()  # its tunnel's address may be another, which no revision tells
         if is_new_peer:
             self.controller.bus.stub(NetworkAPI).underlay_changed()
         if reported is Reported.NEW:
