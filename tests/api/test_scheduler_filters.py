@@ -157,6 +157,7 @@ BY_THEMSELVES = {  # in test_scheduling.py and test_scheduler_policies.py
     "SameHostFilter", "IsolatedHostsFilter", "SimpleCIDRAffinityFilter", "AggregateInstanceExtraSpecsFilter",
     "AggregateMultiTenancyIsolation", "ComputeCapabilitiesFilter", "GroupAntiAffinityFilter", "ImagePropertiesFilter",
     "JsonFilter", "RetryFilter", "TraitsFilter", "CustomResourcesFilter",
+    "NetworkFilter",  # in operations/test_provider_networks.py
 }  # fmt: skip
 
 

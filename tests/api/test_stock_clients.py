@@ -57,7 +57,7 @@ def test_networks_with_numbers(admin):
     assert (json.loads(made)["mtu"], json.loads(made)["provider:segmentation_id"]) == (1300, 4100)
     assert json.loads(shown)["mtu"] == 1400
     assert "read-only attribute provider:segmentation_id" in segment
-    assert "no networks on a card of their hosts yet" in physical
+    assert "provider:physical_network" in physical
 
 
 def test_quotas(admin, cloud):
