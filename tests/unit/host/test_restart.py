@@ -335,10 +335,10 @@ def test_a_network_that_cannot_be_carried_keeps_no_guest_of_another_from_running
     lab.conductor.placed, lab.conductor.views = [server], [a_view(server), broken]
     carry = NoopNetworkDriver.apply
 
-    def apply(network_driver, view):
+    def apply(network_driver, view, **how):
         if view.id == broken.id:
             raise NetworkError("the port of its tunnel is another's")
-        carry(network_driver, view)
+        carry(network_driver, view, **how)
 
     monkeypatch.setattr(NoopNetworkDriver, "apply", apply)
     machine = adopted(lab.host())

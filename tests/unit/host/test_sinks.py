@@ -163,7 +163,7 @@ def test_one_network_that_fails_by_a_fault_of_ours_does_not_keep_the_others_wait
     machine = lab.host()
     one, other = lab_view(an_instance()), a_view(id=fuzz_sinks.IDS[2], ports=())
     carry = machine.networks.driver.apply
-    monkeypatch.setattr(machine.networks.driver, "apply", lambda view: 1 / 0 if view.id == one.id else carry(view))
+    monkeypatch.setattr(machine.networks.driver, "apply", lambda view, **_: 1 / 0 if view.id == one.id else carry(view))
     lab.conductor.views = [one, other]
     with pytest.raises(NetworkError, match="ZeroDivisionError"):
         machine.networks.refresh()

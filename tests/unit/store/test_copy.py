@@ -49,8 +49,9 @@ def everything(file):
 def test_there_and_back_again_changes_no_row(source, target, tmp_path):
     assert copy(source, target) == copy(target, tmp_path / "back")
     assert everything(source) == everything(tmp_path / "back")
+    [(last,)] = stores.sql(source, "SELECT MAX(id) FROM outbox")
     with closing(backends.open_store(target)) as store:
-        assert store.write(lambda: OutboxRow.create(event_type="next", payload=1).id) == 1202
+        assert store.write(lambda: OutboxRow.create(event_type="next", payload=1).id) == last + 1
         assert store.commit_mark() == witness.look(source).mark + 1
 
 
@@ -72,7 +73,8 @@ def test_a_row_that_arrives_otherwise_is_named_and_a_nul_blocks_nothing(source, 
     stores.sql(source, "UPDATE outbox SET event_type = ? WHERE id = 777", "a\0b")
     assert isinstance(copy(source, target, NOVA0_CRASH_AT="copy.outbox"), str)
     stores.sql(target, "ALTER TABLE outbox ALTER created_at TYPE real")  # which rounds
-    assert "row 2 of table outbox" in copy(source, target)
+    [(first,)] = stores.sql(source, "SELECT MIN(id) FROM outbox WHERE created_at != 1.5")
+    assert f"row {first} of table outbox" in copy(source, target)
     stores.sql(target, "ALTER TABLE outbox ALTER created_at TYPE double precision")
     assert copy(source, target)["rows"] > 1200
 
