@@ -322,7 +322,7 @@ def test_a_tunnels_end_of_an_earlier_store_is_told_to_nobody(lab):
     good = lab.cloud.services.store.read(lambda: HostRow.known("host", "lab2")).state
     for said in ("10.0.0.9\nfdb del all", "any", "224.0.0.1", 7, None, ["10.0.0.1"], "10.0.0.7"):
         spoil(lab, "lab2", good | {"tunnel_address": said})
-        lab.machines["lab1"].bus.stub(ConductorAPI).report(lab.machines["lab1"].host_state())  # views are made anew
+        lab.machines["lab1"].bus.stub(ConductorAPI).report(lab.machines["lab1"].host_state())  # views are made again
         [view] = fetch_views(lab.machines["lab1"].bus.stub(ConductorAPI))
         ends = {one.host: one.tunnel_address for one in view.neighbours}
         assert view.id == network and ends["lab2"] == ("10.0.0.7" if said == "10.0.0.7" else ""), said
