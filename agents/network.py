@@ -34,6 +34,7 @@ class NetworkAgent(NetworkAPI):
 
     def vpns_changed(self, host: str) -> None:
         if host == self.networks.host:
+            self.networks.vpns_wanted = True
             self.networks.refresh_soon()
 
     def underlay_changed(self) -> None:
@@ -64,6 +65,6 @@ class NetworkAgent(NetworkAPI):
     @every(30)
     def audit(self) -> None:
         """Compare with the store, whatever was or was not received."""
-        self.networks.peers_wanted = True
+        self.networks.peers_wanted = self.networks.vpns_wanted = True
         self.networks.refresh_soon()
         self.exposure.known.refresh_soon()

@@ -155,7 +155,9 @@ class Agent(NetworkAPI):
 
     def begin(self, driver: NetworkDriver) -> None:
         fetches = (partial(self._fetch, fetch) for fetch in (fetch_views, fetch_routers))
-        self.networks = Networks(self.host.name, driver, next(fetches), set, None, next(fetches))
+        self.networks = Networks(
+            self.host.name, driver, next(fetches), set, None, next(fetches), lambda: self.conductor
+        )
         self.networks.open()
 
     changed, router_changed = NetworkAgent.changed, NetworkAgent.router_changed

@@ -85,7 +85,7 @@ class Networks:
         store_mismatch: Callable[[], str] = lambda: "",
     ) -> None:
         self._conductor, self._asking, self.store_mismatch = conductor, RLock(), store_mismatch
-        self.peers_wanted = True  # those of the underlay, with the next refresh: they change seldom, and are all hosts
+        self.peers_wanted = self.vpns_wanted = True  # with the next refresh: they change seldom, networks often
         self._leased = Event()
         self._learner: gevent.Greenlet | None = None
         self._fetch_routers, self._electing = fetch_routers, Event()
@@ -275,15 +275,24 @@ class Networks:
                 raise
 
     def _refresh_vpns(self) -> None:
-        if self._conductor is not None:
+        """A host that runs one asks each time: it may have waited for its network."""
+        if self._conductor is None or not (self.vpns_wanted or self.driver.vpn_networks()):
+            return
+        self.vpns_wanted = False
+        try:
             with self._asking:  # an older list, applied later, would remove a new VPN with its key
                 vpns = self._conductor().vpns()
                 if self.store_mismatch():  # and so would that of an older store
+                    self.vpns_wanted = True
                     return
                 with self._lock, self._disk("VPNs"):
                     states = self.driver.run_vpns(vpns)
+            self.vpns_wanted |= bool(states)  # also where the driver runs none, and only reports why
             if states:
                 self._conductor().report_vpns(states)
+        except BaseException:
+            self.vpns_wanted = True
+            raise
 
     def _shield_on(self) -> None:
         while True:
