@@ -6,6 +6,8 @@ Nothing is kept in between: an end that reads nothing holds the other one back.
 from __future__ import annotations
 
 import socket
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Protocol
 
 import gevent
@@ -92,3 +94,32 @@ def notice_death(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 10)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 5)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
+
+
+class SocketEnd:
+    """A connected socket as an `End`. Its failures are raised as `error`, with `name` before their words. `piece`:
+    the most bytes that one `recv` gives."""
+
+    def __init__(
+        self, connection: socket.socket, name: str, error: Callable[[str], Exception], piece: int = PIECE
+    ) -> None:
+        self._socket, self._name, self._error, self._piece = connection, name, error, piece
+
+    def recv(self) -> bytes:
+        try:
+            return self._socket.recv(self._piece)
+        except OSError as error:
+            raise self._error(f"{self._name}: the connection broke: {error}") from error
+
+    def send(self, data: bytes) -> None:
+        try:
+            self._socket.sendall(data)
+        except OSError as error:
+            raise self._error(f"{self._name}: it closed the connection: {error}") from error
+
+    def end(self) -> None:
+        with suppress(OSError):  # it has ended already
+            self._socket.shutdown(socket.SHUT_WR)
+
+    def close(self, error: BaseException | None = None) -> None:
+        self._socket.close()

@@ -154,10 +154,8 @@ class Agent(NetworkAPI):
         self.host.bus.serve(self)
 
     def begin(self, driver: NetworkDriver) -> None:
-        fetches = (partial(self._fetch, fetch) for fetch in (fetch_views, fetch_routers))
-        self.networks = Networks(
-            self.host.name, driver, next(fetches), set, None, next(fetches), lambda: self.conductor
-        )
+        views, routers = partial(self._fetch, fetch_views), partial(self._fetch, fetch_routers)
+        self.networks = Networks(self.host.name, driver, views, set, None, routers, lambda: self.conductor)
         self.networks.open()
 
     changed, router_changed = NetworkAgent.changed, NetworkAgent.router_changed

@@ -14,7 +14,7 @@ from gevent.pool import Group
 
 from nova0.host.consoles import screenshot
 from nova0.host.consoles.serial import SerialLine
-from nova0.host.virt.consoles import SocketEnd
+from nova0.host.virt.consoles import ConsoleSocket
 from nova0.host.virt.driver import Driver
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import MeshError
@@ -94,7 +94,7 @@ class Sessions:
                 connection, _ = listener.accept()
                 listener.close()
                 path.unlink(missing_ok=True)
-                relay(guest, SocketEnd(connection, "its viewer has left"))
+                relay(guest, ConsoleSocket(connection, "its viewer has left"))
             except (OSError, MeshError) as error:
                 LOG.info("%s: a console of %s has ended: %s", self._bus.host, uuid, error)
 

@@ -28,7 +28,7 @@ from nova0.mesh.surface import HOST
 from nova0.objects.errors import InstanceNotFound, NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
-from nova0.relay import notice_death, relay
+from nova0.relay import SocketEnd, notice_death, relay
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.network import NetworkAPI
 
@@ -107,7 +107,7 @@ class Exposure:
         try:
             connection.setblocking(True)
             notice_death(connection)
-            relay(tunnels.TcpEnd(connection, "a client"), self._stream(exposed_id), tunnels.IDLE_S)
+            relay(SocketEnd(connection, "a client", NetworkError), self._stream(exposed_id), tunnels.IDLE_S)
         except (MeshError, OSError) as error:
             LOG.debug("%s: a connection to the exposed port %s: %s", self._host, exposed_id, error)
 

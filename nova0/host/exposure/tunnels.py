@@ -5,7 +5,6 @@ Each is a connection in the guest's network, and a stream of the mesh that carri
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 
 import gevent
@@ -16,9 +15,7 @@ from nova0.mesh.errors import Busy
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.objects.errors import NetworkError
-from nova0.relay import PIECE, notice_death, relay
-
-log = logging.getLogger(__name__)
+from nova0.relay import SocketEnd, notice_death, relay
 
 TUNNELS_MOST = 64
 CONNECT_S = 5.0
@@ -26,39 +23,11 @@ UNUSED_S = 10.0  # for whoever asked to open the stream
 IDLE_S = 3600.0
 
 
-class TcpEnd:
-    """A TCP connection as one end of `nova0.relay`. Raises NetworkError."""
-
-    def __init__(self, connection: socket.socket, name: str) -> None:
-        self._socket, self._name = connection, name
-
-    def recv(self) -> bytes:
-        try:
-            return self._socket.recv(PIECE)
-        except OSError as error:
-            raise NetworkError(f"{self._name}: the connection broke: {error}") from error
-
-    def send(self, data: bytes) -> None:
-        try:
-            self._socket.sendall(data)
-        except OSError as error:
-            raise NetworkError(f"{self._name}: it closed the connection: {error}") from error
-
-    def end(self) -> None:
-        try:
-            self._socket.shutdown(socket.SHUT_WR)
-        except OSError as error:
-            log.debug("%s: it had ended already: %s", self._name, error)
-
-    def close(self, error: BaseException | None = None) -> None:
-        self._socket.close()
-
-
-class GuestPort(TcpEnd):
+class GuestPort(SocketEnd):
     """A connection to a TCP port of a guest. Raises NetworkError."""
 
     def __init__(self, connection: socket.socket, ip: str, port: int) -> None:
-        super().__init__(connection, f"{ip} port {port}")
+        super().__init__(connection, f"{ip} port {port}", NetworkError)
         try:
             connection.settimeout(CONNECT_S)
             connection.connect((ip, port))

@@ -26,7 +26,7 @@ class GuestConsoles(ABC):
         DriverError. Raises also NotRunning, NotSupported."""
 
 
-class SocketEnd:
+class ConsoleSocket:
     """A connected socket as one end of `nova0.relay`, whose own end is an error: a console is never half closed."""
 
     def __init__(self, connection: socket.socket, ended: str) -> None:

@@ -11,7 +11,7 @@ import gevent
 from gevent import socket
 
 from nova0.config import CONF
-from nova0.host.virt.consoles import GuestConsoles, SocketEnd, ended
+from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
 from nova0.objects.errors import NotRunning, NotSupported
 from nova0.objects.states import ConsoleKind, PowerState
 from nova0.relay import PIECE, End
@@ -53,7 +53,7 @@ class FakeConsoles(GuestConsoles):
         serving = gevent.spawn(serve)
         self._serving[serving] = uuid
         serving.link(finish)
-        return SocketEnd(theirs, ended(self._host, uuid))
+        return ConsoleSocket(theirs, ended(self._host, uuid))
 
     def changed(self, uuid: str, power: int) -> None:
         """Those of a guest that does not run any more end."""

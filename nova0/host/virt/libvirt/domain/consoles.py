@@ -19,7 +19,7 @@ from typing import Any
 
 from gevent import socket
 
-from nova0.host.virt.consoles import GuestConsoles, SocketEnd, ended
+from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
 from nova0.objects.errors import DriverError, NotRunning, NotSupported
 from nova0.objects.states import ConsoleKind
 from nova0.relay import PIECE, End
@@ -48,7 +48,7 @@ class DomainConsoles(GuestConsoles):
             raise NotRunning(f"{self._host}: server {uuid} does not run: start it first")
         try:
             if kind is ConsoleKind.VNC:
-                return SocketEnd(self._screen(uuid, device.get("socket")), ended(self._host, uuid))
+                return ConsoleSocket(self._screen(uuid, device.get("socket")), ended(self._host, uuid))
             return self._serial(uuid, domain.attrib["id"], device)
         except (OSError, termios.error) as error:
             remedy = "nova0 must run as root there" if isinstance(error, PermissionError) else "reboot it with --hard"

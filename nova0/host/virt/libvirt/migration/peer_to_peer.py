@@ -167,7 +167,7 @@ class PeerToPeer(LiveMigration):
         self, listener: socket.socket, name: str, stream: End, broken: list[Exception], finishing: Callable[[], None]
     ) -> None:
         """One connection, and no second."""
-        near: End = sockets.SocketEnd(listener.accept()[0], f"{self._host}: its stream {name}")
+        near: End = sockets.relayed(listener.accept()[0], f"{self._host}: its stream {name}")
         listener.close()
         if name == RPC:
             near = rpc.Filtered(near, partial(rpc.of_source, finishing=finishing))

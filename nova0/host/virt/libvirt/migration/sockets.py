@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import stat
-from contextlib import suppress
 from pathlib import Path
 
 from gevent import socket
@@ -12,34 +11,14 @@ from gevent import socket
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.libvirt import guest_xml
 from nova0.objects.errors import DriverError
+from nova0.relay import SocketEnd
 
 PIECE = 256 << 10
 
 
-class SocketEnd:
-    """A connection as one end of `nova0.relay`. Raises DriverError."""
-
-    def __init__(self, connection: socket.socket, name: str) -> None:
-        self._socket, self._name = connection, name
-
-    def recv(self) -> bytes:
-        try:
-            return self._socket.recv(PIECE)
-        except OSError as error:
-            raise DriverError(f"{self._name}: {error}") from error
-
-    def send(self, data: bytes) -> None:
-        try:
-            self._socket.sendall(data)
-        except OSError as error:
-            raise DriverError(f"{self._name}: {error}") from error
-
-    def end(self) -> None:
-        with suppress(OSError):  # it has ended already
-            self._socket.shutdown(socket.SHUT_WR)
-
-    def close(self, error: BaseException | None = None) -> None:
-        self._socket.close()
+def relayed(connection: socket.socket, name: str) -> SocketEnd:
+    """A connection as one end of `nova0.relay`, which raises DriverError."""
+    return SocketEnd(connection, name, DriverError, PIECE)
 
 
 def checked(path: Path) -> Path:
@@ -79,4 +58,4 @@ def connect(path: Path, name: str, owner: Owner | None = None) -> SocketEnd:
         raise
     finally:
         os.close(descriptor)
-    return SocketEnd(connection, name)
+    return relayed(connection, name)
