@@ -43,7 +43,7 @@ def server(compute):
 def stack(compute):
     with contextlib.ExitStack() as stack:
         yield stack
-    eventually(lambda: not compute.host.consoles.places.taken)
+    eventually(lambda: not compute.host.consoles.slots.taken)
 
 
 @pytest.fixture
@@ -272,7 +272,7 @@ def test_a_viewer_that_reads_nothing_for_long_is_closed(cloud, compute, server, 
     viewer.handshake()
     for _ in range(200):
         viewer.ask_for_picture(*SIZE)
-    eventually(lambda: not compute.host.consoles.places.taken)
+    eventually(lambda: not compute.host.consoles.slots.taken)
 
 
 def held():
@@ -327,6 +327,6 @@ def test_through_an_api_worker_and_tls(cloud, compute, server, stack, tmp_path):
     connection = context.wrap_socket(socket.create_connection(listener.getsockname()), server_hostname="127.0.0.1")
     with Viewer(screen, connection=connection) as viewer:
         assert viewer.handshake() == SIZE and viewer.picture(*SIZE) == BARS
-    eventually(lambda: not compute.host.consoles.places.taken)
+    eventually(lambda: not compute.host.consoles.slots.taken)
     assert status(screen.replace(url, cloud.url), source="127.0.0.2") == 403
     assert read_png(http.get(f"/nova0/v1/servers/{server}/screenshot").content) == (*SIZE, BARS)

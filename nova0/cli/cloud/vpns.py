@@ -112,7 +112,7 @@ class Project:
         while (vpn := self._cloud.get("nova0", f"/vpns/{vpn['id']}")["vpn"])["status"] == "PENDING":
             if time.monotonic() > deadline:
                 raise Failure(f"the VPN's host does not answer (`nova0 agents` shows whether it is up): {otherwise}")
-            time.sleep(0.1)
+            time.sleep(0.1)  # polling: the API does not announce what a host has applied
         return vpn
 
 

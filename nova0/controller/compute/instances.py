@@ -5,7 +5,6 @@ All functions run inside a transaction of the store.
 
 from __future__ import annotations
 
-import uuid as uuids
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -44,14 +43,6 @@ class Address:
     @property
     def version(self) -> int:
         return 6 if ":" in self.ip else 4
-
-
-def is_uuid(text: str) -> bool:
-    try:
-        uuids.UUID(text)
-    except ValueError:
-        return False
-    return True
 
 
 def get(uuid: str, context: RequestContext, *, deleted: bool = False) -> InstanceRow:

@@ -32,7 +32,7 @@ UNUSED_S = 10.0  # for whoever asked to connect
 HERE = ""  # in place of a project: people at this machine
 
 
-class Places:
+class Slots:
     """So many at once, and no project more than it leaves to others."""
 
     def __init__(self, host: str, most: int, what: str) -> None:
@@ -40,14 +40,14 @@ class Places:
         self.taken: dict[object, str] = {}  # project of each
 
     def take(self, project_id: str) -> Callable[[], object]:
-        """Returns what gives the place back, however often it is called. Raises TooManyConsoles."""
+        """Returns what gives the slot back, however often it is called. Raises TooManyConsoles."""
         if self._most - len(self.taken) <= list(self.taken.values()).count(project_id):
             raise TooManyConsoles(
                 f"{self._host}: {len(self.taken)} {self._what}: close some of yours, or ask again later"
             )
-        place = object()
-        self.taken[place] = project_id
-        return lambda: self.taken.pop(place, None)
+        slot = object()
+        self.taken[slot] = project_id
+        return lambda: self.taken.pop(slot, None)
 
 
 class Sessions:
@@ -55,8 +55,8 @@ class Sessions:
 
     def __init__(self, bus: Bus, driver: Driver, state_dir: Path) -> None:
         self._bus, self._driver, self._folder = bus, driver, state_dir / "run"
-        self.places = Places(bus.host, SESSIONS_MOST, "consoles are open")
-        self._screenshots = Places(bus.host, SCREENSHOTS_MOST, "screenshots are being taken")
+        self.slots = Slots(bus.host, SESSIONS_MOST, "consoles are open")
+        self._screenshots = Slots(bus.host, SCREENSHOTS_MOST, "screenshots are being taken")
         self._lines: dict[str, SerialLine] = {}  # by guest
         self._greenlets = Group()
 
@@ -122,8 +122,8 @@ class Sessions:
             give_back()
 
     def _open(self, uuid: str, kind: ConsoleKind, project_id: str) -> tuple[End, Callable[[], None]]:
-        """The guest's end, and what closes it and gives its place back."""
-        give_back = self.places.take(project_id)
+        """The guest's end, and what closes it and gives its slot back."""
+        give_back = self.slots.take(project_id)
         try:
             guest = self._serial(uuid) if kind is ConsoleKind.SERIAL else self._driver.consoles().open(uuid, kind)
         except BaseException:

@@ -49,7 +49,7 @@ def delete(request: Request, id: str) -> None:
     if affected is None:
         until = time.monotonic() + WAIT_S
         while time.monotonic() < until and request.store.read(lambda: _is_a_servers(PortRow.one("id", id))):
-            gevent.sleep(LOOK_S)
+            gevent.sleep(LOOK_S)  # polling: the detach may end in another process
         affected = request.store.write(finish)
     listing.tell(request, affected)
 

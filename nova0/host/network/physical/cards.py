@@ -71,7 +71,7 @@ class Cards:
                 while not check():
                     if time.monotonic() > deadline:
                         raise NetworkError(f"in the bridge {bridge} it did not reach {name}, and was taken out again")
-                    time.sleep(0.1)
+                    time.sleep(0.1)  # a switch takes its time to learn the move
             try:
                 path.unlink()
             except FileNotFoundError:
@@ -144,7 +144,7 @@ class Cards:
                 link.sendto(b"", _socket.MSG_DONTWAIT, (address, 9))
         deadline, found = time.monotonic() + ANSWER_S, set[str]()
         while found != addresses and time.monotonic() < deadline:
-            time.sleep(0.02)
+            time.sleep(0.02)  # for answers to reach the table of neighbours
             entries = links.ask(self.host, "ip", "-j", "neigh", "show", "nud", "reachable")
             found = addresses & {entry["dst"] for entry in entries if entry["dev"] == device}
         return found
