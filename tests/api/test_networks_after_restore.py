@@ -17,6 +17,7 @@ def test_a_host_goes_back_with_its_store_but_not_before_that_is_accepted(cloud, 
         patch.setattr(networks, "store_mismatch", lambda: "a restored older copy?", raising=False)
         cloud.store.write(lambda: NetworkRow.change({"id": network["id"]}, revision=1))
         given.clear()
+        networks.vpns_wanted = True  # as its audit does
         networks.refresh()
         assert networks.carried()[network["id"]] == later > 1
         assert given == [], "a VPN that was made since would lose its key"
