@@ -63,6 +63,8 @@ setup(
             "atheris>=3; sys_platform == 'linux'",
             "tempest==47.0.0",
             "gunicorn>=23",
+            "playwright>=1.50",
+            "axe-playwright-python>=0.1.5",
             "numpy>=1.26",
         ],
         "lint": ["ruff>=0.6", "mypy>=1.11", "import-linter>=2.1", "types-requests", "types-PyYAML"],

@@ -54,6 +54,9 @@ class MeshProxy:
     def members(self) -> list[dict[str, Any]]:
         return msgspec.to_builtins(self._node.members())
 
+    def links(self) -> list[dict[str, Any]]:
+        return self._node.delegated_calls.everyone("links", LOOK_S)
+
     def surfaces(self, agent: str | None) -> list[dict[str, Any]]:
         if agent:
             return self._node.delegated_calls.describe(agent)

@@ -89,6 +89,9 @@ class Mesh(Protocol):
     def members(self) -> list[dict[str, Any]]:
         """mesh.bus.Member in plain values, this node's first."""
 
+    def links(self) -> list[dict[str, Any]]:
+        """{"node", "answer": the links that it has dialled, "error": why there is no answer}, of every node."""
+
     def surfaces(self, agent: str | None) -> list[dict[str, Any]]:
         """Rows of mesh.calls.describing: of that agent, or of every topic on the mesh."""
 

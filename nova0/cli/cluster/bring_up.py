@@ -247,6 +247,7 @@ def _farewell(role: Role, state_path: Path, facts: dict[str, Any], took_s: float
     if not usual and str(path) != os.environ.get("OS_CLIENT_CONFIG_FILE"):
         print(f"clouds.yaml: {path} (export OS_CLIENT_CONFIG_FILE={shlex.quote(str(path))})")
     print(f"try: {_try(role)}")
+    print(f"in a browser: {where}/ (`nova0 page` says how to sign in)")
     if (behind := proxies.of(where)) is not None:
         print(f"nova0: {behind.found}: `{behind.remedy}` first", file=sys.stderr)
     if "JOURNAL_STREAM" in os.environ:  # others read the machine's journal

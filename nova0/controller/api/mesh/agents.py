@@ -22,6 +22,13 @@ def members(request: Request) -> dict[str, Any]:
     return {"agents": mesh_of(request).members()}
 
 
+@route("GET", "/links", needs="admin")
+def links(request: Request) -> dict[str, Any]:
+    """Every node is asked whom it has dialled; one that does not answer is there with the reason."""
+    answers = mesh_of(request).links()
+    return {"nodes": [{"node": one["node"], "links": one["answer"], "error": one["error"]} for one in answers]}
+
+
 @route("GET", "/surfaces", needs="admin", query=_OF_AGENT, query_strict="2.1", also=MESH_ERRORS)
 def surfaces(request: Request) -> dict[str, Any]:
     """Methods with types, units, timeouts and callers: of one agent, or of every topic there is, listed once."""

@@ -1,11 +1,8 @@
-"""The proxy of consoles: a WebSocket for whoever has a token, the page that shows a screen, and pictures of screens."""
+"""The proxy of consoles: a WebSocket for whoever has a token, and pictures of screens."""
 
 from __future__ import annotations
 
-import hashlib
 import logging
-from functools import cache
-from pathlib import Path
 from typing import Any
 
 import gevent
@@ -18,21 +15,12 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.consoles import access
 from nova0.controller.db.base_table import now
-from nova0.controller.errors import ApiError, Forbidden, NotFound, Unimplemented
+from nova0.controller.errors import ApiError, Forbidden, Unimplemented
 from nova0.relay import relay
 
 LOG = logging.getLogger(__name__)
 
 UNUSED_S = 10.0
-FILES = Path(__file__).parents[1] / "static" / "console"
-_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css"}
-_GUARDS = {
-    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src data: blob:; "
-    "connect-src 'self'; base-uri 'none'; form-action 'none'",
-    "Referrer-Policy": "no-referrer",  # the page's address holds the token
-    "X-Content-Type-Options": "nosniff",
-    "Cache-Control": "no-cache",
-}
 
 
 @route(
@@ -86,32 +74,8 @@ def _take_over(request: Request) -> None:
     request.environ["nova0.takeover"] = carry
 
 
-@route("GET", "/console/<name:path>", needs="public", gives="*/*", also=(304,))
-def page(request: Request, name: str) -> Answer:
-    """vnc.html, and what it loads."""
-    if name not in _names():
-        raise NotFound("The resource could not be found.")
-    content, tag = _file(name)
-    kind = _TYPES.get(Path(name).suffix, "text/plain")
-    headers = _GUARDS | {"ETag": tag, "Content-Type": f"{kind}; charset=utf-8"}
-    if request.header("If-None-Match") == tag:
-        return Answer(None, 304, headers)
-    return Answer(content, headers=headers)
-
-
 @route("GET", "/servers/<server_id>/screenshot", needs="member", gives="image/png", also=(409, 429, 501))
 def screenshot(request: Request, server_id: str) -> Answer:
     """What its screen shows now."""
     picture = access.screenshot(request.services, server_id, request.context)
     return Answer(picture, headers={"Content-Type": "image/png", "Cache-Control": "no-store"})
-
-
-@cache
-def _names() -> frozenset[str]:
-    return frozenset(str(path.relative_to(FILES)) for path in FILES.rglob("*") if path.is_file())
-
-
-@cache
-def _file(name: str) -> tuple[bytes, str]:
-    content = (FILES / name).read_bytes()
-    return content, f'"{hashlib.sha256(content).hexdigest()[:32]}"'

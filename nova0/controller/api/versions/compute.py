@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api.microversion import MAXIMUM, MINIMUM
-from nova0.controller.api.request import Request
+from nova0.controller.api.nova0 import page
+from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 
 _MEDIA = "application/vnd.openstack.compute+json;version="
@@ -32,10 +33,13 @@ def _document(base: str, name: str, *, in_list: bool) -> dict[str, Any]:
 
 
 @route("GET", "/", needs="public")
-def every_version(request: Request) -> dict[str, Any]:
-    """`/` itself: mounted apart (application.py), where the prefix is the bare address."""
+def every_version(request: Request) -> Answer:
+    """`/` itself: mounted apart (application.py), where the prefix is the bare address. A browser gets the page."""
+    if page.is_wanted(request):
+        return page.index(request)
     base = request.services.public_url.rstrip("/")
-    return {"versions": [_document(base, name, in_list=True) for name in ("v2.0", "v2.1")]}
+    versions = [_document(base, name, in_list=True) for name in ("v2.0", "v2.1")]
+    return Answer({"versions": versions}, headers={"Vary": "Accept"})
 
 
 def one_version(name: str) -> Any:

@@ -1,0 +1,134 @@
+// The cloud's APIs, as any client asks them, and who is signed in.
+// The token travels in a header and lives in this tab alone: there is no cookie that another site could make use of.
+import { t } from "./language.js";
+import { stored } from "./view.js";
+
+/** {token, user, project, roles}, or null. */
+export const session = stored("sessionStorage", "session", null);
+export const may = (role) => session.value?.roles.includes(role) ?? false;
+
+export class ApiError extends Error {
+  constructor(status, message, headers) {
+    super(message);
+    this.status = status;
+    this.headers = headers;
+  }
+}
+
+/** Beside the page, so that a proxy may put any prefix before both. */
+export function address(path, query = {}) {
+  const url = new URL(path, location.href);
+  for (const [name, value] of Object.entries(query)) if (value != null) url.searchParams.set(name, value);
+  return url;
+}
+
+/** The Response of a success. Throws ApiError, with the status 0 where nothing answered. */
+export async function send(method, path, { query, body, headers, signal, token = session.value?.token } = {}) {
+  const all = { Accept: "application/json", "OpenStack-API-Version": "compute 2.96" };
+  if (token) all["X-Auth-Token"] = token;
+  if (body !== undefined) all["Content-Type"] = "application/json";
+  let answer;
+  try {
+    const request = { method, headers: { ...all, ...headers }, body: JSON.stringify(body), cache: "no-store", signal };
+    answer = await fetch(address(path, query), request);
+  } catch {
+    throw unanswered();
+  }
+  if (answer.ok) return answer;
+  if (answer.status === 401 && token && token === session.value?.token) session.set(null);
+  throw refusal(answer.status, await answer.text(), answer.headers);
+}
+
+export function unanswered() {
+  return new ApiError(0, t("The controller does not answer. See `nova0 status` on its machine."));
+}
+
+/** Each API wraps its message in its own way. */
+export function refusal(status, text, headers) {
+  let message;
+  try {
+    const body = JSON.parse(text);
+    message = body.message ?? Object.values(body)[0].message;
+  } catch {
+    message = text.slice(0, 300);
+  }
+  return new ApiError(status, message || `HTTP ${status}`, headers);
+}
+
+/** For `.catch()`: what is gone is null, and no error. */
+export function unlessGone(error) {
+  if (error.status !== 404) throw error;
+  return null;
+}
+
+function service(root) {
+  async function json(method, path, options) {
+    const text = await (await send(method, root + path, options)).text();
+    return text ? JSON.parse(text) : null;
+  }
+  return {
+    get: (path, query, headers) => json("GET", path, { query, headers }),
+    post: (path, body) => json("POST", path, { body }),
+    put: (path, body) => json("PUT", path, { body }),
+    patch: (path, body, headers) => json("PATCH", path, { body, headers }),
+    delete: (path) => json("DELETE", path),
+    /** All pages of a list. */
+    async list(path, key, query = {}, headers) {
+      const found = [];
+      for (let marker = null; ; ) {
+        const page = await json("GET", path, { query: { ...query, marker }, headers });
+        found.push(...page[key]);
+        const next = page.next ?? page[`${key}_links`]?.find((link) => link.rel === "next")?.href;
+        marker = next && address(next).searchParams.get("marker");
+        if (!marker) return found;
+      }
+    },
+  };
+}
+
+export const compute = service("v2.1");
+export const identity = service("identity/v3");
+export const image = service("image/v2");
+export const network = service("network/v2.0");
+export const mesh = service("mesh/v1");
+export const nova0 = service("nova0/v1");
+
+async function newToken(credentials, projectId) {
+  const auth = { identity: credentials, scope: projectId && { project: { id: projectId } } };
+  const answer = await send("POST", "identity/v3/auth/tokens?nocatalog", { body: { auth }, token: null });
+  const { user, project, roles = [] } = (await answer.json()).token;
+  return { token: answer.headers.get("X-Subject-Token"), user, project, roles: roles.map((role) => role.name) };
+}
+
+const rescoped = (token, projectId) => newToken({ methods: ["token"], token: { id: token } }, projectId);
+
+export async function ownProjects(token) {
+  return (await (await send("GET", "identity/v3/auth/projects", { token })).json()).projects;
+}
+
+/** Into the user's default project, else the first. Throws ApiError; with a receipt where a passcode is missing. */
+export async function signIn({ name, domain, password, passcode }) {
+  const user = { name, domain: domain ? { name: domain } : { id: "default" } };
+  const credentials = { methods: ["password"], password: { user: { ...user, password } } };
+  if (passcode) Object.assign(credentials, { methods: ["password", "totp"], totp: { user: { ...user, passcode } } });
+  const first = await newToken(credentials);
+  const project = first.project ?? (await ownProjects(first.token))[0];
+  if (!project) throw new ApiError(403, t("You have a role in no project. Ask an administrator for one."));
+  session.set({ ...(first.project ? first : await rescoped(first.token, project.id)), earlier: [first.token] });
+}
+
+export async function switchProject(id) {
+  const { token, earlier } = session.value;
+  session.set({ ...(await rescoped(token, id)), earlier: [...earlier, token] });
+}
+
+/** Takes back every token that this tab was given. */
+export async function signOut() {
+  const { token, earlier } = session.value;
+  session.set(null);
+  for (const one of new Set([token, ...earlier])) {
+    await send("DELETE", "identity/v3/auth/tokens", { token: one, headers: { "X-Subject-Token": one } }).catch((error) => {
+      if (![401, 404].includes(error.status)) throw error;
+    });
+  }
+}

@@ -1,0 +1,103 @@
+// A server's serial console, by xterm.js.
+import { compute } from "../api.js";
+import { t } from "../language.js";
+import { sleep } from "../live.js";
+import { FitAddon } from "../vendor/xterm/addon-fit.mjs";
+import { Terminal } from "../vendor/xterm/xterm.mjs";
+
+const PAST_LINES = 100;
+const PIECE = 64; // characters typed at a time: a guest's serial port has a small buffer
+const MOST_UNDRAWN = 4 << 20; // bytes; what a guest writes faster than that is drawn is left out
+
+let styles;
+
+function loadStyles() {
+  const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href: new URL("../vendor/xterm/xterm.css", import.meta.url) });
+  return new Promise((resolve) => {
+    link.onload = link.onerror = resolve;
+    document.head.append(link);
+  });
+}
+
+/**
+ * xterm.js writes <style> elements and style attributes, which our content security policy forbids. This document
+ * makes the same rules through the CSS object model instead, and notes its sheets in `sheets`.
+ */
+function documentWithoutInlineStyles(sheets) {
+  function createElement(tag) {
+    const element = document.createElement(tag === "style" ? "template" : tag);
+    if (tag === "style") {
+      const sheet = new CSSStyleSheet();
+      sheets.push(sheet);
+      document.adoptedStyleSheets.push(sheet);
+      Object.defineProperty(element, "textContent", { set: (rules) => sheet.replaceSync(rules) });
+    } else if (tag === "span") {
+      element.setAttribute = setAttribute;
+    }
+    return element;
+  }
+  function setAttribute(name, value) {
+    if (name === "style") this.style.cssText = value;
+    else Element.prototype.setAttribute.call(this, name, value);
+  }
+  const own = (name) => (typeof document[name] === "function" ? document[name].bind(document) : document[name]);
+  return new Proxy(document, { get: (_, name) => (name === "createElement" ? createElement : own(name)) });
+}
+
+/** Gives `open(element)`, which returns {focus, type, typeSize, close}. */
+export async function prepare({ url, server, connected, ended }) {
+  const log = compute.post(`/servers/${server.id}/action`, { "os-getConsoleOutput": { length: PAST_LINES } });
+  const [past] = await Promise.all([log.then(({ output }) => output, (error) => `${error.message}\n`), (styles ??= loadStyles())]);
+  return (element) => {
+    const sheets = [];
+    Terminal.strings.promptLabel = t("Serial console");
+    const terminal = new Terminal({
+      documentOverride: documentWithoutInlineStyles(sheets),
+      fontFamily: "ui-monospace, monospace",
+      scrollback: 5000,
+      logLevel: "off", // of what a guest writes wrongly
+      linkHandler: { activate: () => terminal.focus() }, // a guest's links lead nowhere
+    });
+    const fit = new FitAddon();
+    terminal.loadAddon(fit);
+    terminal.open(element);
+    const sized = new ResizeObserver(() => fit.fit());
+    sized.observe(element);
+
+    const socket = new WebSocket(url, ["binary"]);
+    const write = (data) => socket.readyState === WebSocket.OPEN && socket.send(data);
+    const encoder = new TextEncoder();
+    let undrawn = 0;
+    // not before the past is drawn: the terminal would answer the questions that the guest asked then
+    terminal.write(past.replace(/\r?\n/g, "\r\n"), () => terminal.onData((text) => write(encoder.encode(text))));
+    socket.binaryType = "arraybuffer";
+    socket.onopen = connected;
+    socket.onclose = (event) => ended(event.reason);
+    socket.onmessage = ({ data }) => {
+      if (undrawn > MOST_UNDRAWN) return;
+      undrawn += data.byteLength;
+      terminal.write(new Uint8Array(data), () => (undrawn -= data.byteLength));
+    };
+
+    async function type(text) {
+      const typed = encoder.encode(text.replaceAll("\n", "\r"));
+      for (let at = 0; at < typed.length && socket.readyState === WebSocket.OPEN; at += PIECE) {
+        write(typed.subarray(at, at + PIECE));
+        await sleep(20);
+      }
+    }
+
+    return {
+      type,
+      focus: () => terminal.focus(),
+      typeSize: () => type(`stty rows ${terminal.rows} cols ${terminal.cols}\n`),
+      close() {
+        socket.onmessage = null;
+        socket.close();
+        sized.disconnect();
+        terminal.dispose();
+        document.adoptedStyleSheets = document.adoptedStyleSheets.filter((sheet) => !sheets.includes(sheet));
+      },
+    };
+  };
+}

@@ -1,0 +1,103 @@
+// Questions to the user, and word of what came of their actions.
+import { t } from "./language.js";
+import { html, Shared, useLayoutEffect, useRef, useState } from "./view.js";
+
+const question = new Shared(null);
+const toasts = new Shared([]);
+let lastId = 0;
+
+/**
+ * Opens a dialog: {title, text, fields, confirm, danger, run}. `run(values)` is awaited; what it throws is shown in
+ * the dialog, which keeps what was typed. Without `run` it only tells. `fields` are those of `Field`.
+ */
+export function ask(what) {
+  question.set({ id: ++lastId, ...what });
+}
+
+/** A line at the bottom. An error stays until it is closed. */
+export function toast(text, isError = false) {
+  const id = ++lastId;
+  toasts.set([...toasts.value.slice(-4), { id, text, isError }]);
+  if (!isError) setTimeout(() => dismiss(id), 6000);
+}
+
+const dismiss = (id) => toasts.set(toasts.value.filter((one) => one.id !== id));
+
+/** For a button: runs `work`, and shows what it throws. */
+export const attempt = (work) => async (event) => {
+  try {
+    await work(event);
+  } catch (error) {
+    toast(error.message, true);
+  }
+};
+
+/** What one user was asked and told is not the next one's to see. */
+export function forgetAll() {
+  question.set(null);
+  toasts.set([]);
+}
+
+/** `options`: [value, label, disabled] each, for a choice. `type` is an input's, or "textarea". */
+export function Field({ label, hint, options, type = "text", initial, optional, ...more }) {
+  const props = { required: !optional && type !== "checkbox", ...more };
+  const option = ([value, text, disabled]) =>
+    html`<option key=${value} value=${value} disabled=${disabled} defaultSelected=${value === initial}>${text}</option>`;
+  let input = html`<input type=${type} defaultValue=${initial} autocomplete="off" ...${props} />`;
+  if (options) input = html`<select ...${props}>${options.map(option)}</select>`;
+  if (type === "textarea") input = html`<textarea rows="5" spellcheck=${false} defaultValue=${initial} ...${props} />`;
+  if (type === "checkbox") input = html`<input type="checkbox" defaultChecked=${initial} ...${props} />`;
+  return html`<div class="field ${type}">
+    <label><span>${label}</span>${input}</label>
+    ${hint && html`<small>${hint}</small>`}
+  </div>`;
+}
+
+/** {submit, busy, problem} for a form whose values go to `run`. */
+export function useSubmit(run) {
+  const [{ busy, error }, setState] = useState({});
+  async function submit(event) {
+    event.preventDefault();
+    if (busy) return;
+    const values = Object.fromEntries(new FormData(event.currentTarget));
+    setState({ busy: true });
+    try {
+      await run(values);
+      setState({});
+    } catch (error) {
+      setState({ error });
+    }
+  }
+  return { submit, busy, problem: error && html`<p class="problem" role="alert">${error.message}</p>` };
+}
+
+function Question({ id, title, text, fields = [], confirm, danger, run }) {
+  const dialog = useRef();
+  const close = () => dialog.current?.close();
+  const { submit, busy, problem } = useSubmit(async (values) => {
+    await run(values);
+    close();
+  });
+  useLayoutEffect(() => dialog.current.showModal(), []);
+  return html`<dialog ref=${dialog} aria-labelledby="question" onClose=${() => question.value?.id === id && question.set(null)}>
+    <form onSubmit=${submit}>
+      <h2 id="question">${title}</h2>
+      ${text && html`<div class="text">${text}</div>`}
+      ${fields.filter(Boolean).map((field) => html`<${Field} ...${field} />`)} ${problem}
+      <div class="buttons">
+        <button type="button" onClick=${close}>${run ? t("Cancel") : t("Close")}</button>
+        ${run && html`<button class=${danger ? "danger" : "primary"} aria-busy=${busy}>${confirm ?? title}</button>`}
+      </div>
+    </form>
+  </dialog>`;
+}
+
+export function Dialogs() {
+  const asked = question.use();
+  return html`${asked && html`<${Question} key=${asked.id} ...${asked} />`}
+    <div class="toasts" role="status">
+      ${toasts.use().map(({ id, text, isError }) => html`<p key=${id} class=${isError ? "problem" : "note"}>
+        <span>${text}</span><button aria-label=${t("Close")} onClick=${() => dismiss(id)}>×</button>
+      </p>`)}
+    </div>`;
+}

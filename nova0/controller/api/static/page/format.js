@@ -1,0 +1,43 @@
+// Sizes and times for people, and names for a shell.
+import { language, t } from "./language.js";
+
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
+
+export function bytes(count) {
+  if (count == null) return "";
+  const power = Math.min(Math.floor(Math.log2(Math.max(count, 1)) / 10), UNITS.length - 1);
+  const value = count / 1024 ** power;
+  return `${Number(value.toFixed(value < 10 ? 1 : 0))} ${UNITS[power]}`;
+}
+
+export const mib = (count) => bytes(count * 1024 ** 2);
+export const gib = (count) => bytes(count * 1024 ** 3);
+
+/** The APIs' times are in UTC, though not all say so. */
+export const date = (text) => new Date(text.replace(" ", "T").replace(/Z?$/, "Z"));
+
+const formats = new Map(); // making one takes a millisecond
+
+export function time(text) {
+  if (!text || Number.isNaN(date(text).getTime())) return text ?? "";
+  if (!formats.has(language.value)) {
+    const form = { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" };
+    formats.set(language.value, new Intl.DateTimeFormat(language.value, form));
+  }
+  return formats.get(language.value).format(date(text));
+}
+
+export function duration(ms) {
+  return ms < 1000 ? `${Number(ms.toFixed(ms < 10 ? 1 : 0))} ms` : `${(ms / 1000).toFixed(1)} s`;
+}
+
+export const flavorSize = (flavor) =>
+  t("{vcpus} vCPU, {ram} memory, {disk} disk", { vcpus: flavor.vcpus, ram: mib(flavor.ram), disk: gib(flavor.disk) });
+
+export const nameOf = (thing) => thing.name || thing.id;
+export const byName = (things) => things.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b), "en", { numeric: true }));
+
+/** As one word of a command that somebody will paste: whoever chose the name must not choose what it runs. */
+export function quoted(word) {
+  return /^\w[\w@%+=:,./-]*$/.test(word) ? word : `'${word.replace(/\p{C}/gu, "?").replaceAll("'", "'\\''")}'`;
+}

@@ -1,0 +1,128 @@
+// The frame around the screens. Each screen is a module that is loaded when it is first opened: see docs/page.md.
+import { may, ownProjects, send, session, signOut, switchProject } from "./api.js";
+import { ask, attempt, Dialogs, forgetAll } from "./dialog.js";
+import { language, LANGUAGES, setLanguage, t } from "./language.js";
+import { connection, useData } from "./live.js";
+import { SignIn } from "./screens/sign_in.js";
+import { html, render, route, stored, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
+
+// The first word of the address, and the title in the menu. The module is screens/WORD.js, or screens/admin/WORD.js.
+const screens = () => ({
+  overview: t("Overview"),
+  servers: t("Servers"),
+  launch: t("Launch"),
+  images: t("Images"),
+  networks: t("Networks"),
+  keys: t("Keys"),
+  quotas: t("Quotas"),
+});
+const adminScreens = () => ({
+  hosts: t("Hosts"),
+  mesh: t("Mesh"),
+  doctor: t("Doctor"),
+  events: t("Events"),
+  projects: t("Projects"),
+  users: t("Users"),
+  classes: t("Classes"),
+});
+
+const theme = stored("localStorage", "theme", "system");
+const showTheme = () => (document.documentElement.dataset.theme = theme.value);
+
+function Preferences() {
+  const themes = { system: t("Light or dark as the system"), light: t("Light"), dark: t("Dark") };
+  const choice = (label, options, value, set) => html`<select aria-label=${label} value=${value} onChange=${attempt((event) => set(event.target.value))}>
+    ${Object.entries(options).map(([code, name]) => html`<option value=${code}>${name}</option>`)}
+  </select>`;
+  return html`<div class="preferences">
+    ${choice(t("Language"), LANGUAGES, language.value, setLanguage)}
+    ${choice(t("Colours"), themes, theme.use(), (value) => theme.set(value))}
+  </div>`;
+}
+
+function changePassword() {
+  const password = (name, label, autocomplete) => ({ name, label, type: "password", autocomplete });
+  ask({
+    title: t("Change password"),
+    text: t("You will sign in again. Your clouds.yaml needs the new password, too."),
+    fields: [
+      password("original_password", t("Password"), "current-password"),
+      password("password", t("New password"), "new-password"),
+    ],
+    async run(user) {
+      await send("POST", `identity/v3/users/${session.value.user.id}/password`, { body: { user }, token: null });
+      session.set(null);
+    },
+  });
+}
+
+function Account({ user, project }) {
+  const projects = useData([], ownProjects).data ?? [project];
+  const state = connection.use();
+  const words = { connecting: t("Connecting"), live: t("Live"), offline: t("No connection: what you see may be old") };
+  return html`<header>
+    <span class="connection ${state}" role="status">${words[state]}</span>
+    <label>${t("Project")}
+      <select value=${project.id} onChange=${attempt((event) => switchProject(event.target.value))}>
+        ${projects.map((one) => html`<option key=${one.id} value=${one.id}>${one.name}</option>`)}
+      </select>
+    </label>
+    <button class="user" title=${t("Change password")} onClick=${changePassword}>${user.name}</button>
+    <button onClick=${attempt(signOut)}>${t("Sign out")}</button>
+  </header>`;
+}
+
+function Opened({ name, words }) {
+  const [{ Shown, problem }, setState] = useState({});
+  const [fault] = useErrorBoundary((error) => console.error(error));
+  useEffect(() => {
+    const isAdmins = Object.hasOwn(adminScreens(), name);
+    if (!isAdmins && !Object.hasOwn(screens(), name)) setState({ problem: t("There is no such screen.") });
+    else if (isAdmins && !may("admin")) setState({ problem: t("This screen is for administrators.") });
+    else {
+      import(`./screens/${isAdmins ? "admin/" : ""}${name}.js`).then(
+        (module) => setState({ Shown: module.default }),
+        () => setState({ problem: t("This screen could not be loaded. Load the page again once the controller answers.") }),
+      );
+    }
+  }, []);
+  if (problem || fault) return html`<h1>nova0</h1><p class="problem" role="alert">${problem ?? String(fault)}</p>`;
+  return Shown && html`<${Shown} words=${words} />`;
+}
+
+function Frame({ user, project }) {
+  const [first, ...words] = route.use();
+  const name = first || "overview";
+  const main = useRef();
+  useEffect(() => {
+    main.current.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [name, words[0]]);
+  const links = (titles) =>
+    Object.entries(titles).map(([word, title]) => html`<a href="#/${word}" aria-current=${word === name && "page"}>${title}</a>`);
+  return html`<div class="frame">
+    <nav class="side" aria-label=${t("Screens")}>
+      <button class="skip" onClick=${() => main.current.focus()}>${t("Skip to the content")}</button>
+      <a class="brand" href="#/">nova0</a>
+      ${links(screens())} ${may("admin") && html`<span class="muted">${t("Administration")}</span>${links(adminScreens())}`}
+    </nav>
+    <${Account} user=${user} project=${project} />
+    <main ref=${main} tabindex="-1"><${Opened} key=${name} name=${name} words=${words} /></main>
+    <footer><${Preferences} /></footer>
+  </div>`;
+}
+
+function Page() {
+  const now = session.use();
+  language.use();
+  const shown = now ? html`<${Frame} key=${now.token} ...${now} />` : html`<${SignIn}><${Preferences} /><//>`;
+  return html`${shown}<${Dialogs} />`;
+}
+
+theme.listen(showTheme);
+showTheme();
+session.listen(forgetAll);
+await setLanguage().catch((error) => console.error("the catalogue was not loaded:", error));
+const page = document.getElementById("page");
+page.replaceChildren();
+render(html`<${Page} />`, page);

@@ -1,0 +1,55 @@
+// What the screens of projects, users and classes share.
+import { identity } from "../../api.js";
+import { ask } from "../../dialog.js";
+import { byName, date, time } from "../../format.js";
+import { t } from "../../language.js";
+import { html } from "../../view.js";
+import { Badge } from "../../widgets.js";
+
+export const EXPIRES_AT = "nova0:expires_at";
+
+/** As the API takes an expiry: 2027-03-31T18:00:00Z. */
+export const written = (moment) => moment.toISOString().replace(/\.\d+/, "");
+export const endOf = (day) => (day ? written(new Date(`${day}T23:59:59`)) : null);
+export const hasExpired = (one) => Boolean(one[EXPIRES_AT]) && date(one[EXPIRES_AT]) <= new Date();
+
+export async function readAccounts() {
+  const [users, projects, roles] = await Promise.all(["users", "projects", "roles"].map((kind) => identity.list(`/${kind}`, kind)));
+  return { users: byName(users), projects: byName(projects), roles };
+}
+
+export const update = (kind, one, change) => identity.patch(`/${kind}s/${one.id}`, { [kind]: change });
+export const grant = (projectId, userId, roleId) => identity.put(`/projects/${projectId}/users/${userId}/roles/${roleId}`);
+
+export function Standing({ of }) {
+  const [tone, word] = !of.enabled ? ["idle", t("disabled")] : hasExpired(of) ? ["bad", t("expired")] : ["good", t("enabled")];
+  return html`<span class="status"><${Badge} tone=${tone}>${word}<//>
+    ${of[EXPIRES_AT] && html`<small>${t("until {time}", { time: time(of[EXPIRES_AT]) })}</small>`}</span>`;
+}
+
+/** 80 bits that can be read from paper, with each kind of character that an operator's rule may ask for. */
+export function newPassword() {
+  const signs = Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => "abcdefghijkmnpqrstuvwxyz23456789"[byte % 32]);
+  return `${signs.join("").match(/.{4}/g).join("-")}-X7`;
+}
+
+export function showPassword(name, password) {
+  ask({ title: t("The password of {name}", { name }), text: html`<pre>${password}</pre><p>${t("It is shown only now.")}</p>` });
+}
+
+export function resetPassword(user) {
+  ask({
+    title: t("New password"),
+    text: t("{name} gets a new password, and the old one ends.", user),
+    async run() {
+      const password = newPassword();
+      await update("user", user, { password });
+      showPassword(user.name, password);
+    },
+  });
+}
+
+export function toggle(kind, one) {
+  const title = one.enabled ? t("Disable") : t("Enable");
+  return [title, () => ask({ title, text: one.name, danger: one.enabled, run: () => update(kind, one, { enabled: !one.enabled }) })];
+}

@@ -1,0 +1,202 @@
+// A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/teaching.md).
+import { compute, identity } from "../../api.js";
+import { ask, attempt, toast } from "../../dialog.js";
+import { t } from "../../language.js";
+import { holding, servers, useData } from "../../live.js";
+import { html, Shared } from "../../view.js";
+import { buttonsColumn, Card, download, loaded, Menu, Meter, Screen, Table } from "../../widgets.js";
+import { endOf, EXPIRES_AT, grant, newPassword, readAccounts, resetPassword, Standing, update, written } from "./accounts.js";
+import { emptyProject, seedProject } from "./belongings.js";
+
+const CLASS = "nova0:class";
+const NAME = /^[\p{L}\p{N}][\p{L}\p{N}._+@-]{0,63}$/u;
+const MOST = 500; // students at a time
+const SAME = {
+  nova0: ["nova0 class list", "# nova0 class add os101.csv --expires 2027-03-31", "# nova0 class expire os101 now", "# nova0 class rm os101"],
+  openstack: [`# openstack project create --property ${CLASS}=os101 alice`],
+  python: ["for project in cloud.identity.get('/projects').json()['projects']:", `    print(project['name'], project.get('${CLASS}'))`],
+};
+
+const work = new Shared(null); // {label, done, all}
+
+/** `step` for each of `things`, behind a bar, after the dialog has closed. It stops at the first that fails. */
+function start(label, things, step, finish) {
+  if (work.value) throw new Error(t("Wait until this has ended: {label}", work.value));
+  attempt(() => holding(async () => {
+    try {
+      for (const [done, thing] of things.entries()) {
+        work.set({ label, done, all: things.length });
+        await step(thing);
+      }
+      toast(t("{label}: done.", { label }));
+    } catch (error) {
+      throw new Error(t("{label} stopped: {message} The same again goes on from there.", { label, message: error.message }));
+    } finally {
+      work.set(null);
+      finish?.();
+    }
+  }))();
+}
+
+/** Throws where a name is bad, or another's: nothing is made then. */
+function studentsOf({ name, count, names }, { users, projects }) {
+  const numbered = Array.from({ length: count }, (_, at) => `${name}-${String(at + 1).padStart(2, "0")}`);
+  const students = [...new Set(names.trim() ? names.trim().split(/[\s,;]+/).filter(Boolean) : numbered)];
+  const bad = [name, ...students].find((one) => !NAME.test(one));
+  if (bad) throw new Error(t("{name}: a name has up to 64 letters, digits and . _ - + @, with a letter or digit first.", { name: bad }));
+  if (students.length > MOST) throw new Error(t("At most {count} at a time.", { count: MOST }));
+  const taken = [...users, ...projects].find((one) => one.domain_id === "default" && students.includes(one.name) && one[CLASS] !== name);
+  if (taken) throw new Error(t("{name} is there already, and not of this class. Nothing was made.", taken));
+  return students;
+}
+
+async function make(values) {
+  const accounts = await readAccounts();
+  const students = studentsOf(values, accounts);
+  const marks = { [CLASS]: values.name, ...(values.day && { [EXPIRES_AT]: endOf(values.day) }) };
+  const quota_set = { instances: Number(values.instances), cores: Number(values.cores), ram: Number(values.ram), force: true };
+  const member = accounts.roles.find((one) => one.name === "member");
+  const passwords = [];
+  const there = (kind, name) => accounts[`${kind}s`].find((one) => one.name === name && one.domain_id === "default");
+  async function put(kind, name, more) {
+    const known = there(kind, name);
+    const made = known ? update(kind, known, marks) : identity.post(`/${kind}s`, { [kind]: { name, domain_id: "default", ...marks, ...more } });
+    return (await made)[kind];
+  }
+  async function step(name) {
+    const project = await put("project", name);
+    const password = newPassword();
+    if (!there("user", name)) {
+      await seedProject(project.id);
+      passwords.push(`${name},${name},${password}\n`); // first: no password is ever lost
+    }
+    await compute.put(`/os-quota-sets/${project.id}`, { quota_set });
+    await grant(project.id, (await put("user", name, { password, default_project_id: project.id })).id, member.id);
+  }
+  function handOut() {
+    if (!passwords.length) return;
+    const list = `user,project,password\n${passwords.join("")}`;
+    const save = () => download(`${values.name}.csv`, list);
+    ask({
+      title: t("The students' passwords"),
+      text: html`<p>${t("They are shown only now. Students sign in at {address}", { address: location.href.split("#")[0] })}</p>
+        <pre class="passwords" tabindex="0">${list}</pre>`,
+      confirm: t("Download"),
+      run: save,
+    });
+  }
+  start(t("Making {name}", values), students, step, handOut);
+}
+
+function add() {
+  const number = (name, label, initial, least = -1) => ({ name, label, initial, type: "number", min: least });
+  ask({
+    title: t("Make a class"),
+    text: t("Each student gets a project with a network. The same class's name again adds students, and changes no password."),
+    fields: [
+      { name: "name", label: t("Name"), placeholder: "os101" },
+      { ...number("count", t("Students"), 30, 1), max: MOST },
+      { name: "names", label: t("Their names, instead of numbers"), type: "textarea", rows: 2, optional: true },
+      number("instances", t("Servers for each"), 2),
+      number("cores", t("vCPUs for each"), 4),
+      number("ram", t("Memory for each (MiB)"), 4096),
+      { name: "day", label: t("Last day"), type: "date", min: new Date().toLocaleDateString("sv"), optional: true },
+    ],
+    run: make,
+  });
+}
+
+const everybody = ({ users, projects }) => [...users.map((one) => ["user", one]), ...projects.map((one) => ["project", one])];
+const expire = (when) => ([kind, one]) => update(kind, one, { [EXPIRES_AT]: when });
+
+function setLastDay(members) {
+  ask({
+    title: t("Set the last day"),
+    fields: [{ name: "day", label: t("Last day"), type: "date", hint: t("Empty: it never expires."), optional: true }],
+    confirm: t("Save"),
+    run: ({ day }) => start(t("Set the last day"), everybody(members), expire(endOf(day))),
+  });
+}
+
+function expireNow(members) {
+  ask({
+    title: t("Expire now"),
+    text: t("Nobody of {name} can sign in any more, and their servers are stopped. Nothing is deleted.", members),
+    danger: true,
+    run: () => start(t("Expire now"), everybody(members), expire(written(new Date(Date.now() - 60_000)))),
+  });
+}
+
+function reset(name, projects) {
+  ask({
+    title: t("Reset {name}", { name }),
+    text: t("Servers, images and networks are deleted in: {names}. Each gets a new network. Users, passwords and quotas stay.", { names: projects.map((one) => one.name).join(", ") }),
+    confirm: t("Reset"),
+    danger: true,
+    run: () => start(t("Reset {name}", { name }), projects, async ({ id }) => {
+      await emptyProject(id);
+      await seedProject(id);
+    }),
+  });
+}
+
+function remove(members) {
+  const steps = [
+    ...everybody(members).map((one) => () => expire(written(new Date(0)))(one)), // nobody makes more meanwhile
+    ...members.projects.map(({ id }) => () => emptyProject(id)),
+    ...everybody(members).toReversed().map(([kind, { id }]) => () => identity.delete(`/${kind}s/${id}`)),
+  ];
+  ask({
+    title: t("Delete this class?"),
+    text: t("The users and projects of {name} are deleted, with all their servers, images and networks.", members),
+    fields: [{ name: "name", label: t("Type its name") }],
+    confirm: t("Delete"),
+    danger: true,
+    run({ name }) {
+      if (name !== members.name) throw new Error(t("That is not its name."));
+      start(t("Deleting {name}", members), steps, (step) => step());
+    },
+  });
+}
+
+function Class({ members, owned }) {
+  const projectOf = (user) => members.projects.find((one) => one.id === user.default_project_id);
+  const columns = [
+    { title: t("Student"), cell: (one) => one.name },
+    { title: t("Status"), cell: (one) => html`<${Standing} of=${one} />` },
+    { title: t("Project"), class: "wide", cell: (one) => projectOf(one)?.name },
+    { title: t("Servers"), cell: (one) => owned.get(one.default_project_id)?.length ?? 0 },
+    buttonsColumn((one) => [
+      [t("New password"), () => resetPassword(one)],
+      projectOf(one) && [t("Reset"), () => reset(projectOf(one).name, [projectOf(one)])],
+    ]),
+  ];
+  const items = [
+    [t("Set the last day"), () => setLastDay(members)],
+    [t("Expire now"), () => expireNow(members)],
+    [t("Reset all"), () => reset(members.name, members.projects)],
+    [t("Delete"), () => remove(members)],
+  ];
+  return html`<${Card} title=${members.name} actions=${html`<${Menu} label=${t("The whole class")} items=${items} />`}>
+    <${Table} label=${members.name} columns=${columns} rows=${members.users} empty=${t("None")} />
+  <//>`;
+}
+
+function classesOf({ users, projects }) {
+  const of = (things, name) => things.filter((one) => one[CLASS] === name && one.domain_id === "default");
+  const names = new Set([...users, ...projects].map((one) => one[CLASS]).filter((name) => name && typeof name === "string"));
+  const all = [...names].sort().map((name) => ({ name, users: of(users, name), projects: of(projects, name) }));
+  return all.filter((one) => everybody(one).length);
+}
+
+export default function Classes() {
+  const state = useData(["identity"], async () => classesOf(await readAccounts()));
+  const owned = Map.groupBy(servers.use().data ?? [], (one) => one.tenant_id);
+  const now = work.use();
+  return html`<${Screen} title=${t("Classes")} actions=${html`<button class="primary" onClick=${add}>${t("Make a class")}</button>`} same=${SAME}>
+    ${now && html`<div class="card"><${Meter} label=${now.label} used=${now.done} limit=${now.all} isProgress /></div>`}
+    ${loaded(state, (classes) => classes.length
+      ? classes.map((one) => html`<${Class} key=${one.name} members=${one} owned=${owned} />`)
+      : html`<p class="empty">${t("No classes yet.")}</p>`)}
+  <//>`;
+}

@@ -1,0 +1,61 @@
+import { identity, session } from "../../api.js";
+import { ask, attempt } from "../../dialog.js";
+import { t } from "../../language.js";
+import { holding, servers, useData } from "../../live.js";
+import { html } from "../../view.js";
+import { buttonsColumn, loaded, Screen, Table } from "../../widgets.js";
+import { editQuotas } from "../quotas.js";
+import { Standing, toggle } from "./accounts.js";
+import { emptyProject, seedProject } from "./belongings.js";
+
+const SAME = {
+  openstack: ["openstack project list", "# openstack project create NAME", "# openstack quota set --instances 4 NAME"],
+  nova0: ["nova0 manage project list"],
+  python: ["for project in cloud.identity.projects():", "    print(project.name)"],
+};
+
+function add() {
+  ask({
+    title: t("Add a project"),
+    text: t("It gets a network, and rules that let ssh and ping in."),
+    fields: [{ name: "name", label: t("Name") }, { name: "description", label: t("Description"), optional: true }],
+    run: async (values) => seedProject((await identity.post("/projects", { project: { ...values, domain_id: "default" } })).project.id),
+  });
+}
+
+function remove(project) {
+  ask({
+    title: t("Delete this project?"),
+    text: t("All servers, images and networks of {name} are deleted with it.", project),
+    fields: [{ name: "name", label: t("Type its name") }],
+    confirm: t("Delete"),
+    danger: true,
+    run: ({ name }) => holding(async () => {
+      if (name !== project.name) throw new Error(t("That is not its name."));
+      const children = await identity.list("/projects", "projects", { parent_id: project.id });
+      if (children.length || project.options?.immutable) throw new Error(t("It is immutable, or has projects below it. Nothing was deleted."));
+      await emptyProject(project.id);
+      await identity.delete(`/projects/${project.id}`);
+    }),
+  });
+}
+
+export default function Projects() {
+  const state = useData(["identity"], () => identity.list("/projects", "projects"));
+  const owned = Map.groupBy(servers.use().data ?? [], (one) => one.tenant_id);
+  const isCurrent = (one) => one.id === session.value?.project.id;
+  const columns = [
+    { title: t("Name"), cell: (one) => one.name },
+    { title: t("Status"), cell: (one) => html`<${Standing} of=${one} />` },
+    { title: t("Servers"), cell: (one) => owned.get(one.id)?.length ?? 0 },
+    { title: t("Description"), class: "wide", cell: (one) => one.description },
+    buttonsColumn((one) => [
+      [t("Quotas"), attempt(() => editQuotas(one))],
+      !isCurrent(one) && toggle("project", one),
+      !isCurrent(one) && [t("Delete"), () => remove(one)],
+    ]),
+  ];
+  return html`<${Screen} title=${t("Projects")} actions=${html`<button class="primary" onClick=${add}>${t("Add a project")}</button>`} same=${SAME}>
+    ${loaded(state, (rows) => html`<${Table} label=${t("Projects")} columns=${columns} rows=${rows} />`)}
+  <//>`;
+}

@@ -1,0 +1,83 @@
+import { identity, session } from "../../api.js";
+import { ask } from "../../dialog.js";
+import { t } from "../../language.js";
+import { useData } from "../../live.js";
+import { html } from "../../view.js";
+import { buttonsColumn, loaded, Screen, Table } from "../../widgets.js";
+import { grant, newPassword, readAccounts, resetPassword, showPassword, Standing, toggle } from "./accounts.js";
+
+const SAME = {
+  openstack: ["openstack user list", "openstack role assignment list --names", "# openstack role add --user NAME --project PROJECT member"],
+  nova0: ["nova0 manage user list"],
+  python: ["for user in cloud.identity.users():", "    print(user.name)"],
+};
+
+async function read() {
+  const [accounts, all] = await Promise.all([readAccounts(), identity.list("/role_assignments", "role_assignments", { include_names: true })]);
+  return { ...accounts, grants: Map.groupBy(all.filter((one) => one.user && one.scope.project), (one) => one.user.id) };
+}
+
+function roleFields({ projects, roles }, more = []) {
+  const options = (things) => things.map((one) => [one.id, one.name]);
+  return [
+    { name: "projectId", label: t("Project"), options: [["", ""], ...options(projects)] },
+    { name: "roleId", label: t("Role"), options: [...options(roles), ...more], initial: roles.find((one) => one.name === "member")?.id },
+  ];
+}
+
+function add(data) {
+  ask({
+    title: t("Add a user"),
+    fields: [{ name: "name", label: t("Name") }, ...roleFields(data)],
+    async run({ name, projectId, roleId }) {
+      const password = newPassword();
+      const { user } = await identity.post("/users", { user: { name, password, domain_id: "default", default_project_id: projectId } });
+      await grant(projectId, user.id, roleId);
+      showPassword(name, password);
+    },
+  });
+}
+
+function setRole(user, data) {
+  ask({
+    title: t("Role of {name}", user),
+    text: t("It replaces the roles that were given in that project."),
+    fields: roleFields(data, [["none", t("None")]]),
+    confirm: t("Save"),
+    async run({ projectId, roleId }) {
+      const path = `/projects/${projectId}/users/${user.id}/roles`;
+      if (roleId !== "none") await grant(projectId, user.id, roleId);
+      for (const role of await identity.list(path, "roles")) if (role.id !== roleId) await identity.delete(`${path}/${role.id}`);
+    },
+  });
+}
+
+function remove(user) {
+  ask({
+    title: t("Delete this user?"),
+    text: t("{name}: servers belong to projects, and stay.", user),
+    confirm: t("Delete"),
+    danger: true,
+    run: () => identity.delete(`/users/${user.id}`),
+  });
+}
+
+export default function Users() {
+  const state = useData(["identity"], read);
+  const { data } = state;
+  const columns = [
+    { title: t("Name"), cell: (one) => one.name },
+    { title: t("Status"), cell: (one) => html`<${Standing} of=${one} />` },
+    { title: t("Roles"), class: "wide", cell: ({ id }) => data.grants.get(id)?.map((one) => `${one.scope.project.name}: ${one.role.name}`).join(", ") },
+    buttonsColumn((one) => one.id === session.value?.user.id ? [] : [
+      [t("Role"), () => setRole(one, data)],
+      [t("New password"), () => resetPassword(one)],
+      toggle("user", one),
+      [t("Delete"), () => remove(one)],
+    ]),
+  ];
+  const actions = data && html`<button class="primary" onClick=${() => add(data)}>${t("Add a user")}</button>`;
+  return html`<${Screen} title=${t("Users")} actions=${actions} same=${SAME}>
+    ${loaded(state, ({ users }) => html`<${Table} label=${t("Users")} columns=${columns} rows=${users} />`)}
+  <//>`;
+}

@@ -1,0 +1,61 @@
+import { compute, may, send } from "../api.js";
+import { ask } from "../dialog.js";
+import { t } from "../language.js";
+import { useData } from "../live.js";
+import { html } from "../view.js";
+import { buttonsColumn, download, loaded, Screen, Table } from "../widgets.js";
+
+const SAME = {
+  openstack: ["openstack keypair list", "# openstack keypair create --public-key ~/.ssh/id_ed25519.pub NAME"],
+  python: ["for key in cloud.compute.keypairs():", "    print(key.name, key.fingerprint)"],
+};
+
+function add() {
+  ask({
+    title: t("Add your key"),
+    fields: [
+      { name: "name", label: t("Name") },
+      { name: "public_key", label: t("Public key"), type: "textarea", hint: t("What ~/.ssh/id_ed25519.pub holds.") },
+    ],
+    run({ name, public_key }) {
+      if (public_key.includes("PRIVATE KEY")) throw new Error(t("That is the private key, and it was not sent. The public one is in the file that ends in .pub."));
+      return compute.post("/os-keypairs", { keypair: { name, public_key: public_key.trim() } });
+    },
+  });
+}
+
+function make() {
+  ask({
+    title: t("Make a key"),
+    text: t("The private key is downloaded now, and the cloud keeps no copy. Give its file the mode 0600."),
+    fields: [{ name: "name", label: t("Name") }],
+    async run({ name }) {
+      const headers = { "OpenStack-API-Version": "compute 2.91" }; // the last that makes keys
+      const answer = await send("POST", "v2.1/os-keypairs", { body: { keypair: { name } }, headers });
+      download(`${name}.pem`, (await answer.json()).keypair.private_key);
+    },
+  });
+}
+
+function remove({ name }) {
+  ask({
+    title: t("Delete this key?"),
+    text: t("{name}: servers that have it keep it.", { name }),
+    confirm: t("Delete"),
+    danger: true,
+    run: () => compute.delete(`/os-keypairs/${encodeURIComponent(name)}`),
+  });
+}
+
+export default function Keys() {
+  const state = useData(["keypairs"], async () => (await compute.list("/os-keypairs", "keypairs")).map((one) => one.keypair));
+  const columns = [
+    { title: t("Name"), cell: (one) => one.name },
+    { title: t("Fingerprint"), class: "wide", cell: (one) => html`<code>${one.fingerprint}</code>` },
+    may("member") && buttonsColumn((one) => [[t("Delete"), () => remove(one)]]),
+  ];
+  const actions = may("member") && html`<button onClick=${make}>${t("Make a key")}</button><button class="primary" onClick=${add}>${t("Add your key")}</button>`;
+  return html`<${Screen} title=${t("Keys")} actions=${actions} same=${SAME}>
+    ${loaded(state, (rows) => html`<${Table} label=${t("Keys")} columns=${columns} rows=${rows} empty=${t("No keys yet.")} />`)}
+  <//>`;
+}

@@ -1,0 +1,137 @@
+// One form whose defaults give a server: they are those of `nova0 launch`.
+import { compute, may, network, nova0 } from "../api.js";
+import { Field, useSubmit } from "../dialog.js";
+import { flavorSize, nameOf, quoted } from "../format.js";
+import { t } from "../language.js";
+import { servers, useData } from "../live.js";
+import { html, useState } from "../view.js";
+import { Card, loaded, Screen } from "../widgets.js";
+import { bootableImages, imageOptions, isOwn } from "./server/choices.js";
+
+async function choices() {
+  const [images, flavors, networks, { keypairs }] = await Promise.all([
+    bootableImages(),
+    compute.list("/flavors/detail", "flavors"),
+    network.list("/networks", "networks"),
+    compute.get("/os-keypairs"),
+  ]);
+  return {
+    images,
+    flavors: flavors.toSorted((a, b) => a.ram - b.ram || a.disk - b.disk || a.vcpus - b.vcpus),
+    networks: networks.filter((one) => isOwn(one) || one.shared || (!may("admin") && !one["router:external"])),
+    keys: keypairs.map((one) => one.keypair.name),
+  };
+}
+
+const neededGib = (image) => (image.disk_format === "iso" ? 1 : Math.ceil((image.virtual_size ?? 0) / 1024 ** 3));
+const fits = (flavor, image) =>
+  flavor.ram >= image.min_ram && (flavor.disk >= Math.max(image.min_disk, neededGib(image)) || (!flavor.disk && image.disk_format !== "iso"));
+
+function freeName(image, all) {
+  const stem = nameOf(image).toLowerCase().match(/[a-z0-9]+/)?.[0] ?? "server";
+  const taken = new Set(all.map((one) => one.name));
+  for (let number = 1; ; number++) if (!taken.has(`${stem}-${number}`)) return `${stem}-${number}`;
+}
+
+/** What the user chose, and for the rest the defaults. No stranger's image or network is ever a default. */
+function filled({ images, flavors, networks, keys }, chosen, all) {
+  const trusted = images.filter((one) => isOwn(one) || one.visibility === "public");
+  const image = images.find((one) => one.id === chosen.image) ?? trusted.find((one) => one.disk_format !== "iso" && !one.instance_uuid) ?? trusted[0];
+  const fitting = image ? flavors.filter((one) => fits(one, image)) : flavors;
+  const own = networks.filter(isOwn);
+  return {
+    image,
+    flavor: fitting.find((one) => one.id === chosen.flavor) ?? fitting[0],
+    name: chosen.name || (image ? freeName(image, all) : ""),
+    networkId: chosen.network ?? (own.find((one) => one.name === "private") ?? own[0])?.id ?? "auto",
+    key: chosen.key ?? (keys.includes("nova0") ? "nova0" : (keys[0] ?? "")),
+  };
+}
+
+function sameAs({ image, flavor, name, networkId, key }) {
+  const [imageId, flavorId, isNamed] = [image?.id ?? "IMAGE", quoted(flavor?.id ?? "FLAVOR"), networkId.length > 4];
+  const nic = isNamed ? `--network ${networkId}` : `--nic ${networkId}`;
+  const text = JSON.stringify;
+  return {
+    openstack: [`openstack server create --image ${imageId} \\\n  --flavor ${flavorId} ${nic}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
+    nova0: [`nova0 launch --flavor ${flavorId} --key ${quoted(key || "none")} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
+    python: [
+      "cloud.compute.create_server(",
+      `    name=${text(name)}, flavor_id=${text(flavor?.id ?? "FLAVOR")},${key && ` key_name=${text(key)},`}`,
+      `    image_id="${imageId}",`,
+      `    networks=${isNamed ? `[{"uuid": "${networkId}"}]` : text(networkId)},`,
+      ")",
+    ],
+  };
+}
+
+/** Why a host would be chosen: the scheduler is asked, and nothing is claimed. */
+function Explanation({ image, flavor }) {
+  const state = useData(["hosts"], () => nova0.post("/schedule/explain", { flavor: flavor.id, image: image.id }), [image.id, flavor.id]);
+  const reasons = ({ weights }) => Object.entries(weights).filter(([, one]) => one.weighted)
+    .map(([name, one]) => `${name} ${one.weighted.toFixed(2)}`).join(", ");
+  return html`<${Card} title=${t("Where it would go")}>
+    ${loaded(state, ({ order, filters }) => html`
+      ${order.length ? html`<p class="note">${order.length > 1 ? t("{host} has the highest sum of weights.", order[0]) : t("{host} is the only host that fits.", order[0])}</p>`
+        : html`<p class="problem">${t("No host fits.")}</p>`}
+      <ul class="lines">
+        ${order.slice(0, 5).map((one) => html`<li><b>${one.host}</b><span>${one.sum.toFixed(2)}</span><small>${reasons(one)}</small></li>`)}
+        ${filters.filter((one) => one.removed.length).map((one) => html`<li>
+          <span>${t("{name} leaves out {hosts}", { name: one.name, hosts: one.removed.slice(0, 10).join(", ") })}</span><small>${one.lack}</small>
+        </li>`)}
+      </ul>`)}
+  <//>`;
+}
+
+const base64 = (text) => btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
+
+function Form({ data, chosen, choose, values: { image, flavor, name, networkId, key } }) {
+  const { submit, busy, problem } = useSubmit(async ({ count, hours, user_data }) => {
+    const server = { name, imageRef: image.id, flavorRef: flavor.id, networks: networkId.length > 4 ? [{ uuid: networkId }] : networkId };
+    if (key) server.key_name = key;
+    if (user_data) server.user_data = base64(user_data);
+    if (count > 1) server.min_count = server.max_count = Number(count);
+    if (hours) server.metadata = { "nova0:expires_at": new Date(Date.now() + hours * 3600e3).toISOString().replace(/\.\d+/, "") };
+    const { id } = (await compute.post("/servers", { server })).server;
+    location.hash = count > 1 ? "#/servers" : `#/servers/${id}/${image.disk_format === "iso" ? "screen" : "history"}`;
+  });
+  const choice = (field, label, value, options, more) =>
+    html`<${Field} label=${label} value=${value} options=${options} onChange=${(event) => choose(field, event.target.value)} ...${more} />`;
+  const networks = data.networks.map((one) => [one.id, isOwn(one) ? nameOf(one) : t("{name} (another project's)", { name: nameOf(one) })]);
+  return html`<form class="card" onSubmit=${submit}>
+    <${Field} label=${t("Name")} placeholder=${name} value=${chosen.name ?? ""} onInput=${(event) => choose("name", event.target.value)} optional />
+    ${choice("image", t("Image"), image?.id ?? "", imageOptions(data.images), {
+      hint: image?.disk_format === "iso" && t("The server gets an empty disk, and this in its CD drive. You install at its screen."),
+    })}
+    ${choice("flavor", t("Flavor"), flavor?.id ?? "", data.flavors.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, image && !fits(one, image)]))}
+    ${choice("network", t("Network"), networkId, [...networks, ["auto", t("One that the cloud chooses or makes")], ["none", t("None")]])}
+    ${choice("key", t("Key"), key, [...data.keys.map((one) => [one, one]), ["", t("None")]], {
+      optional: true,
+      hint: !data.keys.length && html`<a href="#/keys">${t("For ssh you need a key.")}</a>`,
+    })}
+    <details>
+      <summary>${t("More")}</summary>
+      <${Field} name="count" label=${t("How many")} type="number" min="1" initial="1" />
+      <${Field} name="hours" label=${t("Expires after so many hours")} type="number" min="0.1" max="100000" step="any" optional
+        hint=${t("It is then stopped, and deleted some time later.")} />
+      <${Field} name="user_data" label=${t("User data, for cloud-init")} type="textarea" optional />
+    </details>
+    ${problem}<button class="primary" aria-busy=${busy}>${t("Launch")}</button>
+  </form>`;
+}
+
+export default function Launch({ words: [imageId] }) {
+  const state = useData(["images", "flavors", "networks", "keypairs"], choices);
+  const all = servers.use().data ?? [];
+  const [chosen, setChosen] = useState({ image: imageId });
+  const choose = (field, value) => setChosen({ ...chosen, [field]: value });
+  return loaded(state, (data) => {
+    const values = filled(data, chosen, all);
+    return html`<${Screen} title=${t("Launch a server")} same=${sameAs(values)}>
+      ${data.images.length ? html`<div class="cards halves">
+        <${Form} data=${data} chosen=${chosen} choose=${choose} values=${values} />
+        ${may("admin") && values.image && values.flavor && html`<${Explanation} ...${values} />`}
+      </div>` : html`<p class="empty"><a href="#/images">${t("There is no image yet: add one.")}</a></p>`}
+    <//>`;
+  });
+}

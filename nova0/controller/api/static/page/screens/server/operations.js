@@ -1,0 +1,164 @@
+// What can be done to servers from the page, and in which states: those of docs/server-actions.md.
+import { compute, may } from "../../api.js";
+import { ask, attempt, toast } from "../../dialog.js";
+import { byName, flavorSize } from "../../format.js";
+import { t } from "../../language.js";
+import { holding } from "../../live.js";
+import { bootableImages, imageOptions } from "./choices.js";
+import { hostOf, taskOf } from "./status.js";
+
+const AT_ONCE = 4; // requests of one bulk action: the browser has few connections
+
+export const act = (server, action, value = null) => compute.post(`/servers/${server.id}/action`, { [action]: value });
+
+/** Does `work` to each; one that is refused stops no other. Throws what was refused. */
+async function each(servers, work) {
+  const left = [...servers];
+  const refused = [];
+  async function next() {
+    for (let one; (one = left.shift()); ) await work(one).catch((error) => refused.push(`${one.name}: ${error.message}`));
+  }
+  await holding(() => Promise.all(Array.from({ length: AT_ONCE }, next)));
+  if (refused.length > 3) refused.splice(3, Infinity, t("and {count} more", { count: refused.length - 3 }));
+  if (refused.length) throw new Error(refused.join("\n"));
+}
+
+function names(servers) {
+  const first = servers.slice(0, 10).map((one) => one.name).join(", ");
+  return servers.length > 10 ? `${first} ${t("and {count} more", { count: servers.length - 10 })}` : first;
+}
+
+function remove(servers) {
+  ask({
+    title: servers.length > 1 ? t("Delete {count} servers?", { count: servers.length }) : t("Delete this server?"),
+    text: t("{names}: the disk is deleted, too.", { names: names(servers) }),
+    confirm: t("Delete"),
+    danger: true,
+    run: () => each(servers, (one) => compute.delete(`/servers/${one.id}`)),
+  });
+}
+
+function rename([server]) {
+  ask({
+    title: t("Rename"),
+    fields: [{ name: "name", label: t("Name"), initial: server.name }],
+    run: ({ name }) => compute.put(`/servers/${server.id}`, { server: { name } }),
+  });
+}
+
+export function snapshot([server]) {
+  ask({
+    title: t("Take a snapshot"),
+    fields: [{ name: "name", label: t("Name"), initial: `${server.name}-${new Date().toISOString().slice(0, 10)}` }],
+    run: ({ name }) => act(server, "createImage", { name }),
+  });
+}
+
+async function resize([server]) {
+  const others = (await compute.list("/flavors/detail", "flavors")).filter((one) => one.name !== server.flavor.original_name);
+  const options = others.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, one.disk < server.flavor.disk]);
+  ask({
+    title: t("Resize"),
+    text: t("The server is shut down and boots again. You then confirm the new size, or revert."),
+    fields: [{ name: "flavorRef", label: t("Flavor"), options }],
+    run: (values) => act(server, "resize", values),
+  });
+}
+
+export async function rebuild([server], imageId = server.image.id) {
+  ask({
+    title: t("Rebuild"),
+    text: t("The disk of {name} is replaced by the image. What is on it now is lost.", server),
+    fields: [{ name: "imageRef", label: t("Image"), options: imageOptions(await bootableImages()), initial: imageId }],
+    danger: true,
+    run: (values) => act(server, "rebuild", values),
+  });
+}
+
+function setPassword([server]) {
+  ask({
+    title: t("Set a password"),
+    text: t("For logging in at its consoles. The guest must run QEMU's guest agent."),
+    fields: [{ name: "adminPass", label: t("New password"), type: "password", autocomplete: "new-password" }],
+    run: (values) => act(server, "changePassword", values),
+  });
+}
+
+export const movesLive = (server) => ["ACTIVE", "PAUSED"].includes(server.status);
+
+/** Without a `host` the scheduler chooses. */
+export function startMove(server, host = null) {
+  return movesLive(server) ? act(server, "os-migrateLive", { host, block_migration: "auto" }) : act(server, "migrate", { host });
+}
+
+export async function move([server]) {
+  const services = (await compute.get("/os-services", { binary: "nova-compute" })).services;
+  const hosts = byName(services.map((one) => ({ ...one, name: one.host }))).filter((one) => one.host !== hostOf(server));
+  const why = (one) => (one.state !== "up" ? t("down") : one.status !== "enabled" && t("disabled"));
+  const options = hosts.map((one) => [one.host, why(one) ? `${one.host} (${why(one)})` : one.host, Boolean(why(one))]);
+  ask({
+    title: t("Move {name}", server),
+    text: movesLive(server) ? t("It runs on while it moves.") : t("Its disk is copied. You then confirm the move, or revert."),
+    fields: [{ name: "host", label: t("To"), options: [["", t("The host that the scheduler chooses")], ...options], optional: true }],
+    confirm: t("Move"),
+    run: ({ host }) => startMove(server, host || null),
+  });
+}
+
+/** {label, states, run(servers)} each. `bulk`: for several at once. `during`: also while the server has a task. */
+function operations() {
+  const plain = (action, value) => (servers) => each(servers, (one) => act(one, action, value));
+  const whole = "ACTIVE PAUSED SHUTOFF SUSPENDED";
+  return [
+    { label: t("Start"), states: "SHUTOFF", bulk: true, run: plain("os-start") },
+    { label: t("Stop"), states: "ACTIVE ERROR", bulk: true, run: plain("os-stop") },
+    { label: t("Restart"), states: "ACTIVE", bulk: true, run: plain("reboot", { type: "SOFT" }) },
+    { label: t("Confirm"), states: "VERIFY_RESIZE", first: true, run: plain("confirmResize") },
+    { label: t("Revert"), states: "VERIFY_RESIZE", first: true, run: plain("revertResize") },
+    { label: t("Unpause"), states: "PAUSED", first: true, run: plain("unpause") },
+    { label: t("Resume"), states: "SUSPENDED", first: true, run: plain("resume") },
+    { label: t("Unshelve"), states: "SHELVED SHELVED_OFFLOADED", first: true, run: plain("unshelve") },
+    { label: t("Unrescue"), states: "RESCUE", first: true, run: plain("unrescue") },
+    { label: t("Hard restart"), states: `${whole} ERROR REBOOT`, during: true, run: plain("reboot", { type: "HARD" }) },
+    { label: t("Pause"), states: "ACTIVE", run: plain("pause") },
+    { label: t("Suspend"), states: "ACTIVE", run: plain("suspend") },
+    { label: t("Shelve"), states: whole, run: plain("shelve") },
+    { label: t("Take a snapshot"), states: whole, run: snapshot },
+    { label: t("Resize"), states: "ACTIVE SHUTOFF", run: resize },
+    { label: t("Rebuild"), states: "ACTIVE ERROR SHUTOFF", run: rebuild },
+    { label: t("Rescue"), states: "ACTIVE ERROR SHUTOFF", run: plain("rescue") },
+    { label: t("Set a password"), states: "ACTIVE", run: setPassword },
+    may("admin") && { label: t("Move"), states: "ACTIVE PAUSED SHUTOFF", run: move },
+    { label: t("Rename"), during: true, run: rename },
+    { label: t("Lock"), during: true, when: (one) => !one.locked, run: plain("lock") },
+    { label: t("Unlock"), during: true, when: (one) => one.locked, run: plain("unlock") },
+    { label: t("Delete"), during: true, bulk: true, run: remove },
+  ].filter((one) => one && may("member"));
+}
+
+function fits({ states, during, when }, server) {
+  return (!states || states.split(" ").includes(server.status)) && (during || !taskOf(server)) && (when?.(server) ?? true);
+}
+
+/** [label, run] of what can be done to it now: {first: what deserves a button, more}. */
+export function offeredFor(server) {
+  const offered = operations().filter((one) => fits(one, server));
+  const pairs = (some) => some.map((one) => [one.label, attempt(() => one.run([server]))]);
+  return {
+    first: pairs(offered.filter((one) => one.first || one.bulk)),
+    more: pairs(offered.filter((one) => !one.first && !one.bulk)),
+  };
+}
+
+/** [label, run] of the bulk actions; `run` is null where it fits none of them. */
+export function offeredForAll(servers) {
+  return operations().filter((one) => one.bulk).map((operation) => {
+    const fitting = servers.filter((one) => fits(operation, one));
+    const count = servers.length - fitting.length;
+    const run = attempt(async () => {
+      await operation.run(fitting);
+      if (count) toast(t("Left as they are, for their state does not allow it: {count}", { count }));
+    });
+    return [operation.label, fitting.length ? run : null];
+  });
+}

@@ -1,0 +1,58 @@
+// A server's ports, and their floating addresses.
+import { compute, may, network } from "../../api.js";
+import { ask, attempt } from "../../dialog.js";
+import { nameOf } from "../../format.js";
+import { t } from "../../language.js";
+import { useData } from "../../live.js";
+import { html } from "../../view.js";
+import { Badge, buttonsColumn, loaded, Table } from "../../widgets.js";
+
+export function Ports({ server }) {
+  const state = useData(["networks"], () => Promise.all([
+    network.list("/ports", "ports", { device_id: server.id }),
+    network.list("/networks", "networks"),
+    network.list("/floatingips", "floatingips", { project_id: server.tenant_id }),
+    network.list("/security-groups", "security_groups", { project_id: server.tenant_id }),
+  ]));
+  return loaded(state, ([ports, networks, floating, groups]) => {
+    const named = (things, id) => nameOf(things.find((one) => one.id === id) ?? { id });
+    const options = (some) => some.map((one) => [one.id, nameOf(one)]);
+    const floatingOf = (port) => floating.find((one) => one.port_id === port.id);
+    const external = networks.filter((one) => one["router:external"]);
+    const attach = () => ask({
+      title: t("Attach a network"),
+      fields: [{ name: "net_id", label: t("Network"), options: options(networks.filter((one) => one.shared || one.project_id === server.tenant_id)) }],
+      run: (interfaceAttachment) => compute.post(`/servers/${server.id}/os-interface`, { interfaceAttachment }),
+    });
+    const detach = (port) => ask({
+      title: t("Detach"),
+      text: t("{name} loses this port and its addresses.", server),
+      danger: true,
+      run: () => compute.delete(`/servers/${server.id}/os-interface/${port.id}`),
+    });
+    const float = (port) => ask({
+      title: t("Add a floating IP"),
+      fields: [{ name: "floating_network_id", label: t("External network"), options: options(external) }],
+      run(values) {
+        const spare = floating.find((one) => !one.port_id && !one.port_forwardings?.length && one.floating_network_id === values.floating_network_id);
+        if (spare) return network.put(`/floatingips/${spare.id}`, { floatingip: { port_id: port.id } });
+        return network.post("/floatingips", { floatingip: { ...values, port_id: port.id, project_id: server.tenant_id } });
+      },
+    });
+    const unfloat = (port) => attempt(() => network.put(`/floatingips/${floatingOf(port).id}`, { floatingip: { port_id: null } }));
+    const columns = [
+      { title: t("Network"), cell: (one) => named(networks, one.network_id) },
+      { title: t("Status"), cell: (one) => html`<${Badge} tone=${one.status === "ACTIVE" ? "good" : "idle"}>${one.status}<//>` },
+      { title: t("Addresses"), cell: (one) => one.fixed_ips.map((fixed) => fixed.ip_address).join(", ") },
+      { title: t("Floating IP"), cell: (one) => floatingOf(one)?.floating_ip_address },
+      { title: "MAC", class: "wide", cell: (one) => one.mac_address },
+      { title: t("Security groups"), class: "wide", cell: (one) => one.security_groups.map((id) => named(groups, id)).join(", ") },
+      may("member") && buttonsColumn((one) => [
+        floatingOf(one) ? [t("Remove the floating IP"), unfloat(one)] : external.length && [t("Add a floating IP"), () => float(one)],
+        [t("Detach"), () => detach(one)],
+      ]),
+    ];
+    return html`${may("member") && html`<div class="buttons"><button onClick=${attach}>${t("Attach a network")}</button></div>`}
+      <${Table} label=${t("Ports")} columns=${columns} rows=${ports} empty=${t("It is on no network.")} />`;
+  });
+}
