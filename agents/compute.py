@@ -141,6 +141,9 @@ class ComputeAgent(ComputeAPI):
     def detach_interface(self, uuid: str, generation: int, port: Port) -> None:
         interfaces.detach(self._guests, uuid, generation, port)
 
+    def change_cdrom(self, uuid: str, generation: int) -> None:
+        disks.change_cdrom(self._guests, uuid, generation)
+
     def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
         running.set_admin_password(self._guests, uuid, generation, password)
 

@@ -121,6 +121,8 @@ class ImagesAgent(ImagesAPI):
             coming = OperationRow.select().where(OperationRow.state == "running", OperationRow.subject.in_(claimed))
             if any(image_id in row.data.get("images", ()) for row in coming):
                 return True
+            if any(row.shown_spec.medium and row.shown_spec.medium.id == image_id for row in here):
+                return True
             # A property may name any id: only what became a part of the server's image counts.
             named = here.where((InstanceRow.kernel_id == image_id) | (InstanceRow.ramdisk_id == image_id))
             made_of = (row.shown_spec.image for row in named)

@@ -53,7 +53,7 @@ _PACKED = (
 )
 _KNOWN_BY_MARK = {"qcow2", "vmdk", "vdi", "vhdx", "ploop", "iso"}  # a vhd of fixed size has its mark at its end alone
 INSPECTED = ("vmdk", "vdi", "vhd", "vhdx", "iso")
-_DISKS = ("raw", "qcow2")  # what hosts make guests' disks of
+_BOOTED = ("raw", "qcow2", "iso")  # what hosts make guests' disks and CDs of
 _FLATTEN = "flatten it with `qemu-img convert -O qcow2` first"
 _CONVERT = "convert it with `qemu-img convert -O qcow2` first"
 
@@ -128,9 +128,7 @@ def packed(head: bytes) -> str:
 def _remedy(found: str) -> str:
     if found == "luks":
         return "nova0 has no key of encrypted images: decrypt it first"
-    if found == "iso":
-        return "hosts boot disks, not ISO files: install from it into a disk, and upload that"
-    if found in _DISKS:
+    if found in _BOOTED:
         return f"upload it with disk_format {found}"
     return _CONVERT
 

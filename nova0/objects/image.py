@@ -15,13 +15,18 @@ class ImageRef(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     name: Name
     size: Size
     sha512: Sha512
-    disk_format: Word  # raw, qcow2
+    disk_format: Word  # raw, qcow2, iso
     container_format: Word = "bare"
     min_disk_gb: Size = 0
     min_ram_mb: Size = 0
     properties: dict[Name, Text] = {}  # hw_*, img_*, kernel_id, ramdisk_id, os_* ...
     kernel: ImageRef | None = None  # resolved from properties kernel_id / ramdisk_id
     ramdisk: ImageRef | None = None
+
+    @property
+    def is_iso(self) -> bool:
+        """It is a CD: no disk is made of it."""
+        return self.disk_format == "iso"
 
     def parts(self) -> list[ImageRef]:
         """Itself, and its kernel and ramdisk where it has them."""

@@ -53,10 +53,27 @@ class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Rescue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What a server boots from while it is rescued: a disk of its own, made of that image."""
+    """What a server boots from while it is rescued: a disk of its own, made of that image; an ISO is a CD."""
 
     image: ImageRef
     disk: DiskId
+
+
+class Cdrom(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A server's CD drive. `image`: the ISO that is in it; `boots_first`: it is tried before the root disk."""
+
+    image: ImageRef | None = None
+    boots_first: bool = False
+
+    @classmethod
+    def for_image(cls, image: ImageRef) -> Cdrom | None:
+        """What a server has that is made of that image."""
+        return cls().holding(image) if image.is_iso else None
+
+    def holding(self, image: ImageRef | None) -> Cdrom:
+        """With another CD, of which only the bytes count; None: empty."""
+        bare = image and msgspec.structs.replace(image, properties={}, kernel=None, ramdisk=None)
+        return Cdrom(image=bare, boots_first=self.boots_first)
 
 
 class GuestCpu(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -76,6 +93,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     launch_index: Count = 0  # its place among those made by one request, from 0
     disk: DiskId = ""  # which of the server's files is its root disk: a rebuild or a move makes another
     rescue: Rescue | None = None
+    cdrom: Cdrom | None = None  # None: it has no drive
     files: dict[Name, Base64] = {}  # its personality: path in the guest -> content
     cpu: GuestCpu | None = None  # the baseline of all hosts when it was placed
     machine_type: Word = ""  # with its version, as it first booted: pc-i440fx-7.2
@@ -83,6 +101,18 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def image_properties(self) -> dict[str, str]:
         return self.image.properties if self.image else {}
+
+    @property
+    def medium(self) -> ImageRef | None:
+        """The ISO in its `cdrom`."""
+        return self.cdrom.image if self.cdrom else None
+
+    @property
+    def drive(self) -> Cdrom | None:
+        """The CD drive as its guest has it: in a rescue that holds the rescue's ISO, or is not there."""
+        if self.rescue:
+            return Cdrom(image=self.rescue.image, boots_first=True) if self.rescue.image.is_iso else None
+        return self.cdrom
 
     def image_says(self, name: str) -> bool:
         """Whether that property of its image is true."""

@@ -51,6 +51,7 @@ class TaskState(StrEnum):
     RESCUING = "rescuing"
     UNRESCUING = "unrescuing"
     UPDATING_PASSWORD = "updating_password"  # noqa: S105 - a state
+    CHANGING_CDROM = "changing_cdrom"  # nova0's own
     IMAGE_SNAPSHOT = "image_snapshot"
     IMAGE_BACKUP = "image_backup"
     IMAGE_UPLOADING = "image_uploading"

@@ -160,6 +160,11 @@ class ComputeAPI(Surface):
     def detach_interface(self, uuid: Uuid, generation: Generation, port: Port) -> None:
         """Take it away; its tap is gone also where the guest does not let go. Raises as `attach_interface`."""
 
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def change_cdrom(self, uuid: Uuid, generation: Generation) -> None:
+        """Make its CD drive what the store says (`ConductorAPI.instance`). Of a guest that runs only the CD changes.
+        Raises Stale, InstanceNotFound, NoSpace, ImageUnusable, DriverError, NotSupported."""
+
     @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
         """By the guest agent, for the image's os_admin_user or root. Raises as `pause`."""

@@ -75,6 +75,9 @@ CASES = {
     "restore": Case("restore", action("restore"), after=("soft-delete",)),
     "attach": Case("attach_interface", _attach, fails_at="attach_interface"),
     "detach": Case("detach_interface", _detach, fails_at="detach_interface"),
+    "eject": Case(
+        "change_cdrom", lambda cloud, server: cloud.change_cdrom(server, image_id=None), fails_at="change_cdrom"
+    ),
     "password": Case("change_password", action("changePassword", {"adminPass": "open sesame"})),
     "crash-dump": Case("trigger_crash_dump", action("trigger_crash_dump")),
     "snapshot": Case("snapshot", action("createImage", {"name": "copy"}), fails_at="offer_disk"),
@@ -101,7 +104,7 @@ def ready_for(cloud: Client, case: Case) -> str:
     """A new server on which that case can begin; "" for a boot."""
     if case.kind == "boot":
         return ""
-    server = cloud.create().server
+    server = cloud.create(imageRef=cloud.iso if case.kind == "change_cdrom" else cloud.image).server
     for name in case.after:
         cloud.wait_idle()
         asked = CASES[name].ask(cloud, server)

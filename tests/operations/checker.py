@@ -181,6 +181,9 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
             yield from _differ(
                 f"what {uuid} runs as", [(guest["disk"], guest["memory_mb"])], [(boots, server["flavor"]["memory_mb"])]
             )
+            if "cdrom" in guest and not server.get("rescue"):
+                medium = (server.get("cdrom") or {}).get("image") or {"id": ""}
+                yield from _differ(f"the CD of {uuid}", [guest["cdrom"]], [medium["id"]])
             yield from _differ(f"interfaces of {uuid}", list(guest["macs"]), [tap for tap, of in ports if of == uuid])
 
 

@@ -7,6 +7,7 @@ import json
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,7 @@ from nova0.controller.db.operation_tables import UNFINISHED
 from nova0.host.virt.driver import disk_name
 from nova0.objects.instance import storage_of
 from tests import stores
+from tests.operations.installer import installer_iso
 
 HOST = "OS-EXT-SRV-ATTR:host"
 
@@ -65,19 +67,44 @@ class Client:
         headers = {"X-OpenStack-Nova-API-Version": version}
         return self.session.request(method, self.url + path, json=body, headers=headers, timeout=90)
 
-    def ask(self, server: str, what: str, method: str, path: str, body: Any = None, version: str = "2.100") -> Asked:
+    def ask(
+        self,
+        server: str,
+        what: str,
+        method: str,
+        path: str,
+        body: Any = None,
+        version: str = "2.100",
+        api: str = "/v2.1",
+    ) -> Asked:
         try:
-            answer = self.request(method, f"/v2.1/servers/{server}{path}", body, version)
+            answer = self.request(method, f"{api}/servers/{server}{path}", body, version)
         except requests.RequestException:
             asked = Asked(server, what, None)
         else:
             shown = answer.json() if answer.content else None
-            asked = Asked(server, what, answer.status_code, answer.headers["X-Compute-Request-Id"], shown)
+            asked = Asked(server, what, answer.status_code, answer.headers["X-OpenStack-Request-Id"], shown)
         self.history.append(asked)
         return asked
 
     def act(self, server: str, action: str, body: Any = None) -> Asked:
         return self.ask(server, action, "POST", "/action", {action: body})
+
+    def change_cdrom(self, server: str, **wanted: Any) -> Asked:
+        return self.ask(server, "cdrom", "PUT", "/cdrom", {"cdrom": wanted}, api="/nova0/v1")
+
+    def new_iso(self, says: str = "a CD", **more: Any) -> str:
+        """The id of a new image."""
+        body = {"name": "cd", "disk_format": "iso", "container_format": "bare"} | more
+        image = self.request("POST", "/image/v2/images", body).json()["id"]
+        headers = {"Content-Type": "application/octet-stream"}
+        answer = self.session.put(f"{self.url}/image/v2/images/{image}/file", installer_iso(says), headers=headers)
+        assert answer.status_code == 204, answer.text
+        return image
+
+    @cached_property
+    def iso(self) -> str:
+        return self.new_iso()
 
     def create(self, **more: Any) -> Asked:
         body = {

@@ -92,7 +92,7 @@ def test_a_qcow2_that_no_host_should_open_is_refused(data, word):
     ("declared", "data", "word"),
     [
         ("raw", qcow2(), "upload it with disk_format qcow2"),
-        ("raw", bytes(0x8001) + b"CD001" + bytes(4096), "iso.*not ISO files"),
+        ("raw", bytes(0x8001) + b"CD001" + bytes(4096), "upload it with disk_format iso"),
         ("raw", b"\xeb\x63" + bytes(0x7FFF) + b"CD001" + bytes(4096), "iso"),
         ("raw", b"LUKS\xba\xbe" + bytes(4096), "decrypt"),
         ("qcow2", b"LUKS\xba\xbe" + bytes(4096), "luks"),

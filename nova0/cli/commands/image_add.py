@@ -2,8 +2,8 @@
 
 Short names (`--list` shows them) stand for the distributions' newest cloud images, fetched from their own sites, or
 from the option image_mirror, and compared with the checksums there. What is packed with gzip or xz is unpacked. The
-cloud hears of an image only when its checksum is right and its bytes are a disk that hosts can boot; cut short, nothing
-of it stays.
+cloud hears of an image only when its checksum is right and its bytes are a disk or an ISO that hosts can boot; cut
+short, nothing of it stays.
 
 Example:
     $ nova0 image add debian/12
@@ -55,7 +55,8 @@ def run(args: argparse.Namespace) -> int:
         return 0
     user = image.get("os_admin_user") or "root"
     launch = f"nova0 launch {servers.typed(image['name'])} NAME"
-    print(f"the cloud has the image {image['name']}: {launch}, then nova0 ssh NAME (as {user})")
+    then = "nova0 vnc NAME" if image["disk_format"] == "iso" else f"nova0 ssh NAME (as {user})"
+    print(f"the cloud has the image {image['name']}: {launch}, then {then}")
     return 0
 
 

@@ -2,7 +2,8 @@
 
 Ready means that the guest said so on its console (the tiny image's ready line, others' login prompt). Without IMAGE the
 only one is taken, without NAME a name is invented. The smallest flavor with enough memory and disk for the image, the
-network `private` and the key `nova0` are taken unless you name others.
+network `private` and the key `nova0` are taken unless you name others. A server of an ISO gets 2 GiB of memory and
+10 GiB of disk where a flavor has that, and is not waited for: its installer is on its screen (`nova0 vnc`).
 
 Example:
     $ nova0 launch tiny first
@@ -61,6 +62,8 @@ def run(args: argparse.Namespace) -> int:
         show_json({**shown, "stages": stages})
     elif args.no_wait:
         print(f"{args.name} is being made: `nova0 ps`")
+    elif image.get("disk_format") == "iso":
+        print(f"{args.name} boots from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
     else:
         where = f" at {' '.join(addresses)}" if addresses else ""
         then = f": nova0 ssh {servers.typed(args.name)}" if addresses else ""

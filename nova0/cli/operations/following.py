@@ -18,18 +18,18 @@ _ANSWERED_WITHIN_S = 60.0  # a move is answered when it has a host
 def run(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], action: str, body: Any = None) -> Any:
     """The body of the API's answer, once nothing is under way any more (at once with `args.no_wait`). Raises Failure
     with the host's reason, or when interrupted."""
+    return follow(cloud, args, server, ("POST", "compute", f"/servers/{server['id']}/action"), {action: body})
+
+
+def follow(
+    cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], call: tuple[str, str, str], body: Any
+) -> Any:
+    """As `run`, for any call (method, service, path) that begins an operation."""
     path, progress = f"/servers/{server['id']}", Progress(quiet=args.json)
     try:
         with servers.with_way_out(server):
-            answer = cloud.ask(
-                "POST",
-                "compute",
-                f"{path}/action",
-                json={action: body},
-                headers=dict(_WITH_EVENTS),
-                within_s=_ANSWERED_WITHIN_S,
-            )
-        history = f"{path}/os-instance-actions/{answer.headers['X-Compute-Request-Id']}"
+            answer = cloud.ask(*call, json=body, headers=dict(_WITH_EVENTS), within_s=_ANSWERED_WITHIN_S)
+        history = f"{path}/os-instance-actions/{answer.headers['X-OpenStack-Request-Id']}"
         while not args.no_wait:
             now = cloud.get("compute", path)["server"]
             asked = cloud.ask("GET", "compute", history, headers=dict(_WITH_EVENTS)).json()["instanceAction"]

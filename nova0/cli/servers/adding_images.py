@@ -36,7 +36,7 @@ MOST_UNPACKER_BYTES = 256 << 20  # of memory; what `xz -9` made takes 65 MiB
 MOST_TEXT_BYTES = 4 << 20  # of a list of checksums or of files
 SPARE_BYTES = 256 << 20  # left free where it is fetched to: the cloud's own store may lie there
 TIMEOUT_S = (10, 60)  # connect, read
-_SUFFIXES = re.compile(r"(\.(qcow2|img|raw|xz|gz))+\Z", re.IGNORECASE)
+_SUFFIXES = re.compile(r"(\.(qcow2|img|raw|iso|xz|gz))+\Z", re.IGNORECASE)
 _ZEROES = bytes(BLOCK)
 
 
@@ -98,7 +98,7 @@ def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> di
             "name": source.name,
             "disk_format": disk_format,
             "container_format": "bare",
-            "min_disk": -(-virtual_size // layout.GIB),
+            "min_disk": 0 if disk_format == "iso" else -(-virtual_size // layout.GIB),
             "visibility": "public" if public else "shared",
             **source.properties,
         }
@@ -311,18 +311,19 @@ def _from_xz(file: BinaryIO) -> Iterator[bytes]:
 
 
 def _look(file: BinaryIO, source: Source) -> tuple[str, int]:
-    """Its format (raw, qcow2) and the bytes of disk a guest sees. Raises Failure for what hosts cannot boot."""
+    """Its format (raw, qcow2, iso) and the bytes of disk a guest sees. Raises Failure for what hosts cannot boot."""
     file.seek(0)
     head = file.read(layout.HEAD_BYTES)
     size = os.fstat(file.fileno()).st_size
     found = layout.detect(head)
     if size and found == "raw" and not layout.packed(head) and (size % 512 or b"\0" not in head[:512]):
         raise Failure(f"{source.place} is no disk image: it begins with {head[:24]!r}")
+    disk_format = found if found in ("qcow2", "iso") else "raw"
     try:
-        virtual_size = inspection.inspect(file.fileno(), "qcow2" if found == "qcow2" else "raw")
+        virtual_size = inspection.inspect(file.fileno(), disk_format)
     except layout.BadFormat as error:
         raise Failure(f"{source.place}: {error}") from error
-    return ("qcow2" if found == "qcow2" else "raw"), virtual_size or size
+    return disk_format, virtual_size or size
 
 
 class _Body:

@@ -28,6 +28,7 @@ STAGE_OF_TASK = {
 }
 LOGIN_PROMPT = "login:"
 FAKE_DISTRO = "nova0-fake"
+INSTALLER_MB, INSTALLER_GB = 2048, 10  # an ISO does not say what it needs; this does for the usual ones
 _FIRST = ("bold", "brave", "bright", "calm", "clever", "cosy", "eager", "fair", "fancy", "fond", "gentle", "glad",
           "happy", "jolly", "keen", "kind", "lively", "lucky", "merry", "mild", "neat", "nimble", "proud", "quick",
           "quiet", "sunny", "swift", "tidy", "warm", "wise", "witty", "young")  # fmt: skip
@@ -115,6 +116,9 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
         for flavor in flavors
         if flavor["ram"] >= max(image.get("min_ram") or 0, 1) and flavor["disk"] >= (image.get("min_disk") or 0)
     ]
+    if image.get("disk_format") == "iso":
+        roomy = [flavor for flavor in fitting if flavor["ram"] >= INSTALLER_MB and flavor["disk"] >= INSTALLER_GB]
+        fitting = roomy or [flavor for flavor in fitting if flavor["disk"]]
     if not fitting:
         raise Failure(f"no flavor is large enough for image {image['name']}: make one with `openstack flavor create`")
     return min(fitting, key=lambda flavor: (flavor["ram"], flavor["disk"], flavor["vcpus"]))
@@ -165,7 +169,7 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
     server = built(cloud, server_id, progress, timeout_s)
     if servers.addresses(server):
         progress.stage("address", servers.addresses(server)[0])
-    if image.get("os_distro") == FAKE_DISTRO:
+    if image.get("os_distro") == FAKE_DISTRO or image.get("disk_format") == "iso":
         return server
     progress.stage("ready", "the guest boots")
     while not is_ready(console := servers.console(cloud, server_id)):

@@ -33,7 +33,7 @@ from nova0.controller.quota import check
 from nova0.objects import fields, numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import Keypair
+from nova0.objects.instance import Cdrom, Keypair
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 
@@ -74,13 +74,14 @@ def new_password() -> str:
 
 def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     """In a transaction of `Store.write`. Raises BadRequest, Forbidden naming the field."""
-    flavor = flavor_for(context, wanted.flavor_id)
+    flavor = flavor_for(context, wanted.flavor_id, wanted.image_id)
     image = boot_image.ref(wanted.image_id, context)
     check_fit(flavor, image)
     spec = checked(
         wanted.spec(
             flavor=flavor,
             image=image,
+            cdrom=Cdrom.for_image(image),
             keypair=keypair(context, wanted.key_name),
             files=files(context.project_id, wanted.personality),
             requested_networks=requested.validate_request(context, wanted.networks, wanted.at_most),
@@ -129,23 +130,31 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     return rows
 
 
-def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:
+def flavor_for(context: RequestContext, flavor_id: str, image_id: str = "") -> Flavor:
     """One that the caller may give a server. Raises BadRequest, Forbidden."""
     row = flavors.find(flavor_id, context)
     if row is None or row.disabled:
         raise BadRequest(f"Flavor {flavor_id} could not be found.")
     if not row.root_gb and not context.is_admin:
+        if (image := boot_image.find(image_id, context)) and image.disk_format == "iso":
+            raise _no_disk(row.name)
         raise Forbidden("Only volume-backed servers are allowed for flavors with zero disk.")
     return flavors.as_object(row)
 
 
 def check_fit(flavor: Flavor, image: ImageRef) -> None:
     """Raises BadRequest."""
-    size = boot_image.disk_bytes(image.id)
+    if image.is_iso and not flavor.root_gb:
+        raise _no_disk(flavor.name)
+    size = 0 if image.is_iso else boot_image.disk_bytes(image.id)
     flavors.check_image_fits(flavor, min_ram_mb=image.min_ram_mb, min_disk_gb=image.min_disk_gb, size_bytes=size)
     cells = numa.wanted(flavor, image.properties).cells
     if cells and (flavor.vcpus % cells or flavor.memory_mb % cells):
         raise BadRequest(f"hw:numa_nodes: processors and memory of flavor {flavor.name} can't be divided by {cells}.")
+
+
+def _no_disk(flavor_name: str) -> BadRequest:
+    return BadRequest(f"Flavor {flavor_name} has no disk, and an ISO image needs one to install on: choose another.")
 
 
 def decoded(text: str, refusal: str) -> bytes:

@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMismatch, ControllerUnavailable)
 TRIED_S = 86400.0  # what its host refuses for now stays owed this long
 # The host asks the store whether these are still wanted, so a generation that was raised since does not end them.
-_CHECKED_BY_THE_HOST = ("attach_interface", "start")
+_CHECKED_BY_THE_HOST = ("attach_interface", "change_cdrom", "start")
 # Where these fail, the store takes the guest's power as its host reports it.
 _SETTLED_BY_A_REPORT = ("start", "stop")
 
@@ -37,8 +37,8 @@ def of_server(uuid: str) -> list[DebtRow]:
 
 
 def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -> None:
-    """What the host refuses is logged and over, but for what its driver, disk or network fails at and an attach that a
-    later operation has overtaken (TRIED_S). Raises one of NOT_NOW: then it stays owed."""
+    """What the host refuses is logged and over, but for what its driver, disk or network fails at and an attach or a
+    CD that a later operation has overtaken (TRIED_S). Raises one of NOT_NOW: then it stays owed."""
     asked, arguments, there = new_id(), list(debt.arguments), False
     if debt.method in _CHECKED_BY_THE_HOST and (row := store.read(lambda: InstanceRow.one("uuid", debt.subject))):
         there = row.host == debt.host and row.deleted_at is None
@@ -53,7 +53,7 @@ def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -
             raise Busy(error.message) from error
         log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
         failed = isinstance(error, DriverError | NetworkError) and debt.method not in _SETTLED_BY_A_REPORT
-        overtaken = isinstance(error, Stale) and debt.method == "attach_interface" and there
+        overtaken = isinstance(error, Stale) and debt.method in ("attach_interface", "change_cdrom") and there
         if (failed or overtaken) and now() - debt.created_at < TRIED_S:
             bus.acknowledge([asked])
             return

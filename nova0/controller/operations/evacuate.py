@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+import msgspec
+
 from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
@@ -23,7 +25,7 @@ from nova0.controller.image import catalogue
 from nova0.controller.operations.move import Move
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost
-from nova0.objects.instance import storage_of
+from nova0.objects.instance import Cdrom, storage_of
 from nova0.objects.states import TaskState, VmState
 
 EVACUATE = Task(
@@ -59,6 +61,7 @@ class Evacuate(Move):
 
     kind = "evacuate"
     steps = ("begin", "schedule", "define", "power_off", "switch", "start", "finish")
+    ejects = True
     actions = (
         ServerAction(
             name="evacuate",
@@ -98,7 +101,10 @@ class Evacuate(Move):
             "columns": {"encrypted_password": None},
             "secret": {"password": body.get("adminPass") or create.new_password()},
         }
-        return cls.recorded(row, context, "evacuation", row.spec.flavor) | {
+        data = cls.recorded(row, context, "evacuation", row.spec.flavor)
+        if image and image.is_iso and not links:  # its disk is empty again
+            data["spec"]["cdrom"] = msgspec.to_builtins(Cdrom.for_image(image))
+        return data | {
             "host": host,
             "forced": forced,
             "avoid": [row.host],

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
-from nova0.controller.errors import BadRequest
+from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.hosts import migrations
+from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.boot import CLAIM_TRIES
 from nova0.controller.operations.replacement import Replacement
@@ -29,6 +30,25 @@ class Move(Replacement):
     filters have no say; `links`, that the target gets the very disk that the source has, on shared storage."""
 
     keeps_hardware: ClassVar[bool] = False  # its processor and machine type, for it does not boot there
+    ejects: ClassVar[bool] = False  # a CD whose image is gone, for its user can't do that first
+
+    @staticmethod
+    def images_of(row: InstanceRow) -> list[str]:
+        """The ids of those that its next host may fetch."""
+        return Replacement.ids_of(row.spec.image) + Replacement.ids_of(row.spec.medium)
+
+    @classmethod
+    def cdrom_of(cls, row: InstanceRow) -> dict[str, Any]:
+        """In a transaction: what changes of its spec where no other host could get its CD. Raises Conflict."""
+        cdrom = row.spec.cdrom
+        if cdrom is None or cdrom.image is None or catalogue.ref(cdrom.image.id):
+            return {}
+        if not cls.ejects:
+            raise Conflict(
+                f"Image {cdrom.image.id} is in the CD drive of instance {row.uuid}, and is gone or not active: "
+                "eject it first (`nova0 cdrom --eject`)."
+            )
+        return {"cdrom": msgspec.to_builtins(cdrom.holding(None))}
 
     @staticmethod
     def check_host(host: str | None) -> None:
@@ -38,10 +58,10 @@ class Move(Replacement):
 
     @classmethod
     def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
-        """Write the migration's row; the operation's data. Raises Forbidden."""
+        """Write the migration's row; the operation's data. Raises Forbidden, Conflict."""
         migration = migrations.record(row, context.user_id, migration_type, flavor)
-        spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()}
-        return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.ids_of(row.spec.image)}
+        spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()} | cls.cdrom_of(row)
+        return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.images_of(row)}
 
     def without_its_disk(self) -> list[str]:
         """The hosts that do not have the shared storage on which its disk is."""

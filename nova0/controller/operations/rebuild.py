@@ -26,7 +26,7 @@ from nova0.controller.operations.replacement import IMAGE_PASSED, Replacement
 from nova0.controller.operations.staged import new_disk_id
 from nova0.controller.quota import check as quota
 from nova0.objects import numa
-from nova0.objects.instance import disk_on
+from nova0.objects.instance import Cdrom, disk_on
 from nova0.objects.states import TaskState, VmState
 
 REBUILD = Task(
@@ -74,7 +74,11 @@ class Rebuild(Replacement):
         quota.metadata_items(row.project_id, len(body.get("metadata", ())))
         host = HostRow.one("host", row.host)
         storage = host.state.get("shared_storage", "") if host else ""
-        spec: dict[str, Any] = {"image": image, "disk": disk_on(storage, new_disk_id())}
+        spec: dict[str, Any] = {
+            "image": image,
+            "cdrom": Cdrom.for_image(image),
+            "disk": disk_on(storage, new_disk_id()),
+        }
         spec |= {
             ours: body[name]
             for name, ours in (("description", "description"), ("OS-DCF:diskConfig", "disk_config"))

@@ -47,7 +47,7 @@ class Rescue(Replacement):
         except BadRequest as error:
             raise BadRequest(f"rescue_image_ref: {error.message}: name an image to rescue it with.") from None
         most_gb = max(row.spec.flavor.root_gb, ANY_SERVER_GB)
-        if image.id != row.image_id and boot_image.disk_bytes(image.id) > most_gb << 30:
+        if image.id != row.image_id and not image.is_iso and boot_image.disk_bytes(image.id) > most_gb << 30:
             raise BadRequest(f"rescue_image_ref: that image has a disk of more than {most_gb} GiB: name a smaller one.")
         for name, known in _STABLE.items():
             if image.properties.get(name, known[0]) not in known:

@@ -42,7 +42,7 @@ class RevertResize(Move):
         return {
             "migration": migration.uuid,
             "target": migration.source_compute,
-            "images": cls.ids_of(row.spec.image),
+            "images": cls.images_of(row),
             "spec": {"flavor": msgspec.to_builtins(migration.old_flavor), "disk": migration.old_disk},
         }
 

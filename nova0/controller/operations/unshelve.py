@@ -35,6 +35,7 @@ _BODY = {
 class Unshelve(Move):
     kind = "unshelve"
     steps = ("begin", "schedule", "transfer", "define", "switch", "start", "finish")
+    ejects = True
     actions = (ServerAction(name="unshelve", task=UNSHELVE, body=_BODY, awaited=Awaited(status=400, until="target")),)
 
     @classmethod
@@ -63,8 +64,8 @@ class Unshelve(Move):
             "disk": disk,
             "image_id": image.id,
             "format": image.disk_format,
-            "images": cls.ids_of(row.spec.image),
-            "spec": {"disk": disk, "zone": zone},
+            "images": cls.images_of(row),
+            "spec": {"disk": disk, "zone": zone} | cls.cdrom_of(row),
         }
 
     def following(self, step: str) -> str | None:

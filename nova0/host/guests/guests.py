@@ -122,9 +122,10 @@ class Guests:
         return (self.shared.folder(uuid, disk) if storage_of(disk) else self.files(uuid)) / disk_name(disk)
 
     def image_ids(self, instance: Instance) -> set[str]:
-        """Images this instance is made of."""
-        images = (instance.image, instance.rescue.image if instance.rescue else None)
-        return {part.id for image in images if image for part in image.parts()}
+        """Images this instance is made of. The ISO that it was installed from is one only while it is in its drive."""
+        parts = [part for part in (instance.image.parts() if instance.image else ()) if not part.is_iso]
+        others = (instance.medium, instance.rescue.image if instance.rescue else None)
+        return {part.id for part in parts} | {part.id for image in others if image for part in image.parts()}
 
     def info(self, uuid: str, found: Found | None = None) -> GuestInfo:
         """What is there now; NOSTATE for an instance without a guest."""

@@ -137,9 +137,10 @@ class ImageCache:
         if not _SAFE.fullmatch(image.id):
             raise ImageUnusable(f"{self.host}: image id {image.id!r} cannot name a file: register it under another id")
         if image.disk_format not in (*self._formats, *KERNELS):
+            disks = [name for name in self._formats if name != "iso"]
             raise ImageUnusable(
                 f"{self.host}: image {image.name} has disk format {image.disk_format}, which this host cannot boot: "
-                f"convert it to {' or '.join(self._formats)} (qemu-img convert) and upload that"
+                f"convert it to {' or '.join(disks)} (qemu-img convert) and upload that"
             )
         if image.container_format not in CONTAINERS:
             raise ImageUnusable(

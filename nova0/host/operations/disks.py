@@ -1,4 +1,4 @@
-"""Disks that come and go: copied for a snapshot or a move, received from elsewhere, dropped.
+"""Disks that come and go: copied for a snapshot or a move, received from elsewhere, dropped; and CDs.
 
 Each has an id that no other disk of its server ever had. So nothing is overwritten, and dropping one is right however
 late it comes. Copies on their way lie in `Guests.transfers`, where the hypervisor's user can rename nothing.
@@ -16,9 +16,9 @@ from pathlib import Path
 from nova0 import atomic_file
 from nova0.crashpoints import crash_point
 from nova0.host.disk import ownership
-from nova0.host.guests.guests import Guests, Progress
+from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import checked_uuid
-from nova0.host.operations.prepare import remember
+from nova0.host.operations.prepare import fetch_medium, redefine, remember
 from nova0.host.virt.driver import config_drive_name, disk_name
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
@@ -120,6 +120,24 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
             record.generation = max(record.generation, generation)
             record.bases.pop(disk, None)
             guests.records.keep(record)
+
+
+def change_cdrom(guests: Guests, uuid: str, generation: int) -> None:
+    """See ComputeAPI.change_cdrom."""
+    with guests.work_on(uuid, generation):
+        record = guests.record(uuid, generation)
+        instance = guests.conductor().instance(uuid)
+        if (instance.uuid, instance.generation) != (uuid, generation):
+            raise Stale(f"{guests.host}: server {uuid} is at generation {instance.generation}, not {generation}")
+        if guests.info(uuid).power_state in OFF:
+            redefine(guests, instance, [])
+            return
+        medium = fetch_medium(guests, instance, lambda percent: guests.check(uuid, generation))
+        guests.driver.change_cdrom(instance, medium)
+        crash_point("host.cdrom.changed")
+        guests.unplug_others(record, instance)
+        record.instance = instance
+        guests.records.keep(record)
 
 
 def transfer(guests: Guests, uuid: str, copy: str) -> Path:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import copy_context
 from pathlib import Path
@@ -53,6 +53,12 @@ def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:
     """See ComputeAPI.cache_image."""
     for part in image.parts() if guests.driver.needs_files() else ():
         guests.images.fetch(part, lambda percent: progress({"stage": "image", "percent": percent}))
+
+
+def fetch_medium(guests: Guests, instance: Instance, watch: Callable[[int], None]) -> Path | None:
+    """The file for its guest's CD drive; None where that is empty."""
+    image = instance.drive.image if instance.drive else None
+    return guests.images.fetch(image, watch) if image and guests.driver.needs_files() else None
 
 
 def _make(
@@ -107,10 +113,9 @@ def remember(guests: Guests, instance: Instance) -> None:
         record.run, record.journal = known.run, known.journal
         record.leased = known.leased and (known.generation == instance.generation or _runs(guests, instance.uuid))
         record.bases = dict(known.bases)
-        if known.instance.image and known.instance.disk != instance.disk:
-            record.bases.setdefault(known.instance.disk, known.instance.image.id)
-        if instance.image and known.instance.disk != instance.disk:
-            record.bases.setdefault(instance.disk, instance.image.id)
+        for one in (known.instance, instance) if known.instance.disk != instance.disk else ():
+            if one.image and not one.image.is_iso:
+                record.bases.setdefault(one.disk, one.image.id)
         guests.unplug_others(known, instance)
     if record != known:
         guests.records.keep(record)
@@ -141,8 +146,10 @@ def _fetch_images(guests: Guests, instance: Instance, progress: Progress, from_i
 
     return GuestDisks(
         directory=directory,
-        base=fetch(image) if from_image or instance.rescue else None,
-        base_format=image.disk_format if image.disk_format in guests.driver.formats else "raw",
+        base=fetch(image) if (from_image or instance.rescue) and not image.is_iso else None,
+        blank=from_image and image.is_iso and not instance.rescue,
+        cdrom=fetch_medium(guests, instance, watch),
+        base_format=image.disk_format if image.disk_format in guests.driver.formats and not image.is_iso else "raw",
         kernel=fetch(image.kernel) if image.kernel else None,
         ramdisk=fetch(image.ramdisk) if image.ramdisk else None,
     )

@@ -46,6 +46,8 @@ class GuestDisks:
     kernel: Path | None = None
     ramdisk: Path | None = None
     config_drive: Path | None = None
+    cdrom: Path | None = None  # the ISO in `Instance.drive`: read-only, and raw whatever its bytes say
+    blank: bool = False  # its root disk is to be made empty, where it is not there
     shared: Path | None = None  # the folder on shared storage that has its root disk, which needs no base then
 
     def root(self, instance: Instance) -> Path:
@@ -78,7 +80,7 @@ class Driver(ABC):
     can't run: import foreign libraries in the functions that use them.
 
     - `name`: that of its entry point.
-    - `formats`: of disk images that its guests boot from, in Glance's words.
+    - `formats`: of disk images that its guests boot from, in Glance's words; with iso they have CD drives.
     - `export_format`: of the copies of disks that it makes and takes.
     - `network_driver`: linux or none: what its guests need, where the option of that name is auto.
     - `packages`: the programs it runs, each with its Debian package.
@@ -203,6 +205,10 @@ class Driver(ABC):
 
     def detach_interface(self, uuid: str, port: Port) -> None:
         raise NotSupported(f"{self.host}: the {self.name} driver cannot detach an interface")
+
+    def change_cdrom(self, instance: Instance, medium: Path | None) -> None:
+        """Put that ISO into the drive of a guest that runs, and of its definition; None: eject."""
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot change a CD")
 
     def set_password(self, uuid: str, user: str, password: str) -> None:
         raise NotSupported(f"{self.host}: the {self.name} driver cannot set a password")

@@ -34,7 +34,7 @@ from nova0.relay import End
 LOG = logging.getLogger(__name__)
 STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",
           "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi",
-          "migrate")  # fmt: skip
+          "migrate", "change_cdrom")  # fmt: skip
 NO_SPACE = "paused since its disk found no space: free some on this host, then it goes on by itself"
 DISK_FAILS = "paused by an I/O error of its disk: see this host's kernel log; it is tried again every few minutes"
 MONITOR_S = 0.02
@@ -80,6 +80,7 @@ class FakeGuest(msgspec.Struct, gc=False):
     fail: str = ""
     reason: str = ""  # why it is paused or off though nobody asked
     disk: str = ""  # id of the one it boots from
+    cdrom: str = ""  # id of the image in its drive
     vcpus: int = 1
     memory_mb: int = 0
     macs: dict[str, str] = {}  # by tap
@@ -92,6 +93,7 @@ _guests = msgspec.json.Decoder(dict[str, FakeGuest])
 
 class FakeDriver(Driver):
     name: ClassVar[str] = "fake"
+    formats: ClassVar[tuple[str, ...]] = (*Driver.formats, "iso")
     export_format: ClassVar[str] = "raw"
     network_driver: ClassVar[str] = "none"
     simulated: ClassVar[bool] = True
@@ -161,6 +163,7 @@ class FakeDriver(Driver):
             fail=instance.metadata.get(FAIL_KEY, ""),
             boots=known.boots if known else 0,
             disk=instance.rescue.disk if instance.rescue else instance.disk,
+            cdrom=instance.drive.image.id if instance.drive and instance.drive.image else "",
             vcpus=instance.flavor.vcpus,
             memory_mb=instance.flavor.memory_mb,
             macs={port.tap: port.mac for port in instance.ports},
@@ -235,6 +238,13 @@ class FakeDriver(Driver):
         self._work("detach_interface", guest)
         guest.macs.pop(port.tap, None)
         self._save()
+
+    def change_cdrom(self, instance: Instance, medium: Path | None) -> None:
+        guest, wanted = self._guest(instance.uuid), instance.drive and instance.drive.image
+        if guest.cdrom != (image_id := wanted.id if wanted else ""):
+            self._work("change_cdrom", guest)
+            guest.cdrom = image_id
+            self._save()
 
     def set_password(self, uuid: str, user: str, password: str) -> None:
         self._work_in_running("set_password", uuid)

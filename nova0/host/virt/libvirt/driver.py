@@ -37,6 +37,7 @@ from nova0.host.virt.libvirt.checks import guests, machine
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain import (
     backup,
+    cdrom,
     counters,
     disk_files,
     guest_agent,
@@ -92,6 +93,7 @@ class LibvirtDriver(Driver):
     Arguments left None come from the options of the group libvirt."""
 
     name: ClassVar[str] = "libvirt"
+    formats: ClassVar[tuple[str, ...]] = (*Driver.formats, "iso")
     packages: ClassVar[dict[str, str]] = {**_EMULATOR, "qemu-img": "qemu-utils", "libvirtd": "libvirt-daemon"}
     guest_options: ClassVar[tuple[str, ...]] = ("libvirt.connection_uri",)
 
@@ -267,6 +269,10 @@ class LibvirtDriver(Driver):
     def detach_interface(self, uuid: str, port: Port) -> None:
         self.on_guest("detaching from", uuid, lambda domain: interfaces.detach(domain, port.mac))
 
+    def change_cdrom(self, instance: Instance, medium: Path | None) -> None:
+        with self._slow:
+            self.on_guest("changing the CD of", instance.uuid, lambda domain: cdrom.change(domain, medium))
+
     def set_password(self, uuid: str, user: str, password: str) -> None:
         with self._slow:
             self.on_guest(
@@ -355,15 +361,9 @@ class LibvirtDriver(Driver):
         return native.offload(console_log.tail, directory / guest_xml.CONSOLE_LOG, most_bytes)
 
     def sweep(self) -> list[str]:
-        """Take every guest of this cluster off the machine, and nova0's own libvirtd; opens what it needs.
-        Returns a line for each thing removed."""
-        removed = []
         if self._capabilities is None:
             self.open()
-        for guest in self.found():
-            self.remove(guest.uuid)
-            removed.append(f"guest {guest.uuid}")
-        self.close()
+        removed = super().sweep()
         if self.connection.uses_own:
             self.connection.daemon.stop()
             removed.append("nova0's own libvirtd")

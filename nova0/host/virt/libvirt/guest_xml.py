@@ -18,6 +18,7 @@ from nova0.objects.network import Port
 
 NAMESPACE = "https://nova0.dev/xmlns/guest/1"
 CONSOLE_LOG, SCREEN = "console.log", "vnc"
+DRIVE = "ua-cdrom"  # the alias that tells its CD drive from a config drive
 AGENT_CHANNEL = "org.qemu.guest_agent.0"
 PCIE_PORTS = 9  # beside those of its interfaces: three or more stay free for what is attached while it runs
 MOST_SOCKET_PATH = 107  # bytes the kernel takes for a UNIX socket's path
@@ -140,7 +141,7 @@ def _os(
         if disks.ramdisk is not None:
             _text(os, "initrd", disks.ramdisk)
         _text(os, "cmdline", properties.get("os_command_line", DEFAULT_COMMAND_LINE))
-    elif not _is_stable_rescue(instance):
+    elif not (_is_stable_rescue(instance) or instance.drive):  # else its disks say their order
         ET.SubElement(os, "boot", dev="hd")
     ET.SubElement(os, "smbios", mode="sysinfo")
     return os
@@ -162,7 +163,7 @@ def _devices(
     _add_disks(devices, instance, disks, _word(properties, "hw_cdrom_bus", usual))
     buses = {target.get("bus") for target in devices.iterfind("disk/target")}
     ET.SubElement(devices, "controller", type="usb", model="qemu-xhci" if "usb" in buses else "none")
-    if "scsi" in buses and _is_stable_rescue(instance):
+    if "scsi" in buses and (_is_stable_rescue(instance) or instance.drive):
         ET.SubElement(devices, "controller", type="scsi", model="virtio-scsi")
     devices.extend([interface(port, properties) for port in instance.ports])
     if "q35" in board or board.startswith("virt"):
@@ -199,12 +200,13 @@ def interface(port: Port, properties: dict[str, str]) -> ET.Element:
 
 def _is_stable_rescue(instance: Instance) -> bool:
     """The rescue disk comes last, so that the others keep their names. Else it comes first."""
-    properties = instance.rescue.image.properties if instance.rescue else {}
+    properties = instance.rescue.image.properties if instance.rescue and not instance.drive else {}
     return "hw_rescue_device" in properties or "hw_rescue_bus" in properties
 
 
 def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom_bus: str) -> None:
-    rescue = instance.rescue
+    drive = instance.drive
+    rescue = None if drive else instance.rescue  # a rescue from an ISO has no disk
     if rescue and not _is_stable_rescue(instance):
         _add_disk(devices, disks.directory / disk_name(rescue.disk), "qcow2", "disk", "virtio")
     if disks.base is not None or instance.image or instance.flavor.root_gb:
@@ -213,8 +215,14 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
             root[0].set("cache", "none")
             ET.SubElement(root[1], "seclabel", model="dac", relabel="no")  # it would be root's when the guest ends
             ET.SubElement(root, "backingStore")
+        if drive:
+            ET.SubElement(root, "boot", order="2" if drive.boots_first else "1")
     if disks.config_drive is not None:
         _add_disk(devices, disks.config_drive, "raw", "cdrom", cdrom_bus)
+    if drive:  # on a bus on which its CD can be changed
+        added = _add_disk(devices, disks.cdrom, "raw", "cdrom", "scsi" if cdrom_bus == "virtio" else cdrom_bus)
+        ET.SubElement(added, "boot", order="1" if drive.boots_first else "2")
+        ET.SubElement(added, "alias", name=DRIVE)
     if rescue and _is_stable_rescue(instance):
         device = _word(rescue.image.properties, "hw_rescue_device", "disk")
         bus = _word(rescue.image.properties, "hw_rescue_bus", cdrom_bus if device == "cdrom" else "virtio")
@@ -222,7 +230,7 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
         ET.SubElement(last, "boot", order="1")
 
 
-def _add_disk(devices: ET.Element, path: Path, disk_format: str, device: str, bus: str) -> ET.Element:
+def _add_disk(devices: ET.Element, path: Path | None, disk_format: str, device: str, bus: str) -> ET.Element:
     """Under the next free name of its bus. virtio has no CD-ROM: there it is a read-only disk."""
     prefix = {"virtio": "vd", "sata": "sd", "scsi": "sd", "usb": "sd"}.get(bus, "hd")
     before = sum(target.attrib["dev"].startswith(prefix) for target in devices.iterfind("disk/target"))
@@ -230,7 +238,8 @@ def _add_disk(devices: ET.Element, path: Path, disk_format: str, device: str, bu
         devices, "disk", type="file", device="cdrom" if device == "cdrom" and bus != "virtio" else "disk"
     )
     driver = ET.SubElement(disk, "driver", name="qemu", type=disk_format)
-    ET.SubElement(disk, "source", file=str(path))
+    if path is not None:
+        ET.SubElement(disk, "source", file=str(path))
     ET.SubElement(disk, "target", dev=prefix + "abc"[before], bus=bus)
     if device == "cdrom":
         ET.SubElement(disk, "readonly")

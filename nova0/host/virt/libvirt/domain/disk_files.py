@@ -25,7 +25,7 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
     ImageUnusable, OSError."""
     root = disks.root(instance)
     owner.folder(disks.directory)
-    if instance.image and (instance.rescue or not disks.base) and not root.exists():
+    if instance.image and (instance.rescue or not (disks.base or disks.blank)) and not root.exists():
         raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
     boots, size_gb = root, instance.flavor.root_gb
     if instance.rescue:

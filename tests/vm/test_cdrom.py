@@ -1,0 +1,110 @@
+"""A real guest installs itself from a CD. The tests go on with one server, in this order."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from tests.operations import checker
+from tests.operations.cases import LIVE
+from tests.operations.client import HOST, until
+from tests.operations.installer import installer_iso
+from tests.vm.test_operations import RealCloud, real  # noqa: F401 - a fixture
+
+pytestmark = [pytest.mark.root, pytest.mark.slow]
+HARD = {"type": "HARD"}
+
+
+class Guest:
+    def __init__(self, cloud: RealCloud, server: str) -> None:
+        self.cloud, self.server, self._heard = cloud, server, {}
+
+    def says(self) -> str:
+        """Its next line."""
+        host = self.cloud.show(self.server)[HOST]
+        log, heard = self.cloud.host_dirs[host] / "instances" / self.server / "console.log", self._heard.get(host, 0)
+        lines = until(lambda: re.findall(r"<([a-z ]+)>", log.read_text())[heard:], log.read_text, 60, 0.05)
+        self._heard = {host: heard + len(lines)}
+        return lines[-1]
+
+    def after(self, action: str, body: object = None) -> str:
+        self.cloud.do(self.server, action, body)
+        return self.says()
+
+    def after_reset(self) -> str:
+        """As when it reboots itself: its QEMU stays, and nova0 has no part in it."""
+        with self.cloud.libvirt(self.cloud.show(self.server)[HOST]) as connection:
+            connection.lookupByUUIDString(self.server).reset()
+        return self.says()
+
+    def change(self, **wanted: object) -> None:
+        asked = self.cloud.change_cdrom(self.server, **wanted)
+        assert asked.status == 202, asked
+
+
+@pytest.fixture(scope="module")
+def guest(real, tmp_path_factory):  # noqa: F811
+    file = tmp_path_factory.mktemp("iso") / "first.iso"
+    file.write_bytes(installer_iso("first"))
+    assert "nova0 vnc NAME" in real.nova0("image", "add", str(file))
+    assert "`nova0 vnc one`" in real.nova0("launch", "first", "one", "--flavor", "small")
+    return Guest(real, real.sql("SELECT uuid FROM instance")[0][0])
+
+
+def test_it_installs_from_its_cd_and_then_boots_as_drive_and_boot_order_say(guest):
+    cloud = guest.cloud
+    assert guest.says() == "first installs"
+    assert guest.after_reset() == "first is installed"
+    assert "has first in its CD drive; boot order: cdrom, hd" in cloud.nova0("cdrom", "one", "--boot", "cdrom")
+    assert guest.after("reboot", HARD) == "first installs"
+    assert json.loads(cloud.nova0("cdrom", "one", "--eject", "--json"))["image_id"] is None
+    assert guest.after_reset() == "first is installed"
+    guest.change(image_id=cloud.new_iso("second"))
+    assert guest.after_reset() == "second installs"
+    guest.change(boot_order=["hd", "cdrom"])
+    cloud.do(guest.server, "os-stop")
+    assert guest.after("os-start") == "second is installed"
+
+
+@pytest.mark.long
+def test_its_drive_goes_with_it_full_or_empty(guest):
+    cloud = guest.cloud
+    guest.change(boot_order=["cdrom", "hd"])
+    assert guest.after("reboot", HARD) == "second installs"
+    cloud.do(guest.server, "os-migrateLive", LIVE)
+    assert guest.after_reset() == "second installs"
+    guest.change(image_id=None)
+    cloud.do(guest.server, "os-migrateLive", LIVE)
+    assert guest.after_reset() == "second is installed"
+    cloud.nova0("image", "rm", "first", "--yes")
+    guest.change(image_id=cloud.new_iso("third"))
+    assert guest.after_reset() == "third installs"
+    assert guest.after("migrate") == "third installs"
+    cloud.do(guest.server, "confirmResize")
+    guest.change(image_id=None)
+    cloud.do(guest.server, "shelve")
+    assert Guest(cloud, guest.server).after("unshelve") == "third is installed"
+    checker.settle(cloud)
+
+
+@pytest.mark.long
+def test_its_snapshot_is_a_disk_whose_servers_take_a_cd_beside_their_config_drive(guest):
+    cloud = guest.cloud
+    image = cloud.act(guest.server, "createImage", {"name": "installed"}).body["image_id"]
+    cloud.wait_idle()
+    assert cloud.request("GET", f"/image/v2/images/{image}").json()["disk_format"] == "qcow2"
+    two = Guest(cloud, cloud.boot(imageRef=image, config_drive=True))
+    assert (installed := two.says()).endswith("is installed")
+    assert two.after("rescue", {"rescue_image_ref": cloud.new_iso("live")}) == "live installs"
+    assert two.after("unrescue") == "live is installed"
+    cloud.do(two.server, "os-stop")
+    two.change(image_id=cloud.new_iso("later"), boot_order=["cdrom", "hd"])
+    assert two.after("os-start") == "later installs"
+    assert two.after("rescue") == installed
+    assert two.after("unrescue") == "later installs"
+    by_scsi = cloud.new_iso("anew", hw_cdrom_bus="virtio")
+    assert two.after("rebuild", {"imageRef": by_scsi}) == "anew installs"
+    assert two.after("rebuild", {"imageRef": image}) == installed
+    checker.settle(cloud)
