@@ -158,3 +158,9 @@ def test_an_evacuation_puts_the_installer_in_again_only_where_the_disk_is_lost(w
     assert world.rested(server)[HOST] != host
     assert drive(world, server) == (None if host in SHARING else world.iso, DISK_FIRST)
     world.fence(host, False)
+
+
+def test_a_server_that_boots_a_kernel_directly_cannot_put_its_cd_first(world):
+    server = world.boot(imageRef=world.new_image(kernel_id=world.new_image()))
+    world.do(server, "os-stop")
+    refused(world, server, 400, "rescue it with the ISO", image_id=world.iso, boot_order=CD_FIRST)

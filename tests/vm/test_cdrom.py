@@ -19,14 +19,14 @@ HARD = {"type": "HARD"}
 
 class Guest:
     def __init__(self, cloud: RealCloud, server: str) -> None:
-        self.cloud, self.server, self._heard = cloud, server, {}
+        self.cloud, self.server, self._seen = cloud, server, {}
 
     def says(self) -> str:
         """Its next line."""
         host = self.cloud.show(self.server)[HOST]
-        log, heard = self.cloud.host_dirs[host] / "instances" / self.server / "console.log", self._heard.get(host, 0)
-        lines = until(lambda: re.findall(r"<([a-z ]+)>", log.read_text())[heard:], log.read_text, 60, 0.05)
-        self._heard = {host: heard + len(lines)}
+        log, seen = self.cloud.host_dirs[host] / "instances" / self.server / "console.log", self._seen.get(host, 0)
+        lines = until(lambda: re.findall(r"<([a-z ]+)>", log.read_text())[seen:], log.read_text, 60, 0.05)
+        self._seen = {host: seen + len(lines)}
         return lines[-1]
 
     def after(self, action: str, body: object = None) -> str:
@@ -78,7 +78,7 @@ def test_its_drive_goes_with_it_full_or_empty(guest):
     guest.change(image_id=None)
     cloud.do(guest.server, "os-migrateLive", LIVE)
     assert guest.after_reset() == "second is installed"
-    cloud.nova0("image", "rm", "first", "--yes")
+    cloud.nova0("image", "rm", "first")
     guest.change(image_id=cloud.new_iso("third"))
     assert guest.after_reset() == "third installs"
     assert guest.after("migrate") == "third installs"
@@ -104,7 +104,7 @@ def test_its_snapshot_is_a_disk_whose_servers_take_a_cd_beside_their_config_driv
     assert two.after("os-start") == "later installs"
     assert two.after("rescue") == installed
     assert two.after("unrescue") == "later installs"
-    by_scsi = cloud.new_iso("anew", hw_cdrom_bus="virtio")
-    assert two.after("rebuild", {"imageRef": by_scsi}) == "anew installs"
+    by_scsi = cloud.new_iso("again", hw_cdrom_bus="virtio")
+    assert two.after("rebuild", {"imageRef": by_scsi}) == "again installs"
     assert two.after("rebuild", {"imageRef": image}) == installed
     checker.settle(cloud)

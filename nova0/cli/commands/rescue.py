@@ -1,6 +1,7 @@
 """Boot a server from another image, with its own disk beside it, to mend it.
 
-Its own disk is the second one (/dev/vdb), unless the image says hw_rescue_bus or hw_rescue_device.
+Its own disk is the second one (/dev/vdb), unless the image says hw_rescue_bus or hw_rescue_device. An ISO image
+boots as a CD, and its own disk stays the first.
 
 Example:
     $ nova0 rescue web1 --image tiny
@@ -31,6 +32,7 @@ def run(args: argparse.Namespace) -> int:
     )
     following.run(cloud, args, server, "rescue", {"rescue_image_ref": image["id"]})
     name = servers.typed(server["name"])
+    way_in = "vnc" if image.get("disk_format") == "iso" else "ssh"
     return following.tell(
-        cloud, args, server, f"boots for its rescue: `nova0 ssh {name}`, later `nova0 unrescue {name}`"
+        cloud, args, server, f"boots for its rescue: `nova0 {way_in} {name}`, later `nova0 unrescue {name}`"
     )

@@ -26,6 +26,12 @@ def test_the_smallest_flavor_that_fits_is_taken():
         choose(FLAVORS, {"name": "i", "min_ram": 10**6}, None)
 
 
+def test_an_iso_gets_room_for_an_installer_and_at_least_a_disk():
+    iso, diskless = {"name": "i", "disk_format": "iso"}, {"name": "none", "ram": 32, "disk": 0, "vcpus": 1}
+    assert launching.choose_flavor(FLAVORS, iso, None)["name"] == "big"
+    assert launching.choose_flavor([diskless, *FLAVORS[1:]], iso, None)["name"] == "nano"
+
+
 def test_readiness_is_the_guests_own_word():
     assert not launching.is_ready("nova0-tiny booting\ntiny login: ")  # its prompt comes before its keys
     assert launching.is_ready("nova0-tiny booting\nnova0-tiny ready: demo 10.80.0.7\n")

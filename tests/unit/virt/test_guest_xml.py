@@ -15,7 +15,7 @@ from nova0.host.virt.libvirt.guest_xml import NAMESPACE, HostCapabilities, guest
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import Hardware
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import GuestCpu, Instance, Rescue
+from nova0.objects.instance import Cdrom, GuestCpu, Instance, Rescue
 from nova0.objects.network import FixedIpv4, Port
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -63,6 +63,11 @@ def rescued(**properties: str) -> Instance:
 CASES = {
     "rescue": (rescued(), FROM_DISK, MACHINE),
     "stable_rescue": (rescued(hw_rescue_device="cdrom", hw_rescue_bus="scsi"), FROM_DISK, MACHINE),
+    "cd_beside_config_drive": (
+        msgspec.structs.replace(INSTANCE, cdrom=Cdrom(image=msgspec.structs.replace(IMAGE, disk_format="iso"))),
+        dataclasses.replace(FROM_DISK, cdrom=CACHE / "cd", config_drive=DIRECTORY / "disk.config"),
+        MACHINE,
+    ),
     "from_disk": (
         INSTANCE,
         FROM_DISK,
