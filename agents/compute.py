@@ -11,6 +11,7 @@ import logging
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.host.compute import spans
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.operations import (
     adopt,
@@ -30,7 +31,7 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Diagnostics, HostSpans
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
@@ -178,6 +179,9 @@ class ComputeAgent(ComputeAPI):
 
     def inspect(self, uuid: str) -> GuestInfo | None:
         return self._guests.inspect(uuid)
+
+    def spans(self, request_id: str) -> HostSpans:
+        return spans.of_request(request_id)
 
     def diagnostics(self, uuid: str) -> Diagnostics:
         return running.diagnostics(self._guests, uuid)

@@ -18,7 +18,7 @@ GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs fi
     "Moving servers": "migrate drain undrain fence evacuate-host",
     "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
     "status upgrade-check",
-    "Teaching": "class",
+    "Teaching": "class trace",
     "Looking closer": "watch top ping net schedule metrics config manage version completion",
     "Agents and keys": "call cast agent mesh node operator tunnel",
 }

@@ -29,6 +29,7 @@ from nova0.controller.routing import changes as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.controller.services import Services
+from nova0.controller.traces.collector import Collector
 from nova0.controller.upkeep import Upkeep
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import MeshError
@@ -66,7 +67,8 @@ class Controller:
             state_dir=state_dir,
             networks_changed=self.networks.changed,
         )
-        self.engine = Engine(self.context, owner)
+        self.traces = Collector(store, bus, self.liveness)
+        self.engine = Engine(self.context, owner, self.traces)
         self.publisher = Publisher(store, bus)
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
@@ -76,6 +78,7 @@ class Controller:
             hosts=self.liveness,
             guests=Guests(self),
             placement=self.scheduler,
+            traces=self.traces,
             state_dir=state_dir,
             public_url=public_url,
         )

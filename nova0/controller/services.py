@@ -12,8 +12,10 @@ from nova0.objects.states import ConsoleKind
 from nova0.relay import End
 
 if TYPE_CHECKING:
+    from nova0.controller.context import RequestContext
     from nova0.controller.scheduler.request import Request
     from nova0.controller.scheduler.selection import Trace
+    from nova0.controller.traces.path import RequestPath
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -103,6 +105,20 @@ class Placement(Protocol):
         """What every filter leaves and every weigher gives; nothing is placed. Raises NotSupported."""
 
 
+class Traces(Protocol):
+    """The paths of the last requests. Times are of the monotonic clock."""
+
+    def begin(self, request_id: str, project_id: str, traceparent: str, name: str, at: float) -> None: ...
+
+    def end(self, request_id: str, error: str, at: float) -> None: ...
+
+    def resume(self) -> None:
+        """The calling greenlet works for the request of `log.request`, which began in another process."""
+
+    def path(self, request_id: str, context: RequestContext) -> RequestPath | None:
+        """As that caller may see it. None: it is not kept, or another project's. Hosts are waited for 2 s at most."""
+
+
 @dataclass(kw_only=True)
 class Services:
     store: Store
@@ -114,6 +130,7 @@ class Services:
     region: str = "nova0"
     mesh: Mesh | None = None  # None: no node in this process
     placement: Placement | None = None
+    traces: Traces | None = None
     extras: dict[str, Any] = field(default_factory=dict)
 
     def url(self, path: str) -> str:

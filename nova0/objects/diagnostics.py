@@ -7,7 +7,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Count, Mac, Word
+from nova0.objects.fields import Count, Mac, Seconds, Word
+from nova0.trace.spans import MOST_SPANS
 
 Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
 
@@ -45,3 +46,23 @@ class Diagnostics(msgspec.Struct, frozen=True, kw_only=True):
     disks: Annotated[dict[Word, DiskCounters], Meta(max_length=256)] = {}  # by device, as vda
     nics: Nics = {}
     uptime_s: Count = 0
+
+
+class HostSpan(msgspec.Struct, frozen=True, kw_only=True):
+    """One thing that a host did for a request. It bears no time of day, for clocks differ."""
+
+    parent: Count | None  # the index of the span that it is within; None: it answers `call`
+    call: Word
+    lane: Annotated[str, msgspec.Meta(pattern=r"\A(?:agent|hypervisor|conductor|mesh)\Z")]
+    name: Word
+    count: Count
+    start_s: Seconds  # since its call came
+    duration_s: Seconds | None  # None: under way
+    error: Word  # the class of one
+
+
+class HostSpans(msgspec.Struct, frozen=True, kw_only=True):
+    """A host's part of a request; `dropped`: how many more there were."""
+
+    spans: Annotated[list[HostSpan], msgspec.Meta(max_length=MOST_SPANS)]
+    dropped: Count

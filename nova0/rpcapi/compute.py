@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Diagnostics, HostSpans
 from nova0.objects.fields import (
     AddressOrNone,
     Count,
@@ -167,6 +167,10 @@ class ComputeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def trigger_crash_dump(self, uuid: Uuid, generation: Generation) -> None:
         """Send the guest a non-maskable interrupt. Raises as `pause`."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def spans(self, request_id: Word) -> HostSpans:  # type: ignore[empty-body]
+        """What this process did for that request of the API, as far as it still knows."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def diagnostics(self, uuid: Uuid) -> Diagnostics:  # type: ignore[empty-body]

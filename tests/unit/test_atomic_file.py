@@ -57,6 +57,7 @@ ALLOWED = {
     ("nova0/cli/cloud/clouds.py", "merge"): "YAML into memory",
     ("nova0/cli/servers/tunnel.py", "Pipes.send"): "standard output, with its own full-write loop",
     ("nova0/cli/servers/tunnel.py", "Pipes.end"): "/dev/null, in place of an output that has ended",
+    ("nova0/cli/commands/trace.py", "run"): "what the user names, a pipe too; a write that fails is an error",
     ("nova0/cli/commands/screenshot.py", "run"): "what the user names, a pipe too; a write that fails is an error",
     ("nova0/host/virt/libvirt/domain/consoles.py", "Terminal.__init__"): "no file: a guest's serial port",
     ("nova0/host/virt/libvirt/domain/consoles.py", "Terminal.send"): "the same, with its own full-write loop",

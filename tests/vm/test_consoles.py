@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import socket
@@ -52,6 +53,8 @@ def of_guests(pid: int) -> list[str]:
 def test_a_guest_is_typed_into_and_looked_at(lab: Lab, tmp_path):
     lab.nova0("lab1", "launch", "tiny", "first", timeout_s=120)
     until(lambda: "login:" in lab.nova0("lab1", "log", "first"), 30, "its login")
+    spans = json.loads(lab.nova0("lab1", "trace", "first", "--json"))["spans"]
+    assert {"define", "start"} <= {one["name"] for one in spans if one["to"] == "hypervisor" and one["duration_ms"]}
     lab.nova0("lab1", "ssh", "first", SHELL)
     host = lab.pid("lab1")
 

@@ -6,6 +6,7 @@ Nothing of what a resource means may enter; nothing here touches the mesh.
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Iterable
 from typing import Any
 from urllib.parse import parse_qs
@@ -21,6 +22,7 @@ from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
 from nova0.controller.api.request import Answer, Query, Request
 from nova0.controller.api.resource import Route, at
+from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.attempts import TooMany
@@ -71,10 +73,11 @@ class Service:
         request_id = environ.get("nova0.request_id") or request_ids.new()  # a filter in front may have made it
         log.request.set({"request_id": request_id})
         own_headers = request_ids.headers(self.name, request_id)
-        environ["nova0.request_id"] = request_id
+        environ["nova0.request_id"], environ["nova0.began"] = request_id, time.monotonic()
         self._read_path(environ)
 
         def start(status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Any:
+            environ["nova0.status"] = status
             mine = {name.lower() for name, _ in own_headers}
             return start_response(status, [h for h in headers if h[0].lower() not in mine] + own_headers, exc_info)
 
@@ -88,7 +91,12 @@ class Service:
             self._negotiate(environ, own_headers)
         except ApiError as error:
             return _plain(self._error(error), environ, start)
-        return self.bottle(environ, start)
+        try:
+            return self.bottle(environ, start)
+        finally:
+            if traces := environ.get("nova0.traces"):
+                status = environ.get("nova0.status", "not answered")
+                traces.end(request_id, "" if status < "400" else status, time.monotonic())
 
     def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:
         """Note the microversion that is asked for, and add the headers that tell of it. Raises ApiError."""
@@ -167,6 +175,8 @@ class Service:
             most = bodies.PUBLIC_MOST_BYTES if open_to_all else bodies.JSON_MOST_BYTES
             body = bodies.read_json(environ, offered[0].content_types, most)
         chosen, value = _choose(offered, body)
+        if identity is not None and not _only_reads(chosen):
+            self._begin_trace(environ, chosen, context)
         if policy := self.services.extras.get("policy"):
             call = call_name(self.name, chosen.method, chosen.path, chosen.action)
             context = policy.widened(context, call, chosen.needs)
@@ -189,6 +199,13 @@ class Service:
         finally:
             if self.name == "identity" and chosen.method not in ("GET", "HEAD") and not chosen.path.endswith("tokens"):
                 self.tokens.forget()
+
+    def _begin_trace(self, environ: dict[str, Any], chosen: Route, context: RequestContext) -> None:
+        """Named by its route: nothing that the client wrote is kept."""
+        if traces := self.services.traces:
+            name = f"{chosen.method} {self.mount}{chosen.path} {chosen.action or ''}".rstrip()
+            environ["nova0.traces"] = traces
+            traces.begin(context.request_id, context.project_id, context.traceparent, name, environ["nova0.began"])
 
     def _check_path_project(self, environ: dict[str, Any], project_id: str) -> None:
         named = environ.get("nova0.path_project")
@@ -279,6 +296,11 @@ class _Bottle(bottle.Bottle):
 
     def default_error_handler(self, res: bottle.HTTPError) -> bytes:
         return self._worded(res)
+
+
+def _only_reads(chosen: Route) -> bool:
+    """Also a POST that asks for a console's log or address, as a page does again and again."""
+    return chosen.method in ("GET", "HEAD") or (chosen.action or "").startswith("os-get")
 
 
 def _choose(offered: list[Route], body: Any) -> tuple[Route, Any]:

@@ -27,6 +27,7 @@ from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationR
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.notifications import outbox
+from nova0.controller.traces.recorder import Recorder
 from nova0.log import request as log_request
 from nova0.native import Mailbox
 
@@ -53,8 +54,8 @@ _DUE = f"""
 class Engine:
     """`owner` names this controller process (host and boot number)."""
 
-    def __init__(self, context: OperationContext, owner: str) -> None:
-        self.context, self.owner = context, owner
+    def __init__(self, context: OperationContext, owner: str, traces: Recorder) -> None:
+        self.context, self.owner, self._traces = context, owner, traces
         self._wakeup = Event()
         self._under_way: dict[str, Operation | None] = {}  # by uuid; None: just taken
         self._refused: Counter[str] = Counter()  # uuid -> how often its step could not be recorded
@@ -214,7 +215,8 @@ class Engine:
                 return
             operation = self._under_way[row.uuid] = kind(row, self.context)
             row.step = row.step or operation.steps[0]
-            Execution(operation, self._now).run()
+            with self._traces.operation(row):
+                Execution(operation, self._now).run()
             self._refused.pop(row.uuid, None)
         except FenceLost:
             log.info("%s of %s was taken over or superseded", row.kind, row.subject)

@@ -40,6 +40,7 @@ from nova0.controller.errors import ApiError
 from nova0.crashpoints import crash_point
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import VmState
+from nova0.trace import spans
 
 log = logging.getLogger(__name__)
 
@@ -69,13 +70,15 @@ class Execution:
         while going_on:
             try:
                 if row.state == "undoing":
-                    going_on = self._undo()
+                    with spans.span("conductor", f"undo {operation.step}"):
+                        going_on = self._undo()
                 elif row.cancel is not None:
                     going_on = self._turn_back(Failed(row.cancel))
                 elif self._at_point_of_no_return():
                     self._pass_point_of_no_return()
                 else:
-                    going_on = self._step()
+                    with spans.span("conductor", operation.step):
+                        going_on = self._step()
             except StepAgain:
                 row.attempt += 1
             finally:
@@ -171,6 +174,7 @@ class Execution:
     def _turn_back(self, error: Exception) -> bool:
         """The operation fails, or was cancelled: what has a way back goes it first, the step that failed too."""
         row, step = self.row, self.operation.step
+        spans.failed(error)
         stored = self.operation.context.store.read(lambda: OperationRow.known("uuid", row.uuid))
         if stored.fence != row.fence:
             raise FenceLost

@@ -32,6 +32,7 @@ from nova0.controller.scheduler.request import Request
 from nova0.controller.scheduler.selection import Trace
 from nova0.objects.errors import NotSupported, NoValidHost
 from nova0.objects.instance import GuestSpec
+from nova0.trace import spans
 
 ALTERNATES = 2  # hosts named besides the best one, for the tries that may follow
 LEASE = "placement"
@@ -96,6 +97,7 @@ class Scheduler:
         seen = {status.host for status in self._liveness.all() if status.status != "unknown"}
         return not known or bool(known - seen)
 
+    @spans.recorded("scheduler")
     def select(self, request: Request, method: str = "run_instance") -> list[str]:
         """Hosts in order of preference, best first: one, and alternates. Raises NoValidHost saying what each
         filter left (`trace` in its data: also those that kept all)."""

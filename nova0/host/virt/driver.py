@@ -24,6 +24,31 @@ from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
 from nova0.objects.network import Port
 from nova0.objects.states import PowerState
+from nova0.trace import spans
+
+# what a request's path shows of a driver: the methods that a request can cause, and that ask the hypervisor
+_RECORDED = frozenset(
+    [
+        "define",
+        "start",
+        "shut_down",
+        "cut_power",
+        "reset",
+        "pause",
+        "unpause",
+        "suspend",
+        "export_disk",
+        "abort_export",
+        "grow_disk",
+        "check_shared_disk",
+        "attach_interface",
+        "detach_interface",
+        "set_password",
+        "inject_nmi",
+        "remove",
+        "find",
+    ]
+)
 
 
 def disk_name(disk: str) -> str:
@@ -93,6 +118,11 @@ class Driver(ABC):
     packages: ClassVar[dict[str, str]] = {}
     guest_options: ClassVar[tuple[str, ...]] = ()
     simulated: ClassVar[bool] = False
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        for name in _RECORDED.intersection(vars(cls)):
+            setattr(cls, name, spans.recorded("hypervisor")(vars(cls)[name]))
 
     def __init__(
         self, host: str, cluster_id: str, state_dir: Path, *, address: str = "", tunnel_address: str = ""

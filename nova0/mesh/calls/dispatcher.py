@@ -40,6 +40,7 @@ from nova0.mesh.surface import Method, Role, Surface
 from nova0.mesh.trust import entitlement
 from nova0.mesh.trust.certificate import Certificate
 from nova0.metrics import Tally
+from nova0.trace import spans
 
 LOG = logging.getLogger(__name__)
 NOT_OURS = (Busy, CallTimeout, Cancelled, OutcomeUnknown, Unreachable)  # said of a link, not by a method
@@ -297,7 +298,11 @@ def _run(handler: Handler, running: RunningCall, body: bytes | msgspec.Raw, lax:
     try:
         try:
             running.begin()
-            result = handler.function(**kwargs)
+            if spans.KEY in caller.context and Role.CONTROLLER in caller.roles:
+                with spans.answering(handler.row.name, caller.context):
+                    result = handler.function(**kwargs)
+            else:
+                result = handler.function(**kwargs)
         finally:
             running.over()
         try:

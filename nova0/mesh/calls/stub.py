@@ -5,12 +5,14 @@ Needs from its bus two functions, `_send_call` and `_send_cast`; knows nothing o
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable
 from typing import Any, Protocol
 
 from nova0 import log
 from nova0.mesh.codec import MethodCodec, codecs_of
 from nova0.mesh.surface import Surface
+from nova0.trace import spans
 
 
 class Sender(Protocol):
@@ -69,7 +71,13 @@ def _sending(codec: MethodCodec) -> Callable[..., Any]:
         return cast
 
     def call(self: Stub, *args: Any, **kwargs: Any) -> Any:
-        return self.bus._send_call(self, codec, codec.pack_arguments(args, kwargs))
+        body, parent = codec.pack_arguments(args, kwargs), spans.current.get()
+        if parent is None:
+            return self.bus._send_call(self, codec, body)
+        recorded = copy.copy(self)
+        span, recorded.context = spans.calling(parent, f"{self.topic}.{row.name}", self.host, self.context)
+        with span:
+            return self.bus._send_call(recorded, codec, body)
 
     call.__name__, call.__doc__ = row.name, row.doc
     return call

@@ -1,5 +1,5 @@
 """What the controller keeps for all its API workers, and the stand-ins by which a worker reaches it: the mesh, the
-scheduler, failed log-ins, uploads under way, held requests."""
+scheduler, traces, failed log-ins, uploads under way, held requests."""
 
 from __future__ import annotations
 
@@ -54,10 +54,21 @@ class ForWorker:
         self._tunnels: dict[int, End] = {}
         self._attempts: dict[int, tuple[gevent.Greenlet, AsyncResult]] = {}
         self._uploading: Counter[str] = Counter()
+        self._answering: set[str] = set()  # ids of requests whose traces have begun
 
     def service(self, name: str, method: str, /, *args: Any, **options: Any) -> Any:
+        if name == "guests" and self._services.traces:
+            self._services.traces.resume()
         found = self._services.extras.get(name) or getattr(self._services, name)
         return getattr(found, method)(*args, **options)
+
+    def begin_trace(self, request_id: str, *args: Any) -> None:
+        self._answering.add(request_id)
+        self.service("traces", "begin", request_id, *args)
+
+    def end_trace(self, request_id: str, error: str, at: float) -> None:
+        self._answering.discard(request_id)
+        self.service("traces", "end", request_id, error, at)
 
     def upload(self, project_id: str, size: int) -> int:
         self._uploading[project_id] += size
@@ -108,6 +119,8 @@ class ForWorker:
             self.close_tunnel(handle, "the API worker has ended")
         for handle in list(self._attempts):
             self.end_attempt(handle, None)
+        for request_id in list(self._answering):
+            self.end_trace(request_id, "its API worker has ended", time.monotonic())
         for project_id, size in list(self._uploading.items()):
             self.upload(project_id, -size)
         if self._uploading:
@@ -125,6 +138,7 @@ def services_of_worker(channel: Channel, store: Store, settings: Settings) -> Se
     store.subscribe(Topic.HOSTS, partial(on_loop, channel.call, "service", "store", "publish", Topic.HOSTS))
     remote: dict[str, Any] = {name: _Remote(channel, name) for name in ("mesh", "placement")}
     remote["guests"] = _Guests(channel, "guests")
+    remote["traces"] = _Traces(channel, "traces")
     return Services(
         store=store,
         hosts=_Hosts(partial(on_loop, channel.call, "service", "hosts")),
@@ -206,6 +220,16 @@ class _Tunnel:
 
     def close(self, error: BaseException | None = None) -> None:
         self._channel.cast("close_tunnel", self._handle, None if error is None else str(error))
+
+
+class _Traces(_Remote):
+    """No request waits for its trace."""
+
+    def begin(self, *args: Any) -> None:
+        self._channel.cast("begin_trace", *args)
+
+    def end(self, *args: Any) -> None:
+        self._channel.cast("end_trace", *args)
 
 
 class _LongPoll(_Remote):

@@ -34,7 +34,7 @@ def clock(cloud, monkeypatch):
 @pytest.fixture
 def other(cloud):
     """Another controller's engine on the same store, to be started."""
-    made = Engine(cloud.controller.context, "other#1")
+    made = Engine(cloud.controller.context, "other#1", cloud.controller.traces)
     yield made
     made.stop(timeout_s=0)
 

@@ -1,0 +1,95 @@
+"""Show the path of a request through the cloud, with the time of each step.
+
+Of a server it is that of its last action; `openstack server event list` has the ids of the others. The controller keeps
+the last 1,000 requests that change something, until it is restarted. Only an administrator sees hosts.
+
+Example:
+    $ nova0 trace first --svg boot.svg
+    req-5b0c1f0e-...
+    START MS  TOOK MS  TO          STEP
+         0.0     12.4  api         POST /v2.1/servers
+        13.1    912.0  conductor     boot
+        13.2      4.9  conductor       schedule
+        14.0      0.6  scheduler         select
+    ...
+"""
+
+import argparse
+from typing import Any
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("what", metavar="SERVER|REQUEST_ID", help="name or id of a server, or an id as req-5b0c...")
+    parser.add_argument("--svg", metavar="FILE", help="write the sequence diagram there; what is there is replaced")
+
+
+def run(args: argparse.Namespace) -> int:
+    import re
+
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import show_json
+    from nova0.cli.servers import servers
+
+    cloud, request_id = Cloud.of(args), args.what
+    if not re.fullmatch(r"req-[0-9a-f-]{36}", request_id):
+        server = servers.find(cloud, args.what)["id"]
+        actions = cloud.get("compute", f"/servers/{server}/os-instance-actions", limit=1)["instanceActions"]
+        if not actions:
+            raise Failure(f"no action of {args.what} is on record: do something to it, and ask again")
+        request_id = actions[0]["request_id"]
+    trace = cloud.get("nova0", f"/traces/{request_id}")["trace"]
+    if args.svg:
+        diagram = cloud.ask("GET", "nova0", f"/traces/{request_id}/diagram").content
+        try:
+            with open(args.svg, "wb") as file:
+                file.write(diagram)
+        except OSError as error:
+            raise Failure(f"{args.svg}: {error.strerror}") from error
+    if args.json:
+        show_json(trace)
+    else:
+        _show(trace)
+    return 0
+
+
+def _show(trace: dict[str, Any]) -> None:
+    from nova0.cli.output import say, show_table
+
+    columns = ["START MS", "TOOK MS", "TO", "STEP"]
+    more = [key for key in ("host", "error") if any(span[key] for span in trace["spans"])]
+    rows = [
+        [
+            f"{span['start_ms']:8.1f}",
+            f"{'...':>7}" if span["duration_ms"] is None else f"{span['duration_ms']:7.1f}",
+            span["to"],
+            "  " * depth + span["name"],
+            *(span[key] for key in more),
+        ]
+        for span, depth in zip(trace["spans"], _depths(trace["spans"]), strict=True)
+    ]
+    say(trace["request_id"] + ("" if trace["finished"] else ": under way"))
+    show_table([*columns, *(key.upper() for key in more)], rows)
+    for text in trace["missing"]:
+        say(f"Missing: {text}")
+
+
+def _depths(spans: list[dict[str, Any]]) -> list[int]:
+    """Each is one deeper than the last that went to the lane it comes from; a step than its operation."""
+    depths: list[int] = []
+    of_lane: dict[str, int] = {}
+    operation = None
+    for span in spans:
+        if span["to"] == "conductor" and span["from"] != "agent":
+            if span["from"] == "api" or operation is None:
+                depth = operation = of_lane.get("api", -1) + 1
+            else:
+                depth = operation + 1
+        else:
+            depth = of_lane.get(span["from"], -1) + 1
+        if span["from"] != "agent":  # nothing is shown below what an agent asks
+            of_lane[span["to"]] = depth
+        depths.append(depth)
+    return depths
