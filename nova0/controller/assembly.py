@@ -30,6 +30,7 @@ from nova0.controller.routing import changes as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.controller.services import Services
+from nova0.controller.traces.collector import Collector
 from nova0.controller.upkeep import Upkeep
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import MeshError
@@ -68,7 +69,8 @@ class Controller:
             state_dir=state_dir,
             networks_changed=self.networks.changed,
         )
-        self.engine = Engine(self.context, owner)
+        self.traces = Collector(store, bus, self.liveness)
+        self.engine = Engine(self.context, owner, self.traces)
         self.publisher = Publisher(store, bus)
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
@@ -78,6 +80,7 @@ class Controller:
             hosts=self.liveness,
             guests=Guests(self),
             placement=self.scheduler,
+            traces=self.traces,
             state_dir=state_dir,
             public_url=public_url,
         )
