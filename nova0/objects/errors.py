@@ -66,3 +66,13 @@ class NetworkError(MeshError):
 @wire_error
 class NoValidHost(MeshError):
     """The scheduler found no host; the message says what each filter left."""
+
+
+@wire_error
+class VolumeNotFound(MeshError):
+    """No such volume here."""
+
+
+@wire_error
+class VolumeError(MeshError):
+    """A volume's back end did not do what was asked, or the volume could not be reached."""

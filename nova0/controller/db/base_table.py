@@ -238,6 +238,6 @@ def now() -> float:
 def declared() -> list[type[Table]]:
     """Every table there is, for who compares the schema with the code: those of `db` and those that stand in the file
     of their resource."""
-    for package in ("db", "api.network", "consoles", "exposure", "placement", "routing", "wireguard"):
+    for package in ("db", "api.network", "consoles", "exposure", "placement", "routing", "volume", "wireguard"):
         list(discovery.modules(f"nova0.controller.{package}"))
     return [table for table in Table.__subclasses__() if table.__module__.startswith("nova0.")]

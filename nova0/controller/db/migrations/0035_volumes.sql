@@ -1,0 +1,13 @@
+CREATE TABLE "volume_attachment" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255), "status" VARCHAR(255) NOT NULL, "device" VARCHAR(255), "bus" VARCHAR(255) NOT NULL, "boot_index" INTEGER, "tag" VARCHAR(255), "read_only" BOOLEAN NOT NULL, "delete_on_termination" BOOLEAN NOT NULL, "connector" TEXT, "created_at" REAL NOT NULL, "attached_at" REAL);
+CREATE INDEX "volume_attachment_volume_id" ON "volume_attachment" ("volume_id");
+CREATE INDEX "volume_attachment_server_id" ON "volume_attachment" ("server_id");
+CREATE TABLE "volume_export" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "attachment_id" VARCHAR(255) NOT NULL, "host" VARCHAR(255) NOT NULL);
+CREATE INDEX "volume_export_volume_id" ON "volume_export" ("volume_id");
+CREATE UNIQUE INDEX "volume_export_attachment_id_host" ON "volume_export" ("attachment_id", "host");
+CREATE TABLE "volume" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255), "description" VARCHAR(255), "size_gb" INTEGER NOT NULL, "status" VARCHAR(255) NOT NULL, "type_id" VARCHAR(255) NOT NULL, "zone" VARCHAR(255) NOT NULL, "host" VARCHAR(255), "backend" VARCHAR(255), "generation" INTEGER NOT NULL, "bootable" BOOLEAN NOT NULL, "multiattach" BOOLEAN NOT NULL, "read_only" BOOLEAN NOT NULL, "snapshot_id" VARCHAR(255), "source_volume_id" VARCHAR(255), "properties" TEXT NOT NULL, "image_properties" TEXT NOT NULL, "created_at" REAL NOT NULL, "updated_at" REAL);
+CREATE INDEX "volume_project_id" ON "volume" ("project_id");
+CREATE INDEX "volume_type_id" ON "volume" ("type_id");
+CREATE INDEX "volume_host" ON "volume" ("host");
+CREATE TABLE "volume_snapshot" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255), "description" VARCHAR(255), "size_gb" INTEGER NOT NULL, "status" VARCHAR(255) NOT NULL, "bootable" BOOLEAN NOT NULL, "properties" TEXT NOT NULL, "image_properties" TEXT NOT NULL, "created_at" REAL NOT NULL, "updated_at" REAL);
+CREATE INDEX "volume_snapshot_volume_id" ON "volume_snapshot" ("volume_id");
+CREATE INDEX "volume_snapshot_project_id" ON "volume_snapshot" ("project_id");

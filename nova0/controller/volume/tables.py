@@ -1,0 +1,91 @@
+"""Tables of volumes, their snapshots and attachments. A row that is deleted is gone."""
+
+from __future__ import annotations
+
+from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField, TextField
+
+from nova0.controller.db.base_table import JsonField, Table, new_id, now
+
+
+class VolumeRow(Table):
+    """`status` is Cinder's. `host` and `backend` are its pool, once one is chosen."""
+
+    id = CharField(primary_key=True, default=new_id)
+    project_id = CharField(index=True)
+    user_id = CharField()
+    name = CharField(null=True)
+    description = CharField(null=True)
+    size_gb = IntegerField()
+    status = CharField(default="creating")
+    type_id = CharField(index=True)
+    zone = CharField()
+    host = CharField(null=True, index=True)
+    backend = CharField(null=True)
+    generation = BigIntegerField(default=1)
+    bootable = BooleanField(default=False)
+    multiattach = BooleanField(default=False)
+    read_only = BooleanField(default=False)
+    snapshot_id = CharField(null=True)  # what it was made of
+    source_volume_id = CharField(null=True)
+    properties = JsonField(default=dict)  # the API's `metadata`
+    image_properties = JsonField(default=dict)  # its `volume_image_metadata`
+    created_at = FloatField(default=now)
+    updated_at = FloatField(null=True)
+
+    class Meta:
+        table_name = "volume"
+
+
+class VolumeSnapshotRow(Table):
+    """It lies in its volume's pool, and `size_gb` and `image_properties` are those that the volume had."""
+
+    id = CharField(primary_key=True, default=new_id)
+    volume_id = CharField(index=True)
+    project_id = CharField(index=True)
+    user_id = CharField()
+    name = CharField(null=True)
+    description = CharField(null=True)
+    size_gb = IntegerField()
+    status = CharField(default="creating")
+    bootable = BooleanField(default=False)
+    properties = JsonField(default=dict)
+    image_properties = JsonField(default=dict)
+    created_at = FloatField(default=now)
+    updated_at = FloatField(null=True)
+
+    class Meta:
+        table_name = "volume_snapshot"
+
+
+class VolumeAttachmentRow(Table):
+    """Cinder's attachment and Nova's block device mapping in one. `status`: reserved, attaching, attached, detaching."""
+
+    id = CharField(primary_key=True, default=new_id)
+    volume_id = CharField(index=True)
+    server_id = CharField(null=True, index=True)
+    status = CharField(default="reserved")
+    device = CharField(null=True)  # vdb
+    bus = CharField(default="virtio")
+    boot_index = IntegerField(null=True)
+    tag = CharField(null=True)
+    read_only = BooleanField(default=False)
+    delete_on_termination = BooleanField(default=False)
+    connector = TextField(null=True)  # JSON, of one that a client made by the Block Storage API: no guest has it
+    created_at = FloatField(default=now)
+    attached_at = FloatField(null=True)
+
+    class Meta:
+        table_name = "volume_attachment"
+
+
+class VolumeExportRow(Table):
+    """The exports that a volume is to have. One is taken out before its host is told to close it."""
+
+    name = CharField(primary_key=True)
+    volume_id = CharField(index=True)
+    attachment_id = CharField()
+    host = CharField()
+
+    class Meta:
+        table_name = "volume_export"
+        indexes = ((("attachment_id", "host"), True),)

@@ -1,0 +1,85 @@
+"""What travels of volumes: see docs/decisions/0048-volumes.md."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
+
+from nova0.objects.fields import Address, Generation, HostName, Line, PathPart, PortNumber, Size, Uuid, Word
+
+ExportName = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]  # random; never logged
+DeviceName = Annotated[str, Meta(pattern=r"\A(?:vd|sd|hd)[a-z]{1,2}\Z")]
+
+
+class Pool(msgspec.Struct, frozen=True, kw_only=True):
+    """One of a host's `volume_backends`, as that host sees it."""
+
+    backend: PathPart  # its name there
+    driver: Word
+    total_gb: Size
+    free_gb: Size
+    extends_online: bool = False
+    trouble: Line = ""  # why it takes nothing now, with the remedy
+
+
+class Volume(msgspec.Struct, frozen=True, kw_only=True):
+    """`generation` grows with every change that the store orders; a host refuses a lower one than it has seen (Stale),
+    and anything but a delete after a delete."""
+
+    id: Uuid
+    generation: Generation
+    backend: PathPart
+    size_gb: Size
+
+
+class Source(msgspec.Struct, frozen=True, kw_only=True):
+    """What a new volume is a copy of, in the same pool. The copy stands alone."""
+
+    volume_id: Uuid
+    snapshot_id: Uuid | None = None
+
+
+class Export(msgspec.Struct, frozen=True, kw_only=True):
+    """One host's way to a volume, for one attachment."""
+
+    name: ExportName
+    host: HostName  # who may connect
+    read_only: bool = False
+
+
+class NbdTarget(msgspec.Struct, frozen=True, kw_only=True, tag="nbd"):
+    """Where a storage daemon serves a volume's exports. It stays the same for as long as there is one."""
+
+    host: HostName  # whose certificate it shows
+    address: Address
+    port: PortNumber
+
+
+class FakeTarget(msgspec.Struct, frozen=True, kw_only=True, tag="fake"):
+    """Of a pretended volume."""
+
+    host: HostName
+
+
+Target = NbdTarget | FakeTarget
+
+
+class Connection(msgspec.Struct, frozen=True, kw_only=True):
+    """What a guest's host needs to reach a volume."""
+
+    export: Export
+    target: Target
+
+
+class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
+    """A disk of a guest that is a volume. It holds no secret: the host asks for a Connection when it needs one."""
+
+    attachment_id: Uuid
+    volume_id: Uuid  # the guest sees it as the disk's serial number
+    device: DeviceName
+    bus: Word = "virtio"
+    boot_index: Annotated[int, Meta(ge=0, le=255)] | None = None
+    read_only: bool = False
+    multiattach: bool = False

@@ -1,0 +1,49 @@
+"""What a host can be asked to do with the volumes that it keeps."""
+
+from __future__ import annotations
+
+from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, Surface, call
+from nova0.objects.fields import Uuid
+from nova0.objects.image import ImageRef
+from nova0.objects.volume import Export, Source, Target, Volume
+
+
+class VolumeAPI(Surface):
+    """The volume agent of a host. Every call may be repeated, and comes to the same end. All raise Stale for an older
+    generation, NoSpace, and VolumeError; all but `create` and `delete` raise VolumeNotFound."""
+
+    topic = "volume"
+    served_by = HOST
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
+        """Empty, or with the bytes of one of the two. It is there whole or not at all. Raises ImageUnusable."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def delete(self, volume: Volume) -> None:
+        """With its exports and snapshots; its space is free afterwards. A `create` that is under way is ended."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def extend(self, volume: Volume) -> None:
+        """To its `size_gb`. Raises VolumeError where it has exports and its pool does not extend online."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def snapshot(self, volume: Volume, snapshot_id: Uuid) -> None:
+        """Of this moment, also while it is written."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def delete_snapshot(self, volume: Volume, snapshot_id: Uuid) -> None:
+        """One that is not there is no error."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def revert(self, volume: Volume, snapshot_id: Uuid) -> None:
+        """It has that snapshot's bytes again, and keeps its size. Raises VolumeError where it has exports."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def reimage(self, volume: Volume, image: ImageRef) -> None:
+        """It has that image's bytes, or still its own. Raises VolumeError where it has exports; ImageUnusable."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
+        """It has these and no others. Those that go are closed hard first, and seen to be closed: once this has
+        returned no write of theirs reaches the volume. None where there are none."""
