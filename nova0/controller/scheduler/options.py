@@ -40,8 +40,9 @@ config.declare(
         ),
         cfg.StrOpt(
             "volume_scheduler_driver",
-            default="simple",
-            help="The multi policy's choice for volumes.",
+            help="Policy for volumes: filter, chance, simple, zone, vsa, VsaSchedulerLeastUsedHost, "
+            "VsaSchedulerMostAvailCapacity, or a class of your own. Unset: scheduler_driver where that places volumes, "
+            "else filter.",
             deprecated_opts=[_old("volume_scheduler_driver")],
         ),
         cfg.FloatOpt("caching_period_s", default=60.0, min=0, help="The caching policy reads hosts again so often."),

@@ -27,7 +27,7 @@ from nova0.controller.scheduler.driver import SchedulerContext, dispatch
 from nova0.controller.scheduler.hosts import compatibility
 from nova0.controller.scheduler.hosts.host_state_cache import HostStateCache
 from nova0.controller.scheduler.hosts.host_view import HostView, Taken
-from nova0.controller.scheduler.policies import policy, policy_class
+from nova0.controller.scheduler.policies import for_volumes, policy, policy_class
 from nova0.controller.scheduler.request import Request
 from nova0.controller.scheduler.selection import Trace
 from nova0.objects.errors import NotSupported, NoValidHost
@@ -55,6 +55,7 @@ class Scheduler:
             period_s=chosen.caching_period_s if caches else 0,
         )
         self.driver = policy(chosen.scheduler_driver, SchedulerContext(self.host_states))
+        for_volumes([])  # a name that does not load is told now, not with the first volume
         self._started = time.monotonic()
         self._turn: str | None = None
         self._asking = RLock()

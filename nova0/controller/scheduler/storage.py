@@ -7,27 +7,19 @@ from dataclasses import dataclass, field
 
 @dataclass(kw_only=True)
 class Drives:
-    """One kind of drive on a host: sizes in GiB."""
+    """A pool of a host, whose name is its type of drives. `free_gb`: what may still be promised."""
 
-    size_gb: int
-    total: int
-    used: int = 0
-    qos: dict[str, str] = field(default_factory=dict)
-
-    @property
-    def free_gb(self) -> int:
-        return (self.total - self.used) * self.size_gb
+    free_gb: int
 
 
 @dataclass(kw_only=True)
 class StorageView:
-    """`volumes_gb`: promised to volumes; `drives` by type, as VSA policies ask for them; `networks`: how many
+    """`volumes_gb`: promised to volumes; `drives`: its pools that can take the volume; `networks`: how many
     networks it serves, where it is a network host."""
 
     host: str
     alive: bool = True
     zone: str = "nova"
-    total_gb: int = 0
     volumes_gb: int = 0
     drives: dict[str, Drives] = field(default_factory=dict)
     networks: int = 0
@@ -41,7 +33,6 @@ class VolumeRequest:
     zone: str | None = None
     forced_host: str | None = None
     drive_type: str = ""
-    drives: int = 1
 
 
 @dataclass(frozen=True, kw_only=True)

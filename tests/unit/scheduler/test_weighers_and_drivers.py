@@ -153,10 +153,10 @@ def test_simple_places_volumes_and_networks(option):
 @pytest.mark.covers("S117", "S118", "S119")
 def test_drives_go_to_hosts_that_report_their_type():
     def array(name, used, size=100, kind="ssd", total=4):
-        return StorageView(host=name, drives={kind: Drives(size_gb=size, total=total, used=used)})
+        return StorageView(host=name, volumes_gb=used * size, drives={kind: Drives(free_gb=(total - used) * size)})
 
     storage = [array("busy", 3), array("idle", 1), array("full", 4), array("slow", 0, kind="sata")]
-    storage.append(StorageView(host="large", drives={"ssd": Drives(size_gb=400, total=4, used=2)}))
+    storage.append(array("large", 2, size=400))
     wanted = VolumeRequest(size_gb=50, drive_type="ssd")
 
     def chosen(name):

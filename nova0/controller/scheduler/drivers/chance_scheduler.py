@@ -19,3 +19,6 @@ class ChanceScheduler(Driver):
             raise none_up(topic)
         names = [host.host for host in claimable(up, request)]
         return random.sample(names, min(count, len(names)))
+
+    def schedule_create_volume(self, request: Any, *, count: int) -> list[str]:
+        return self.schedule(request, topic="volume", method="create_volume", count=count)

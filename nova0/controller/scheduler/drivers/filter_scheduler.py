@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import random
 from typing import Any
 
 from nova0.config import CONF
 from nova0.controller.scheduler import selection
 from nova0.controller.scheduler.class_loader import built_in, by_path, load, short
-from nova0.controller.scheduler.driver import CLAIM, Driver, SchedulerContext, forced
+from nova0.controller.scheduler.driver import CLAIM, Driver, SchedulerContext, forced, none_up
 from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
 from nova0.controller.scheduler.selection import Trace, Weighing
+from nova0.controller.scheduler.storage import VolumeRequest
 from nova0.controller.scheduler.weigher import Weigher
 from nova0.objects.errors import NoValidHost
 
@@ -39,7 +41,7 @@ class FilterScheduler(Driver):
 
     def schedule(self, request: Any, *, topic: str, method: str, count: int) -> list[str]:
         if topic != "compute" or not isinstance(request, Request):
-            raise NoValidHost(f"{type(self).__name__} places servers only: set volume_scheduler_driver for {topic}")
+            raise NoValidHost(f"{type(self).__name__} places servers and volumes only, no {topic}")
         host_states, trace = self.context.host_states, Trace()
         if request.forced_host and (named := forced(request, host_states.views())):
             return named
@@ -57,6 +59,13 @@ class FilterScheduler(Driver):
         if not best:
             raise no_valid_host(request, trace)
         return best
+
+    def schedule_create_volume(self, request: VolumeRequest, *, count: int) -> list[str]:
+        """The host with the pool that has most room. Pools are filtered before any policy is asked."""
+        room = {up.host: max((one.free_gb for one in up.drives.values()), default=0) for up in self.hosts_up("volume")}
+        if not room:
+            raise none_up("volume")
+        return sorted(room, key=lambda host: (-room[host], random.random()))[:count]  # noqa: S311
 
     def filter_hosts(self, hosts: list[HostView], request: Request, trace: Trace, *, named: bool) -> list[HostView]:
         return selection.filter_plain(hosts, request, self.filters, trace, named=named)

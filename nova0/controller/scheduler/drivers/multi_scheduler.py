@@ -18,7 +18,7 @@ class MultiScheduler(Driver):
         options = CONF.scheduler
         self.drivers = {
             "compute": policy(options.compute_scheduler_driver, context),
-            "volume": policy(options.volume_scheduler_driver, context),
+            "volume": policy(options.volume_scheduler_driver or "filter", context),
         }
         self.filters = self.drivers["compute"].filters
 

@@ -27,7 +27,7 @@ class VsaScheduler(SimpleScheduler):
         fitting = [host for host in up if _fits(host, request)]
         if not fitting:
             raise NoValidHost(
-                f"No valid host was found. {len(up)} up; none has {request.drives} drive(s) of type "
+                f"No valid host was found. {len(up)} up; none has drives of type "
                 f"{request.drive_type} with {request.size_gb} GB left"
             )
         ranked = sorted(fitting, key=lambda host: (self.cost(host, request), random.random()))  # noqa: S311
@@ -38,7 +38,7 @@ class VsaSchedulerLeastUsedHost(VsaScheduler):
     """The host that has promised least in all."""
 
     def cost(self, host: StorageView, request: VolumeRequest) -> float:
-        return float(sum(drives.used * drives.size_gb for drives in host.drives.values()))
+        return float(host.volumes_gb)
 
 
 class VsaSchedulerMostAvailCapacity(VsaScheduler):
@@ -50,9 +50,4 @@ class VsaSchedulerMostAvailCapacity(VsaScheduler):
 
 def _fits(host: StorageView, request: Any) -> bool:
     drives = host.drives.get(request.drive_type)
-    return (
-        drives is not None
-        and drives.size_gb >= request.size_gb
-        and drives.total - drives.used >= request.drives
-        and request.zone in (None, host.zone)
-    )
+    return drives is not None and drives.free_gb >= request.size_gb and request.zone in (None, host.zone)

@@ -23,3 +23,6 @@ class ZoneScheduler(Driver):
             raise NoValidHost(f"No valid host was found. No {topic} host is up in zone {request.zone}")
         names = [host.host for host in claimable(there, request)]
         return random.sample(names, min(count, len(names)))
+
+    def schedule_create_volume(self, request: Any, *, count: int) -> list[str]:
+        return self.schedule(request, topic="volume", method="create_volume", count=count)

@@ -1,0 +1,33 @@
+"""Messages: why something failed after its request was accepted. Members read them, so they name no host."""
+
+from __future__ import annotations
+
+import re
+
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.type_tables import VolumeMessageRow
+
+KEPT_S = 30 * 86_400.0
+MOST = 200  # of one project: the newest
+LONGEST = 1000
+_WORD = re.compile(r"\w(?:[\w.-]*\w)?")
+
+
+def record(about: VolumeRow | VolumeSnapshotRow, action: str, text: str, request_id: str | None = None) -> None:
+    """`action`: in a few words, such as "create volume". The names of hosts are taken out of `text`."""
+    row = VolumeMessageRow
+    text = text[:LONGEST]
+    hosts = {one.host for one in HostRow.select(HostRow.host).where(HostRow.host.in_(_WORD.findall(text)))}
+    row.create(
+        project_id=about.project_id,
+        resource_type="VOLUME" if isinstance(about, VolumeRow) else "VOLUME_SNAPSHOT",
+        resource_id=about.id,
+        action=action,
+        text=_WORD.sub(lambda word: "(a host)" if word[0] in hosts else word[0], text),
+        request_id=request_id or None,
+    )
+    newest = row.select(row.id).where(row.project_id == about.project_id).order_by(row.created_at.desc()).limit(MOST)
+    row.delete().where(row.project_id == about.project_id, row.id.not_in(newest)).execute()
+    row.delete().where(row.created_at < now() - KEPT_S).execute()

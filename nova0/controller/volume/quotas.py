@@ -1,0 +1,115 @@
+"""How many volumes, snapshots and GiB a project may have, in all and of each type.
+
+Usage is counted from the rows, in the transaction that adds to them: nothing is reserved, and nothing can drift. A
+type's limits are kept under its id (`volumes_ID`), and shown under its name."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.db.compute_tables import QuotaRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.errors import ApiError
+from nova0.controller.quota.limits import CLASS, UNLIMITED, fits
+from nova0.controller.volume import types
+from nova0.controller.volume.type_tables import VolumeTypeRow
+
+COUNTED = ("volumes", "snapshots", "gigabytes")  # also of each type
+CONFIGURED = (*COUNTED, "per_volume_gigabytes")
+UNBUILT = {"backups": 10, "backup_gigabytes": 1000, "groups": 10}  # clients read and set them; none can be made
+
+declare(
+    [
+        cfg.IntOpt("volumes", default=10, min=-1, help="Volumes a project may have."),
+        cfg.IntOpt("snapshots", default=10, min=-1, help="Snapshots of volumes a project may have."),
+        cfg.IntOpt("gigabytes", default=1000, min=-1, help="GiB of all volumes of a project and their snapshots."),
+        cfg.IntOpt("per_volume_gigabytes", default=-1, min=-1, help="GiB of one volume."),
+    ],
+    group="quota",
+)
+
+_USED = """
+    SELECT 'volumes', type_id, count(*), sum(size_gb) FROM volume WHERE project_id = ? GROUP BY type_id
+    UNION ALL SELECT 'snapshots', v.type_id, count(*), sum(s.size_gb) FROM volume_snapshot AS s
+        JOIN volume AS v ON v.id = s.volume_id WHERE s.project_id = ? GROUP BY v.type_id
+"""
+
+
+class OverQuota(ApiError):
+    def __init__(self, message: str) -> None:
+        super().__init__(413, message, headers={"Retry-After": "0"})
+
+
+def resources(rows: list[VolumeTypeRow] | None = None) -> dict[str, str]:
+    """As it is shown -> as it is kept; with those of these types, or of all."""
+    rows = types.everything() if rows is None else rows
+    of_types = {f"{what}_{row.name}": f"{what}_{row.id}" for row in rows for what in COUNTED}
+    return {name: name for name in (*CONFIGURED, *UNBUILT)} | of_types
+
+
+def limits_of(owner: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:
+    """Of a project, or of a quota class as `quota.limits` names its rows. The configuration, the class "default", its
+    own: the last that says anything holds."""
+    found = UNBUILT | {name: int(CONF.quota[name]) for name in CONFIGURED}
+    for whose in (CLASS, owner):
+        found |= {row.resource: row.hard_limit for row in QuotaRow.where("project_id = ?", whose)}
+    return {name: found.get(kept, UNLIMITED) for name, kept in (kept_as or resources()).items()}
+
+
+def used_by(project_id: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:
+    used: Counter[str] = Counter()
+    for what, type_id, count, size_gb in DATABASE.rows(_USED, (project_id, project_id)):
+        for suffix in ("", f"_{type_id}"):
+            used.update({what + suffix: int(count), "gigabytes" + suffix: int(size_gb)})
+    return {name: used[kept] for name, kept in (kept_as or resources()).items()}
+
+
+def check(
+    project_id: str,
+    type: VolumeTypeRow,
+    volumes: int = 0,
+    snapshots: int = 0,
+    gigabytes: int = 0,
+    *,
+    size_gb: int | None = None,
+    type_only: bool = False,
+) -> None:
+    """Whether the project may have so much more; before the rows are written. Raises OverQuota (413).
+
+    `size_gb`: what the volume then has, where that is not `gigabytes` of one new volume (it is extended).
+    `type_only`: the project has it already, of another type."""
+    kept_as = resources([type])
+    limits, used = limits_of(project_id, kept_as), used_by(project_id, kept_as)
+    size_gb = size_gb or (gigabytes if volumes == 1 and not snapshots and not type_only else 0)
+    if not fits(limits["per_volume_gigabytes"], 0, size_gb):
+        raise OverQuota(
+            f"VolumeSizeExceedsLimit: Requested volume size {size_gb}G is larger than maximum allowed limit "
+            f"{limits['per_volume_gigabytes']}G."
+        )
+    for what, more in (("gigabytes", gigabytes), ("volumes", volumes), ("snapshots", snapshots)):
+        for name in (what, f"{what}_{type.name}")[type_only:]:
+            if more > 0 and not fits(limits[name], used[name], more):
+                raise OverQuota(_exceeded(what, name, more, used[name], limits[name]))
+
+
+def forget_limits(project_id: str) -> None:
+    """Back to the defaults."""
+    ours = QuotaRow.resource.in_(list(resources().values()))
+    QuotaRow.delete().where(QuotaRow.project_id == project_id, ours).execute()
+
+
+def forget_type(type_id: str) -> None:
+    QuotaRow.delete().where(QuotaRow.resource.in_([f"{what}_{type_id}" for what in COUNTED])).execute()
+
+
+def _exceeded(what: str, name: str, more: int, used: int, limit: int) -> str:
+    if what == "gigabytes":
+        return (
+            f"VolumeSizeExceedsAvailableQuota: Requested volume or snapshot exceeds allowed {name} quota. "
+            f"Requested {more}G, quota is {limit}G and {used}G has been consumed."
+        )
+    kind = "VolumeLimitExceeded" if what == "volumes" else "SnapshotLimitExceeded"
+    return f"{kind}: Maximum number of {what} allowed ({limit}) exceeded for quota '{name}'."

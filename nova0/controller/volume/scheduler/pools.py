@@ -1,0 +1,131 @@
+"""The pools that hosts report, with what the store has promised of each."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.hosts import host_records, zones
+from nova0.controller.volume.type_tables import VolumeServiceRow
+from nova0.objects.volume import Pool
+
+declare(
+    [
+        cfg.FloatOpt(
+            "max_over_subscription_ratio",
+            default=20.0,
+            min=1,
+            max=1000,
+            help="GiB of volumes and snapshots promised for each GiB of a pool. Volumes take room only as they are "
+            "written; 1 promises no more than there is.",
+        ),
+        cfg.IntOpt("reserved_percentage", default=0, min=0, max=100, help="Share of each pool that is not promised."),
+    ],
+    group="volume",
+)
+
+_PROMISED = """
+    SELECT 'volumes', host, backend, count(*), sum(size_gb) FROM volume WHERE host IS NOT NULL AND id != ?
+        GROUP BY host, backend
+    UNION ALL SELECT 'snapshots', v.host, v.backend, count(*), sum(s.size_gb) FROM volume_snapshot AS s
+        JOIN volume AS v ON v.id = s.volume_id GROUP BY v.host, v.backend
+"""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PoolView:
+    """`allocated_gb`: the sizes of its volumes; `provisioned_gb`: with those of their snapshots."""
+
+    host: str
+    pool: Pool
+    zone: str
+    alive: bool
+    disabled: bool
+    disabled_reason: str | None
+    reported_at: float
+    volumes: int
+    allocated_gb: int
+    provisioned_gb: int
+
+    @property
+    def service(self) -> str:
+        return f"{self.host}@{self.pool.backend}"
+
+    @property
+    def name(self) -> str:
+        return f"{self.service}#{self.pool.backend}"
+
+    @property
+    def room_gb(self) -> int:
+        """What may still be promised: by the store's count, and by what its disk has left."""
+        ratio, reserved = CONF.volume.max_over_subscription_ratio, self.pool.total_gb * CONF.volume.reserved_percentage
+        total, free = self.pool.total_gb - reserved / 100, self.pool.free_gb - reserved / 100
+        return max(0, int(min(total * ratio - self.provisioned_gb, free * ratio)))
+
+    @property
+    def capabilities(self) -> dict[str, Any]:
+        """Under Cinder's names: what admins are shown, and extra specs are compared with."""
+        return {
+            "pool_name": self.pool.backend,
+            "volume_backend_name": self.pool.backend,
+            "drive_type": self.pool.backend,
+            "vendor_name": "nova0",
+            "driver_version": "1",
+            "storage_protocol": self.pool.driver,
+            "backend_state": "down" if self.pool.trouble else "up",
+            "total_capacity_gb": self.pool.total_gb,
+            "free_capacity_gb": self.pool.free_gb,
+            "allocated_capacity_gb": self.allocated_gb,
+            "provisioned_capacity_gb": self.provisioned_gb,
+            "total_volumes": self.volumes,
+            "max_over_subscription_ratio": CONF.volume.max_over_subscription_ratio,
+            "reserved_percentage": CONF.volume.reserved_percentage,
+            "thin_provisioning_support": True,
+            "thick_provisioning_support": False,
+            "multiattach": True,
+            "online_extend_support": self.pool.extends_online,
+            "replication_enabled": False,
+            "QoS_support": False,
+        }
+
+
+def everything(is_alive: Callable[[str], bool], without: str = "") -> list[PoolView]:
+    """By the names of their hosts. `without`: a volume that is not counted."""
+    count: Counter[tuple[str, str, str]] = Counter()
+    size: Counter[tuple[str, str, str]] = Counter()
+    for what, host, backend, number, size_gb in DATABASE.rows(_PROMISED, (without,)):
+        count[what, host, backend], size[what, host, backend] = int(number), int(size_gb)
+    named = zones.zones_of_hosts()
+    hosts = {row.host: row for row in HostRow.where("1 = 1", names=("host", "forced_down", "updated_at"))}
+    disabled = {row.host: row.disabled_reason for row in VolumeServiceRow.select()}
+    return [
+        PoolView(
+            host=host,
+            pool=pool,
+            zone=named.get(host, zones.default_zone()),
+            alive=not hosts[host].forced_down and is_alive(host),
+            disabled=host in disabled,
+            disabled_reason=disabled.get(host),
+            reported_at=hosts[host].updated_at,
+            volumes=count["volumes", host, pool.backend],
+            allocated_gb=size["volumes", host, pool.backend],
+            provisioned_gb=size["volumes", host, pool.backend] + size["snapshots", host, pool.backend],
+        )
+        for host, reported in host_records.reported("pools").items()
+        for pool in _checked(reported)
+    ]
+
+
+def _checked(reported: Any) -> tuple[Pool, ...]:
+    with contextlib.suppress(msgspec.ValidationError):  # `host_records.state_of` logs it
+        return msgspec.convert(reported, tuple[Pool, ...])
+    return ()

@@ -1,0 +1,112 @@
+"""Volume types: what a volume asks of its pool. Only admins make them, so they are few, and read all at once."""
+
+from __future__ import annotations
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.context import RequestContext
+from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
+
+DEFAULT, DEFAULT_ID = "__DEFAULT__", "d3fa0170-0000-4000-8000-000000000000"
+ZONES = "RESKEY:availability_zones"
+SHOWN_TO_ALL = ("multiattach", "replication_enabled", ZONES)  # of the extra specs
+
+declare(
+    [
+        cfg.StrOpt(
+            "default_volume_type",
+            default=DEFAULT,
+            help="Name of the type of a volume that names none, in a project without a default of its own.",
+        )
+    ],
+    group="volume",
+)
+
+
+def everything() -> list[VolumeTypeRow]:
+    """The oldest first."""
+    rows = VolumeTypeRow.where("1 = 1 ORDER BY created_at, id")
+    return rows if any(row.id == DEFAULT_ID for row in rows) else [_built_in(), *rows]
+
+
+def of(type_id: str) -> VolumeTypeRow:
+    """The type of a volume, whoever may see it."""
+    return VolumeTypeRow.one("id", type_id) or _built_in()
+
+
+def names() -> dict[str, str]:
+    """By id."""
+    return {row.id: row.name for row in everything()}
+
+
+def is_usable(row: VolumeTypeRow, context: RequestContext) -> bool:
+    return bool(context.is_admin or row.is_public or context.project_id in row.projects)
+
+
+def find(name_or_id: str | None, context: RequestContext) -> VolumeTypeRow:
+    """None: the default of the caller's project. Raises NotFound, also for a private one of other projects."""
+    if not name_or_id:
+        return default_of(context.project_id)
+    usable = [row for row in everything() if is_usable(row, context)]
+    for column in ("id", "name"):
+        for row in usable:
+            if getattr(row, column) == name_or_id:
+                return row
+    raise NotFound.of("Volume type", name_or_id)
+
+
+def default_of(project_id: str) -> VolumeTypeRow:
+    """Raises NotFound where the configuration names one that is not there."""
+    if own := VolumeDefaultTypeRow.one("project_id", project_id):
+        return of(own.type_id)
+    name = CONF.volume.default_volume_type
+    if found := of(DEFAULT_ID) if name == DEFAULT else VolumeTypeRow.one("name", name):
+        return found
+    raise NotFound(
+        f"The default volume type {name} could not be found: name a type, or have an admin make that one or change "
+        "default_volume_type in [volume]."
+    )
+
+
+def is_multiattach(row: VolumeTypeRow) -> bool:
+    return bool(row.extra_specs.get("multiattach", "").lower().split() == ["<is>", "true"])
+
+
+def zones(row: VolumeTypeRow) -> list[str]:
+    """To which its volumes are confined; none: they may be in any."""
+    return [zone.strip() for zone in row.extra_specs.get(ZONES, "").split(",") if zone.strip()]
+
+
+def is_in_use(row: VolumeTypeRow) -> bool:
+    return bool(VolumeRow.select().where(VolumeRow.type_id == row.id).exists())
+
+
+def save(row: VolumeTypeRow) -> VolumeTypeRow:
+    """A new or changed one. Raises Conflict for another's name, BadRequest for a new name of a default."""
+    for other in everything():
+        if other.id != row.id and row.name in (other.name, other.id):
+            raise Conflict(f"Volume Type {row.name} already exists.")
+        if other.id == row.id and other.name != row.name and _is_clouds_default(other):
+            raise BadRequest(f"The volume type {other.name} is the cloud's default and keeps its name.")
+    VolumeTypeRow.put(**row.__data__)
+    return row
+
+
+def delete(row: VolumeTypeRow) -> None:
+    """Raises BadRequest for a default, and for one that volumes have."""
+    if _is_clouds_default(row) or VolumeDefaultTypeRow.select().where(VolumeDefaultTypeRow.type_id == row.id).exists():
+        raise BadRequest(f"The volume type {row.id} is a default volume type and cannot be deleted.")
+    if is_in_use(row):
+        raise BadRequest(f"Target volume type is still in use: delete or retype the volumes of {row.name} first.")
+    VolumeTypeRow.delete().where(VolumeTypeRow.id == row.id).execute()
+
+
+def _is_clouds_default(row: VolumeTypeRow) -> bool:
+    return row.name in (DEFAULT, CONF.volume.default_volume_type)
+
+
+def _built_in() -> VolumeTypeRow:
+    return VolumeTypeRow(id=DEFAULT_ID, name=DEFAULT, description="Default Volume Type", qos_id=None, created_at=0.0)
