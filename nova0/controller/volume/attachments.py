@@ -1,0 +1,88 @@
+"""Which servers have a volume, and the status that follows from it. Everything here runs inside a transaction."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.db.base_table import now
+from nova0.controller.errors import BadRequest, Conflict
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
+
+# The status of a volume is that of the first of these which one of its attachments has.
+_STATUS = {"attached": "in-use", "attaching": "attaching", "detaching": "detaching", "reserved": "reserved"}
+_FOLLOWS = ("available", *_STATUS.values())  # any other status is an operation's, or an administrator's
+
+
+def of_volume(volume_id: str) -> list[VolumeAttachmentRow]:
+    return _oldest_first(VolumeAttachmentRow.volume_id == volume_id)
+
+
+def of_server(server_id: str) -> list[VolumeAttachmentRow]:
+    """Its block device mappings: not what a client has noted of it through the Block Storage API."""
+    return _oldest_first((VolumeAttachmentRow.server_id == server_id) & VolumeAttachmentRow.device.is_null(False))
+
+
+def is_a_guests(attachment: VolumeAttachmentRow) -> bool:
+    """Whether the Compute API made it. Only such a one is ever given a way to the bytes."""
+    return attachment.device is not None
+
+
+def reserve(volume: VolumeRow, server_id: str | None, **columns: Any) -> VolumeAttachmentRow:
+    """A new attachment. Raises BadRequest where the volume takes none now."""
+    others = of_volume(volume.id)
+    if volume.status != "available" and not (volume.multiattach and volume.status in _FOLLOWS):
+        raise BadRequest(
+            f"Invalid volume: Volume {volume.id} status must be available or downloading to reserve, "
+            f"but the current status is {volume.status}."
+        )
+    if others and not volume.multiattach:  # its status was reset
+        raise BadRequest(f"Invalid volume: volume {volume.id} is already attached: detach it first.")
+    columns["read_only"] = volume.read_only or columns.get("read_only", False)
+    made: VolumeAttachmentRow = VolumeAttachmentRow.create(volume_id=volume.id, server_id=server_id, **columns)
+    settle(volume.id)
+    return made
+
+
+def set_status(attachment_id: str, status: str, **columns: Any) -> None:
+    """One that is gone stays gone."""
+    if row := VolumeAttachmentRow.one("id", attachment_id):
+        VolumeAttachmentRow.change({"id": attachment_id}, status=status, **columns)
+        settle(row.volume_id)
+
+
+def complete(attachment_id: str) -> None:
+    set_status(attachment_id, "attached", attached_at=now())
+
+
+def remove(attachment_id: str) -> None:
+    """With its exports, which the volume's host is to close."""
+    if row := VolumeAttachmentRow.one("id", attachment_id):
+        VolumeAttachmentRow.delete().where(VolumeAttachmentRow.id == attachment_id).execute()
+        VolumeExportRow.delete().where(VolumeExportRow.attachment_id == attachment_id).execute()
+        settle(row.volume_id)
+
+
+def refuse_if_a_guests(attachment: VolumeAttachmentRow) -> None:
+    """Raises Conflict: the Block Storage API takes no volume from under a guest."""
+    if is_a_guests(attachment):
+        raise Conflict(
+            f"Detach volume from instance {attachment.server_id} using the Compute API: "
+            f"openstack server remove volume {attachment.server_id} {attachment.volume_id}"
+        )
+
+
+def resting_status(volume_id: str) -> str:
+    """The status that it has by its attachments: for whoever ends an operation on it."""
+    found = {row.status for row in of_volume(volume_id)}
+    return next((status for of_one, status in _STATUS.items() if of_one in found), "available")
+
+
+def settle(volume_id: str) -> None:
+    volume = VolumeRow.one("id", volume_id)
+    if volume and volume.status in _FOLLOWS and volume.status != (status := resting_status(volume_id)):
+        VolumeRow.change({"id": volume_id}, status=status, updated_at=now())
+
+
+def _oldest_first(condition: Any) -> list[VolumeAttachmentRow]:
+    table = VolumeAttachmentRow
+    return list(table.select().where(condition).order_by(table.created_at, table.id))
