@@ -1,4 +1,4 @@
-"""Tables of what lies around volumes: types, QoS specs, transfers, messages, and hosts that take no new volumes."""
+"""Tables of what lies around volumes: types, QoS specs, transfers, messages, and pools that take no new volumes."""
 
 from __future__ import annotations
 
@@ -72,9 +72,9 @@ class VolumeMessageRow(Table):
 
 
 class VolumeServiceRow(Table):
-    """A host whose pools take no new volumes."""
+    """A pool that takes no new volumes."""
 
-    host = CharField(primary_key=True)
+    name = CharField(primary_key=True)  # HOST@BACKEND
     disabled_reason = CharField(null=True)
 
     class Meta:

@@ -11,6 +11,7 @@ from nova0.objects.fields import Address, Generation, HostName, Line, PathPart, 
 
 ExportName = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]  # random; never logged
 DeviceName = Annotated[str, Meta(pattern=r"\A(?:vd|sd|hd)[a-z]{1,2}\Z")]
+Rate = Annotated[int, Meta(ge=0, le=10**15)]  # the most that QEMU takes
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +74,23 @@ class Connection(msgspec.Struct, frozen=True, kw_only=True):
     target: Target
 
 
+class IoLimits(msgspec.Struct, frozen=True, kw_only=True):
+    """Of a disk, under libvirt's names; 0: none."""
+
+    total_bytes_sec: Rate = 0
+    read_bytes_sec: Rate = 0
+    write_bytes_sec: Rate = 0
+    total_iops_sec: Rate = 0
+    read_iops_sec: Rate = 0
+    write_iops_sec: Rate = 0
+
+    def __post_init__(self) -> None:
+        if (self.total_bytes_sec and (self.read_bytes_sec or self.write_bytes_sec)) or (
+            self.total_iops_sec and (self.read_iops_sec or self.write_iops_sec)
+        ):
+            raise ValueError("a total limit does not go with a read or write limit of the same unit")
+
+
 class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """A disk of a guest that is a volume. It holds no secret: the host asks for a Connection when it needs one."""
 
@@ -83,3 +101,4 @@ class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     boot_index: Annotated[int, Meta(ge=0, le=255)] | None = None
     read_only: bool = False
     multiattach: bool = False
+    limits: IoLimits = IoLimits()  # of its type's QoS specs

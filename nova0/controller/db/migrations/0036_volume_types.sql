@@ -4,7 +4,7 @@ CREATE INDEX "volume_message_project_id" ON "volume_message" ("project_id");
 CREATE INDEX "volume_message_created_at" ON "volume_message" ("created_at");
 CREATE TABLE "volume_qos" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "name" VARCHAR(255) NOT NULL, "consumer" VARCHAR(255) NOT NULL, "specs" TEXT NOT NULL, "created_at" REAL NOT NULL);
 CREATE UNIQUE INDEX "volume_qos_name" ON "volume_qos" ("name");
-CREATE TABLE "volume_service" ("host" VARCHAR(255) NOT NULL PRIMARY KEY, "disabled_reason" VARCHAR(255));
+CREATE TABLE "volume_service" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "disabled_reason" VARCHAR(255));
 CREATE TABLE "volume_transfer" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255), "key_hash" VARCHAR(255) NOT NULL, "no_snapshots" BOOLEAN NOT NULL, "created_at" REAL NOT NULL);
 CREATE UNIQUE INDEX "volume_transfer_volume_id" ON "volume_transfer" ("volume_id");
 CREATE INDEX "volume_transfer_project_id" ON "volume_transfer" ("project_id");

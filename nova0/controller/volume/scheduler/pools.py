@@ -106,15 +106,15 @@ def everything(is_alive: Callable[[str], bool], without: str = "") -> list[PoolV
         count[what, host, backend], size[what, host, backend] = int(number), int(size_gb)
     named = zones.zones_of_hosts()
     hosts = {row.host: row for row in HostRow.where("1 = 1", names=("host", "forced_down", "updated_at"))}
-    disabled = {row.host: row.disabled_reason for row in VolumeServiceRow.select()}
+    disabled = {row.name: row.disabled_reason for row in VolumeServiceRow.select()}
     return [
         PoolView(
             host=host,
             pool=pool,
             zone=named.get(host, zones.default_zone()),
             alive=not hosts[host].forced_down and is_alive(host),
-            disabled=host in disabled,
-            disabled_reason=disabled.get(host),
+            disabled=f"{host}@{pool.backend}" in disabled,
+            disabled_reason=disabled.get(f"{host}@{pool.backend}"),
             reported_at=hosts[host].updated_at,
             volumes=count["volumes", host, pool.backend],
             allocated_gb=size["volumes", host, pool.backend],

@@ -1,0 +1,59 @@
+"""Messages (from 3.3): why a project's volumes and snapshots failed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.views.times import micro
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.api.volume import small_lists
+from nova0.controller.db.base_table import now
+from nova0.controller.errors import NotFound
+from nova0.controller.volume.messages import KEPT_S
+from nova0.controller.volume.type_tables import VolumeMessageRow
+
+FILTERS = ("resource_uuid", "resource_type", "event_id", "request_id", "message_level")
+
+
+@route("GET", "/messages", since="3.3", query=small_lists.QUERY | dict.fromkeys(FILTERS, v.TEXT))
+def index(request: Request) -> dict[str, Any]:
+    whose = (request.context.project_id, now() - KEPT_S)
+    rows = request.store.read(lambda: VolumeMessageRow.where("project_id = ? AND created_at >= ?", *whose))
+    wanted = {name: request.query.get(name) for name in FILTERS if name in request.query}
+    rows = [row for row in rows if wanted.items() <= _view(request, row).items()]
+    page, links = small_lists.page(request, "messages", rows, ("id", "resource_type", "request_id"))
+    return {"messages": [_view(request, row) for row in page]} | links
+
+
+@route("GET", "/messages/<message_id>", since="3.3")
+def show(request: Request, message_id: str) -> dict[str, Any]:
+    return {"message": _view(request, request.store.read(lambda: _get(request, message_id)))}
+
+
+@route("DELETE", "/messages/<message_id>", needs="member", since="3.3", success=204)
+def delete(request: Request, message_id: str) -> None:
+    request.store.write(lambda: _get(request, message_id).delete_instance())
+
+
+def _get(request: Request, message_id: str) -> VolumeMessageRow:
+    row = VolumeMessageRow.one("id", message_id)
+    if row is None or not request.context.can_see(row.project_id) or row.created_at < now() - KEPT_S:
+        raise NotFound.of("Message", message_id)
+    return row
+
+
+def _view(request: Request, row: VolumeMessageRow) -> dict[str, Any]:
+    return {
+        "id": row.id,
+        "event_id": f"VOLUME_{row.resource_type}_{row.action.upper().replace(' ', '_')}",
+        "user_message": f"{row.action}: {row.text}",
+        "message_level": "ERROR",
+        "resource_type": row.resource_type,
+        "resource_uuid": row.resource_id,
+        "request_id": row.request_id or "",
+        "created_at": micro(row.created_at),
+        "guaranteed_until": micro(row.created_at + KEPT_S),
+        "links": small_lists.links(request, "messages", row.id),
+    }

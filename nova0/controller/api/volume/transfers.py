@@ -1,0 +1,87 @@
+"""Transfers of volumes to other projects: /os-volume-transfer, and from 3.55 /volume-transfers."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.views.times import micro
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.api.volume import small_lists
+from nova0.controller.errors import BadRequest
+from nova0.controller.volume import transfers, volumes
+from nova0.controller.volume.type_tables import VolumeTransferRow
+
+OLD, NEW = "/os-volume-transfer", "/volume-transfers"
+_FIELDS = {"volume_id": v.UUID, "name": v.or_null(v.TEXT)}
+_OLD_CREATE = v.wrapped("transfer", _FIELDS, ["volume_id"])
+_CREATE = v.wrapped("transfer", _FIELDS | {"no_snapshots": v.BOOLEAN}, ["volume_id"])
+_ACCEPT = v.wrapped("accept", {"auth_key": v.TEXT}, ["auth_key"])
+_QUERY = small_lists.QUERY | {"all_tenants": v.TEXT, "name": v.TEXT, "volume_id": v.TEXT}
+
+
+@route("GET", OLD, query=_QUERY)
+@route("GET", f"{OLD}/detail", query=_QUERY)
+@route("GET", NEW, query=_QUERY, since="3.55")
+@route("GET", f"{NEW}/detail", query=_QUERY, since="3.55")
+def index(request: Request) -> dict[str, Any]:
+    def closure() -> list[VolumeTransferRow]:
+        found = transfers.standing()
+        if not (request.context.is_admin and v.truth(request.query.get("all_tenants"))):
+            found = found.where(VolumeTransferRow.project_id == request.context.project_id)
+        for name in ("name", "volume_id"):
+            if name in request.query:
+                found = found.where(getattr(VolumeTransferRow, name) == request.query.get(name))
+        return list(found)
+
+    page, links = small_lists.page(request, "transfers", request.store.read(closure), ("id", "name", "volume_id"))
+    view = _detail if request.path.endswith("/detail") else _brief
+    return {"transfers": [view(request, row) for row in page]} | links
+
+
+@route("GET", f"{OLD}/<transfer_id>")
+@route("GET", f"{NEW}/<transfer_id>", since="3.55")
+def show(request: Request, transfer_id: str) -> dict[str, Any]:
+    return {"transfer": _detail(request, request.store.read(lambda: transfers.get(transfer_id, request.context)))}
+
+
+@route("POST", OLD, needs="member", success=202, body=_OLD_CREATE)
+@route("POST", NEW, needs="member", success=202, body=_CREATE, since="3.55")
+def create(request: Request) -> dict[str, Any]:
+    """The key is shown this once."""
+    body = request.body["transfer"]
+    name, alone = body.get("name") and body["name"].strip(), v.truth(body.get("no_snapshots", False))
+    row, key = request.store.write(
+        lambda: transfers.offer(volumes.get(body["volume_id"], request.context), name, alone)
+    )
+    return {"transfer": _detail(request, row) | {"auth_key": key}}
+
+
+@route("POST", f"{OLD}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT)
+@route("POST", f"{NEW}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT, since="3.55")
+def accept(request: Request, transfer_id: str) -> dict[str, Any]:
+    if not request.context.project_id:
+        raise BadRequest("A volume is taken into a project: use a token scoped to one.")
+    key = request.body["accept"]["auth_key"]
+    return {"transfer": _brief(request, request.store.write(lambda: transfers.accept(transfer_id, key, request.context)))}
+
+
+@route("DELETE", f"{OLD}/<transfer_id>", needs="member", success=202)
+@route("DELETE", f"{NEW}/<transfer_id>", needs="member", success=202, since="3.55")
+def delete(request: Request, transfer_id: str) -> None:
+    request.store.write(lambda: transfers.end(transfers.get(transfer_id, request.context)))
+
+
+def _brief(request: Request, row: VolumeTransferRow) -> dict[str, Any]:
+    links = small_lists.links(request, OLD[1:], row.id)
+    return {"id": row.id, "name": row.name, "volume_id": row.volume_id, "links": links}
+
+
+def _detail(request: Request, row: VolumeTransferRow) -> dict[str, Any]:
+    shown = _brief(request, row) | {"created_at": micro(row.created_at)}
+    if request.at_least("3.55"):
+        shown["no_snapshots"] = row.no_snapshots
+    if request.at_least("3.57"):
+        shown |= {"source_project_id": row.project_id, "destination_project_id": None, "accepted": False}
+    return shown
