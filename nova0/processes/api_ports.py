@@ -17,7 +17,7 @@ from nova0.controller.api.http import server
 from nova0.controller.numbers import whole
 from nova0.processes import node_options  # noqa: F401  (declares what is read here)
 
-CUSTOMARY = {"identity": 5000, "image": 9292, "network": 9696, "placement": 8778}
+CUSTOMARY = {"identity": 5000, "image": 9292, "network": 9696, "placement": 8778, "volume": 8776}
 
 declare(
     [
@@ -25,7 +25,7 @@ declare(
             "own_ports",
             default=[],
             help="APIs that also get a port of their own, which the catalog names then: identity (5000), image (9292), "
-            "network (9696), placement (8778), or NAME:PORT.",
+            "network (9696), placement (8778), volume (8776), or NAME:PORT.",
         ),
         cfg.ListOpt(
             "enabled_ssl_apis",

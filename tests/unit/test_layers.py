@@ -24,6 +24,7 @@ ADDITIONS = {  # where each file is an addition that is found by itself: there m
     "nova0/controller/api/image",
     "nova0/controller/api/network",
     "nova0/controller/api/nova0",
+    "nova0/controller/api/volume",
     "nova0/controller/scheduler/filters",
     "nova0/controller/scheduler/weights",
 }

@@ -15,7 +15,7 @@ from typing import Any
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.api import compute, identity, image, mesh, network, placement
+from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.compute.long_poll import LongPoll
 from nova0.controller.api.placement.service import PlacementService
@@ -25,6 +25,8 @@ from nova0.controller.api.versions import compute as compute_versions
 from nova0.controller.api.versions import identity as identity_versions
 from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
+from nova0.controller.api.versions import volume as volume_versions
+from nova0.controller.api.volume.service import VolumeService
 from nova0.controller.changes.feed import Changes, Feed
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.identity.policy import Policy, call_name
@@ -40,6 +42,7 @@ APIS = {  # the packages of their resources
     "image": (image,),
     "network": (network,),
     "placement": (placement,),
+    "volume": (volume,),
     "mesh": (mesh,),
 }
 
@@ -118,6 +121,9 @@ def make_app(services: Services) -> WsgiApp:
         service("network", "/network/v2.0", routes_of(network)),
         service("network", "/network", routes_in(network_versions)),
         ("/placement", PlacementService("/placement", routes_of(placement), services, tokens)),
+        ("/volume/v3", VolumeService("/volume/v3", [*routes_of(volume), *volume_versions.this_version.routes],
+                                     services, tokens)),
+        service("volume", "/volume", volume_versions.every_version.routes),
         service("compute", "", routes_in(compute_versions)),
     ]  # fmt: skip
     enabled = known_apis("enabled_apis", CONF.api.enabled_apis, APIS)

@@ -44,7 +44,8 @@ def check_access_rules(identity: Identity, service: str, method: str, path: str,
     leave out the name of the service, with which ours begins."""
     rules = identity.credential.access_rules if identity.credential else []
     paths = {path, path.removeprefix(f"/{service}")}
-    ours = (rule for rule in rules if (rule["service"], rule["method"]) == (service, method))
+    named = ("volume", "volumev3", "block-storage") if service == "volume" else (service,)
+    ours = (rule for rule in rules if rule["service"] in named and rule["method"] == method)
     if rules and not any(_fits(rule["path"], one) for rule in ours for one in paths):
         raise unauthorized(
             public_url, f"No access rule of this application credential allows {service} {method} {path}."

@@ -69,4 +69,5 @@ SHAPES: dict[str, Shape] = {
     "image": identity_shape,  # nested: the image client looks for `message` one level down
     "mesh": mesh_shape,
     "placement": placement_shape,
+    "volume": compute_shape,
 }

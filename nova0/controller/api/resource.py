@@ -158,7 +158,7 @@ def _variables(route: Route) -> list[int]:
 
 
 def _by_version(given: Any) -> ByVersion:
-    if isinstance(given, dict) and given and all(key[:2] in ("1.", "2.") and key[2:].isdigit() for key in given):
+    if isinstance(given, dict) and given and all(key[:2] in ("1.", "2.", "3.") and key[2:].isdigit() for key in given):
         return {parse(key): value for key, value in given.items()}
     return {Version(1, 0): given}
 

@@ -234,7 +234,8 @@ class Service:
             validation.check(schema, {key: values[key] for key in values if key in schema["properties"]}, query=True)
             return Query(values)
         is_strict = chosen.query_strict is not None and version >= chosen.query_strict
-        if self.legacy or not (is_strict or (chosen.method == "GET" and version >= microversion.STRICT_QUERIES)):
+        is_strict |= self.versioned and chosen.method == "GET" and version >= microversion.STRICT_QUERIES
+        if self.legacy or not is_strict:
             values = {key: value for key, value in values.items() if key in schema["properties"]}
         if values:
             validation.check(schema, values, query=True)

@@ -91,6 +91,7 @@ class Kind:
     """What the class of an operation declares."""
 
     kind: ClassVar[str] = ""  # its name in the store
+    subject_kind: ClassVar[str] = "server"  # or volume: see `volume/operations`
     shown_as: ClassVar[str] = ""  # in os-instance-actions, where it is another
     notified_as: ClassVar[str] = ""  # in instance.NAME.start, .end and .error, where it is another
     actions: ClassVar[tuple[ServerAction, ...]] = ()  # that begin it
@@ -117,7 +118,8 @@ class Kind:
 @cache
 def known() -> dict[str, type[Kind]]:
     """Every operation there is, by its kind."""
-    return {kind.kind: kind for module in discovery.modules("nova0.controller.operations") for kind in _of(module)}
+    packages = ("nova0.controller.operations", "nova0.controller.volume.operations")
+    return {kind.kind: kind for package in packages for module in discovery.modules(package) for kind in _of(module)}
 
 
 def server_actions() -> dict[str, tuple[str, ServerAction]]:

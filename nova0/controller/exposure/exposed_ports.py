@@ -18,7 +18,7 @@ from nova0.controller.hosts import fitting
 from nova0.objects.network.exposed import ExposedPort, ExposedPorts
 
 PAGE = 1000
-USUAL_PORTS = frozenset({5000, 7740, 8774, 8778, 9292, 9696})  # of the mesh's door and the APIs
+USUAL_PORTS = frozenset({5000, 7740, 8774, 8776, 8778, 9292, 9696})  # of the mesh's door and the APIs
 _OF_HOST = (
     'SELECT "one"."id", "one"."project_id", "one"."host", "host_port", "server_id", "instance"."host", "port" '
     'FROM "exposed_port" "one" JOIN "instance" ON "uuid" = "server_id" '

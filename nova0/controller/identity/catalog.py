@@ -18,6 +18,8 @@ SERVICES = (
     ("image", "glance", "/image"),
     ("network", "neutron", "/network"),
     ("placement", "placement", "/placement"),
+    ("block-storage", "cinder", "/volume/v3"),
+    ("volumev3", "cinderv3", "/volume/v3"),  # the same, by the name that older clients look for
 )
 INTERFACES = ("public", "internal", "admin")
 _SPACE = uuid.UUID("6ff6ac4c-9b7a-4d77-9d2c-6f6a6e6f7661")

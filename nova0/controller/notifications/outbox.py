@@ -7,6 +7,7 @@ commits, and a reader that has seen one has seen all below it.
 from __future__ import annotations
 
 import datetime
+from typing import Any
 
 import msgspec
 from oslo_config import cfg
@@ -51,16 +52,21 @@ def of_operation(row: OperationRow, phase: str, error: str | None = None) -> Non
 
 def add(event_type: str, server: InstanceRow, payload: Payload) -> None:
     name, version, more = payload
+    data = payloads.versioned(name, version, **payloads.instance(server), **more)
+    write(event_type, f"nova-compute:{server.host or ''}", server.project_id, data)
+
+
+def write(event_type: str, publisher: str, project_id: str, payload: dict[str, Any]) -> None:
     at = now()
     message = {
         "message_id": new_id(),
-        "publisher_id": f"nova-compute:{server.host or ''}",
+        "publisher_id": publisher,
         "event_type": event_type,
         "priority": "ERROR" if event_type.endswith(".error") else "INFO",
         "timestamp": f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%d %H:%M:%S.%f}",
-        "payload": payloads.versioned(name, version, **payloads.instance(server), **more),
+        "payload": payload,
     }
-    DATABASE.execute_sql(_ADD, (event_type, server.project_id, msgspec.json.encode(message).decode(), at))
+    DATABASE.execute_sql(_ADD, (event_type, project_id, msgspec.json.encode(message).decode(), at))
     notify(Topic.NOTIFICATIONS)
 
 

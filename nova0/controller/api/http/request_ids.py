@@ -18,7 +18,7 @@ def global_id(sent: str | None) -> str:
 
 
 def headers(service: str, request_id: str) -> list[tuple[str, str]]:
-    """The headers that carry the id, by service. Compute sends its old one too."""
-    if service == "compute":
+    """The headers that carry the id, by service. Compute and Block Storage send the old one too."""
+    if service in ("compute", "volume"):
         return [("X-Compute-Request-Id", request_id), ("X-Openstack-Request-Id", request_id)]
     return [("X-Openstack-Request-Id", request_id)]

@@ -21,17 +21,19 @@ from nova0.controller.api.placement import service as placement
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import Route, at, route
 from nova0.controller.api.service import Service
+from nova0.controller.api.volume import service as volume
 from nova0.controller.errors import BadRequest
 from nova0.native import let_others
 
-_VERSIONED = {"/v2.1": microversion, "/placement": placement}  # by mount: what has its MINIMUM and MAXIMUM
+# By mount: what has its MINIMUM and MAXIMUM.
+_VERSIONED = {"/v2.1": microversion, "/placement": placement, "/volume/v3": volume}
 _VERSION = v.TEXT | {"pattern": r"[1-9]\.(0|[1-9][0-9]{0,2})"}
 _VERSION_HEADER = "OpenStack-API-Version"
 _VARIABLE = re.compile(r"<([a-z_]{1,64})(?::re:([^>]{1,255})|:path)?>")
 _OUR_FORMATS = ("name", "ip", "cidr", "mac")
 
 
-@route("GET", "/openapi.json", needs="any", query={"compute": _VERSION, "placement": _VERSION}, query_strict="2.1")
+@route("GET", "/openapi.json", needs="any", query=dict.fromkeys(("compute", "placement", "volume"), _VERSION), query_strict="2.1")
 def document(request: Request) -> dict[str, Any]:
     """This document, at the microversions that are named, else at the newest."""
     paths: dict[str, dict[str, Any]] = {}

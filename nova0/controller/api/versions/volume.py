@@ -1,0 +1,33 @@
+"""Block Storage's version documents: 300 at the root, 200 at /v3."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.api.volume.service import MAXIMUM, MINIMUM
+
+
+@route("GET", "/", needs="public", success=300)
+def every_version(request: Request) -> dict[str, Any]:
+    return _document(request)
+
+
+@route("GET", "/", needs="public", since=str(MINIMUM), until="3.999")
+def this_version(request: Request) -> dict[str, Any]:
+    return _document(request)
+
+
+def _document(request: Request) -> dict[str, Any]:
+    media = {"base": "application/json", "type": "application/vnd.openstack.volume+json;version=3"}
+    version = {
+        "id": "v3.0",
+        "status": "CURRENT",
+        "version": str(MAXIMUM),
+        "min_version": str(MINIMUM),
+        "updated": "2023-08-31T00:00:00Z",
+        "links": [{"rel": "self", "href": request.services.url("/volume/v3/")}],
+        "media-types": [media],
+    }
+    return {"versions": [version]}

@@ -1,0 +1,26 @@
+"""Notifications of volumes and snapshots, under Cinder's names and with its plain payloads. Inside a store closure."""
+
+from __future__ import annotations
+
+import datetime
+
+from nova0.controller.notifications import outbox
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+
+
+def add(event_type: str, row: VolumeRow | VolumeSnapshotRow) -> None:
+    """It names no host: members read it."""
+    payload = {
+        "tenant_id": row.project_id,
+        "user_id": row.user_id,
+        "display_name": row.name,
+        "status": row.status,
+        "metadata": row.properties,
+        "created_at": datetime.datetime.fromtimestamp(row.created_at, datetime.UTC).isoformat(),
+    }
+    if isinstance(row, VolumeRow):
+        payload |= {"volume_id": row.id, "size": row.size_gb, "volume_type": row.type_id}
+        payload |= {"availability_zone": row.zone, "snapshot_id": row.snapshot_id}
+    else:
+        payload |= {"snapshot_id": row.id, "volume_id": row.volume_id, "volume_size": row.size_gb}
+    outbox.write(event_type, "volume", row.project_id, payload)

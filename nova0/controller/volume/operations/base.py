@@ -1,0 +1,142 @@
+"""What the operations on a volume share: how its host is asked, how long it is waited for, and how they end."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, ClassVar, cast
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.conductor import instance_actions
+from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilent, Operation, RetryAfter
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.notifications import volumes as notifications
+from nova0.controller.volume import messages, work
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
+from nova0.objects.volume import Volume
+from nova0.rpcapi.volume import VolumeAPI
+
+declare(
+    [
+        cfg.IntOpt(
+            "volume_host_timeout",
+            default=120,
+            min=0,
+            help="Seconds for which work on a volume waits for its silent host before it fails: enough for a restart.",
+        )
+    ]
+)
+
+LOOK_S = 1.0  # how often a silent host is looked for
+ASK_S = 8.0  # how long one that is not known to be down is asked in one go
+HIGHEST_ADOPTED = 1 << 50  # a generation that a host names must leave room to count on
+
+
+class VolumeOperation(Operation):
+    """`order` raises the generation, so that no call of an earlier operation does anything from then on."""
+
+    subject_kind = "volume"
+    steps: ClassVar[tuple[str, ...]] = ("order", "act")
+    action: ClassVar[str] = ""  # as a user message calls it
+    during: ClassVar[tuple[str, ...]] = ()  # the statuses that are this operation's own
+    failed: ClassVar[str] = "error"  # the status that follows them then
+
+    def order(self) -> Done:
+        return Done(commit=self.raise_generation)
+
+    def raise_generation(self, above: int = 0) -> None:
+        VolumeRow.change({"id": self.uuid}, generation=max(self.stored().generation, above) + 1)
+
+    def stored(self) -> VolumeRow:
+        """In a transaction."""
+        row = VolumeRow.one("id", self.uuid)
+        if row is None:
+            raise Failed(f"volume {self.uuid} was deleted")
+        return row
+
+    def volume(self) -> VolumeRow:
+        return self.context.store.read(self.stored)
+
+    def host(self, name: str, method: str, on_progress: Callable[[Any], None] | None = None) -> Any:
+        about = instance_actions.about(self.row)
+        return self.context.bus.stub(VolumeAPI, name, request_id=self.request_id(method), context=about)
+
+    def tell(self, method: str, *args: Any, size_gb: int | None = None) -> Any:
+        """Ask the volume's host, at the generation that the store has: an attach may raise it at any time. Raises what
+        `ask` raises."""
+        while True:
+            row = self.volume()
+            if not row.host:
+                raise Failed("the volume was never made in a pool: it can only be deleted")
+            volume = Volume(id=row.id, generation=row.generation, backend=row.backend, size_gb=size_gb or row.size_gb)
+            try:
+                return self.ask(row.host, method, volume, *args, timeout_s=ASK_S)
+            except Stale as error:
+                if self.volume().generation == row.generation:
+                    self._catch_up(error, row.generation)
+                self.next_round()
+
+    def _catch_up(self, error: Stale, generation: int) -> None:
+        """A store that was restored is behind the host."""
+        known = error.data.get("known")
+        if not isinstance(known, int) or not generation < known < HIGHEST_ADOPTED or self.data.get("caught_up"):
+            raise error
+        self.data["caught_up"] = True
+        self.write(lambda: self.raise_generation(known))
+
+    def patiently(self, commit: Commit, method: str, *args: Any, size_gb: int | None = None) -> Done | RetryAfter:
+        """A step that is one call, and `commit` after it."""
+        try:
+            self.tell(method, *args, size_gb=size_gb)
+        except HostSilent as error:
+            return self.later(error)
+        return Done(commit=commit)
+
+    def later(self, error: Exception) -> RetryAfter:
+        """The step runs again, and keeps its turn. Raises the error once `volume_host_timeout` is over."""
+        moment = self.context.store.clock.now()
+        if moment - self.data.setdefault("silent_since", moment) >= CONF.volume_host_timeout:
+            raise error
+        return RetryAfter(seconds=LOOK_S, at_work=True)
+
+    @classmethod
+    def about(cls, operation: OperationRow) -> VolumeRow | VolumeSnapshotRow | None:
+        """In a transaction: the row whose status tells of it."""
+        return VolumeRow.one("id", operation.subject)
+
+    def finish(self, status: str, **columns: Any) -> None:
+        """In a transaction. A status that somebody has set meanwhile stays."""
+        if row := self.about(self.row):
+            work.change(row, status=status if row.status in self.during else row.status, **columns)
+            notifications.add(f"{self.kind}.end", row)
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        if about := cls.about(row):
+            if about.status in cls.during:
+                work.change(about, status=cls.failed)
+            notifications.add(f"{cls.kind}.error", about)
+
+    def gave_up(self, error: Exception) -> Commit:
+        def commit() -> None:
+            if volume := VolumeRow.one("id", self.uuid):
+                messages.record(volume, self.action, _for_its_user(error, cast(str, self.row.request_id)))
+
+        return commit
+
+
+def _for_its_user(error: Exception, request_id: str) -> str:
+    """What a host says names it, and is for the log."""
+    if isinstance(error, Failed | NoValidHost):
+        return error.message
+    if isinstance(error, HostSilent):
+        what = "The host that keeps the volume does not answer."
+    elif isinstance(error, NoSpace):
+        what = "The volume's pool is full."
+    elif isinstance(error, ImageUnusable):
+        what = "The image can't be fetched, is damaged, or does not fit the volume."
+    else:
+        what = "The volume's back end failed."
+    return f"{what} An administrator finds more in the controller's log, under {request_id}."

@@ -1,0 +1,53 @@
+"""Create: choose a pool, and have its host make the volume. One that failed keeps its pool, so that its delete removes
+whatever the host has of it."""
+
+from __future__ import annotations
+
+from nova0.controller.conductor.operation import Done, Failed, RetryAfter
+from nova0.controller.hosts import zones
+from nova0.controller.image import catalogue
+from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.objects.image import ImageRef
+from nova0.objects.volume import Source
+
+
+class Create(VolumeOperation):
+    kind = "volume.create"
+    action = "create volume"
+    steps = ("schedule", "act")
+    during = ("creating", "downloading")
+
+    def schedule(self) -> Done:
+        """In the transaction, so that no two are promised the same space."""
+        alive = self.context.liveness.alive()
+
+        def commit() -> None:
+            row = self.stored()
+            host, backend = scheduler.choose(row, alive.__contains__, self.data["hints"])
+            status = "downloading" if self.data["from_image"] and row.status == "creating" else row.status
+            work.change(row, host=host, backend=backend, zone=row.zone or zones.of_host(host), status=status)
+
+        return Done(commit=commit)
+
+    def act(self) -> Done | RetryAfter:
+        source, image = self.context.store.read(lambda: (_source(self.stored()), image_of(self.data["from_image"])))
+        return self.patiently(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image)
+
+
+def _source(row: VolumeRow) -> Source | None:
+    if row.snapshot_id is None:
+        return None if row.source_volume_id is None else Source(volume_id=row.source_volume_id)
+    snapshot = VolumeSnapshotRow.one("id", row.snapshot_id)
+    if snapshot is None:
+        raise Failed(f"snapshot {row.snapshot_id} was deleted meanwhile")
+    return Source(volume_id=snapshot.volume_id, snapshot_id=snapshot.id)
+
+
+def image_of(image_id: str | None) -> ImageRef | None:
+    """In a transaction."""
+    image = catalogue.ref(image_id) if image_id else None
+    if image_id and image is None:
+        raise Failed(f"image {image_id} is not active any more")
+    return image

@@ -1,0 +1,75 @@
+"""Delete: end whatever else is under way, and have the host remove the volume with its snapshots.
+
+With its host silent the volume is gone for its user at once. The operation stays, as that host's debt, until the host
+answers or leaves the cluster. Nothing else has a host delete a volume: one that the store does not know is kept.
+"""
+
+from __future__ import annotations
+
+import logging
+
+import msgspec
+
+from nova0.controller.conductor.operation import Done, HostSilent, RetryAfter
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.notifications import volumes as notifications
+from nova0.controller.volume import snapshots, work
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
+from nova0.mesh.errors import MeshError
+from nova0.objects.volume import Volume
+
+log = logging.getLogger(__name__)
+LOOK_S = 3.0  # how often a silent host is looked for
+
+
+class Delete(VolumeOperation):
+    kind = "volume.delete"
+    action = "delete volume"
+    during = ("deleting",)
+    failed = "error_deleting"
+
+    def act(self) -> Done | RetryAfter:
+        row = self.volume()
+        try:
+            if row.host:
+                self.tell("delete")
+        except HostSilent:
+            row = self.volume()
+            owed = Volume(id=row.id, generation=row.generation, backend=row.backend, size_gb=row.size_gb)
+            self.data |= {"host": row.host, "volume": msgspec.to_builtins(owed)}
+            return RetryAfter(seconds=LOOK_S, commit=self._forget, next="await_host")
+        return Done(commit=self._forget)
+
+    def await_host(self) -> Done | RetryAfter:
+        host = self.data["host"]
+        if self.context.store.read(lambda: HostRow.one("host", host)) is None:
+            return Done()
+        try:
+            self.ask(host, "delete", msgspec.convert(self.data["volume"], Volume), timeout_s=0)
+        except HostSilent:
+            return RetryAfter(seconds=LOOK_S)
+        except MeshError as error:
+            log.warning("%s keeps the deleted volume %s, and is asked again: %s", host, self.uuid, error.message)
+            self.next_round()
+            return RetryAfter(seconds=LOOK_S * 20)
+        return Done()
+
+    def following(self, step: str) -> str | None:
+        return None if step == "await_host" else super().following(step)
+
+    def _forget(self) -> None:
+        for snapshot in snapshots.of_volume(self.uuid):
+            snapshot.status = "deleted"
+            notifications.add("snapshot.delete.end", snapshot)
+            snapshot.delete_instance()
+        self.finish("deleted")
+        VolumeExportRow.delete().where(VolumeExportRow.volume_id == self.uuid).execute()
+        VolumeRow.delete().where(VolumeRow.id == self.uuid).execute()
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        super().abandoned(row)
+        for snapshot in snapshots.of_volume(row.subject):
+            work.change(snapshot, status=cls.failed)

@@ -1,0 +1,41 @@
+"""A snapshot is taken, or deleted. Its volume's status stays as it is."""
+
+from __future__ import annotations
+
+from nova0.controller.conductor.operation import Done, RetryAfter
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.tables import VolumeSnapshotRow
+from nova0.objects.errors import VolumeNotFound
+
+
+class OfSnapshot(VolumeOperation):
+    @classmethod
+    def about(cls, operation: OperationRow) -> VolumeSnapshotRow | None:
+        return VolumeSnapshotRow.one("id", operation.data["snapshot_id"])
+
+
+class CreateSnapshot(OfSnapshot):
+    kind = "snapshot.create"
+    action = "create snapshot"
+    during = ("creating",)
+
+    def act(self) -> Done | RetryAfter:
+        return self.patiently(lambda: self.finish("available"), "snapshot", self.data["snapshot_id"])
+
+
+class DeleteSnapshot(OfSnapshot):
+    kind = "snapshot.delete"
+    action = "delete snapshot"
+    during = ("deleting",)
+    failed = "error_deleting"
+
+    def act(self) -> Done | RetryAfter:
+        try:
+            return self.patiently(self._forget, "delete_snapshot", self.data["snapshot_id"])
+        except VolumeNotFound:
+            return Done(commit=self._forget)
+
+    def _forget(self) -> None:
+        self.finish("deleted")
+        VolumeSnapshotRow.delete().where(VolumeSnapshotRow.id == self.data["snapshot_id"]).execute()

@@ -1,0 +1,57 @@
+"""Making and deleting snapshots of volumes. Everything here runs inside a transaction, and raises ApiError."""
+
+from __future__ import annotations
+
+from nova0.controller.context import RequestContext
+from nova0.controller.errors import NotFound
+from nova0.controller.volume import quotas, types, work
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+
+
+def get(snapshot_id: str, context: RequestContext) -> VolumeSnapshotRow:
+    """Raises NotFound, also for another project's."""
+    row = VolumeSnapshotRow.one("id", snapshot_id)
+    if row is None or not context.can_see(row.project_id):
+        raise NotFound.of("Snapshot", snapshot_id)
+    return row
+
+
+def of_volume(volume_id: str) -> list[VolumeSnapshotRow]:
+    """The oldest first."""
+    return VolumeSnapshotRow.where("volume_id = ? ORDER BY created_at, id", volume_id)
+
+
+def create(
+    volume: VolumeRow,
+    context: RequestContext,
+    *,
+    name: str | None = None,
+    description: str | None = None,
+    properties: dict[str, str] | None = None,
+    force: bool = False,
+) -> VolumeSnapshotRow:
+    """It is `creating`, and the conductor makes it `available` or `error`. `force`: also of a volume that is in use."""
+    work.require(volume, "take a snapshot", "available", *(["in-use"] if force else []))
+    quotas.check(volume.project_id, types.of_volume(volume), snapshots=1, gigabytes=volume.size_gb)
+    row = VolumeSnapshotRow.create(
+        volume_id=volume.id,
+        project_id=volume.project_id,
+        user_id=context.user_id,
+        name=name,
+        description=description,
+        size_gb=volume.size_gb,
+        bootable=volume.bootable,
+        properties=properties or {},
+        image_properties=volume.image_properties,
+    )
+    work.begin("snapshot.create", row, context, snapshot_id=row.id)
+    return row
+
+
+def delete(row: VolumeSnapshotRow, context: RequestContext, *, force: bool = False) -> None:
+    """`force`: whatever its status."""
+    if not force:
+        work.require(row, "be deleted", "available", "error")
+        work.refuse_while_copied(row)
+    work.change(row, status="deleting")
+    work.begin("snapshot.delete", row, context, snapshot_id=row.id)

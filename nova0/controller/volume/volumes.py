@@ -1,0 +1,131 @@
+"""Making and deleting volumes. Everything here runs inside a transaction, and raises ApiError in Cinder's words."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from nova0.controller.compute import boot_image
+from nova0.controller.context import RequestContext
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.volume import attachments, quotas, snapshots, types, work
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+
+DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing")
+_NOT_INHERITED = ("os_glance", "img_signature")
+
+
+def get(volume_id: str, context: RequestContext) -> VolumeRow:
+    """Raises NotFound, also for another project's."""
+    row = VolumeRow.one("id", volume_id)
+    if row is None or not context.can_see(row.project_id):
+        raise NotFound.of("Volume", volume_id)
+    return row
+
+
+def create(
+    context: RequestContext,
+    *,
+    size_gb: int | None = None,
+    name: str | None = None,
+    description: str | None = None,
+    volume_type: str | None = None,
+    zone: str | None = None,
+    image_id: str | None = None,
+    snapshot_id: str | None = None,
+    source_volume_id: str | None = None,
+    properties: dict[str, str] | None = None,
+    hints: dict[str, Any] | None = None,
+) -> VolumeRow:
+    """A volume of the caller's project, `creating`: the conductor makes it `available` or `error`. A copy has the size,
+    type and zone of its source unless they are given. `volume_type`: a name or an id."""
+    if sum(one is not None for one in (image_id, snapshot_id, source_volume_id)) > 1:
+        raise BadRequest("Invalid input received: a volume is made of one of imageRef, snapshot_id and source_volid.")
+    row = VolumeRow(project_id=context.project_id, user_id=context.user_id, name=name, description=description)
+    row.size_gb, row.zone, row.properties = size_gb, zone or "", properties or {}
+    row.snapshot_id, row.source_volume_id = snapshot_id, source_volume_id
+    if snapshot_id is not None:
+        snapshot = snapshots.get(snapshot_id, context)
+        work.require(snapshot, "make a volume of it", "available")
+        _inherit(row, snapshot, VolumeRow.known("id", snapshot.volume_id))
+    elif source_volume_id is not None:
+        source = get(source_volume_id, context)
+        work.require(source, "be cloned", "available", "in-use")
+        _inherit(row, source, source)
+    if row.size_gb is None:
+        raise BadRequest("Invalid input received: Volume size must be given, as an integer greater than 0.")
+    if image_id is not None:
+        image = usable_image(image_id, row.size_gb, context)
+        row.bootable, row.image_properties = True, image_properties(image)
+        volume_type = volume_type or image.properties.get("cinder_img_volume_type")
+    kind = types.find(volume_type or row.type_id, context)
+    row.type_id, row.multiattach = kind.id, types.is_multiattach(kind)
+    quotas.check(row.project_id, kind, volumes=1, gigabytes=row.size_gb)
+    row = VolumeRow.create(**row.__data__)
+    work.begin("volume.create", row, context, from_image=image_id, hints=hints or {})
+    return row
+
+
+def _inherit(row: VolumeRow, source: VolumeRow | VolumeSnapshotRow, volume: VolumeRow) -> None:
+    row.size_gb = row.size_gb or source.size_gb
+    if row.size_gb < source.size_gb:
+        raise BadRequest(
+            f"Invalid input received: Volume size '{row.size_gb}'GB cannot be smaller than that of its source, "
+            f"{source.size_gb}GB."
+        )
+    if row.zone not in ("", volume.zone):
+        raise BadRequest(f"Invalid input received: Volume must be in the availability zone of its source, {volume.zone}.")
+    row.zone, row.type_id = volume.zone, volume.type_id
+    row.bootable, row.image_properties = source.bootable, source.image_properties
+
+
+def usable_image(image_id: str, size_gb: int, context: RequestContext) -> ImageRow:
+    """One that the caller may use, and that fits a volume of that size."""
+    image = boot_image.find(image_id, context)
+    if image is None:
+        raise BadRequest(f"Invalid image identifier or unable to access requested image: {image_id}.")
+    if image.status != "active":
+        raise BadRequest(f"Invalid input received: Image {image_id} is not active.")
+    needed = max(math.ceil(boot_image.disk_bytes(image_id) / 2**30), image.min_disk)
+    if size_gb < needed:
+        raise BadRequest(f"Invalid input received: Image {image_id} needs a volume of {needed}GB, not {size_gb}GB.")
+    return image
+
+
+def image_properties(image: ImageRow) -> dict[str, str]:
+    """The `volume_image_metadata` of a volume that is made of it."""
+    own = {name: value for name, value in image.properties.items() if not name.startswith(_NOT_INHERITED)}
+    own |= {name: getattr(image, name) for name in ("checksum", "container_format", "disk_format", "size")}
+    own |= {"image_id": image.id, "image_name": image.name, "min_disk": image.min_disk, "min_ram": image.min_ram}
+    return {name: str(value) for name, value in own.items() if value is not None}
+
+
+def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, force: bool = False) -> None:
+    """`cascade`: with its snapshots. `force`: whatever its status, and ending what is under way; but never from under
+    a server."""
+    attached, kept = attachments.of_volume(row.id), snapshots.of_volume(row.id)
+    if not force:
+        work.require(row, "be deleted", *DELETABLE)
+    for one in attached:
+        if not force or attachments.is_a_guests(one):
+            raise BadRequest(f"Invalid volume: Volume {row.id} is attached to {one.server_id}: detach it first.")
+    if kept and not cascade:
+        raise BadRequest(f"Invalid volume: Volume {row.id} has {len(kept)} snapshots: delete them, or use cascade.")
+    if not force:
+        for snapshot in kept:
+            work.require(snapshot, "be deleted with its volume", "available", "error", "deleting")
+        for source in (row, *kept):
+            work.refuse_while_copied(source)
+    for doomed in (row, *kept):
+        work.change(doomed, status="deleting")
+    for one in attached:
+        attachments.remove(one.id)
+    if not any(one.kind == "volume.delete" for one in work.under_way(row.id)):
+        work.begin("volume.delete", row, context, supersedes=True)
+
+
+def refuse_project_with_volumes(project_id: str) -> None:
+    """Raises Conflict: nobody could reach them afterwards."""
+    if count := VolumeRow.select().where(VolumeRow.project_id == project_id).count():
+        raise Conflict(f"Project {project_id} still has {count} volumes: delete them first.")

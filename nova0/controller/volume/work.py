@@ -1,0 +1,67 @@
+"""What all changes of a volume share: its operation is recorded, its status moves on, and it is notified. Everything
+here runs inside a transaction."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0 import trace
+from nova0.controller.conductor import signals
+from nova0.controller.context import RequestContext
+from nova0.controller.db.base_table import now
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.notifications import volumes as notifications
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+
+
+def begin(
+    kind: str, about: VolumeRow | VolumeSnapshotRow, context: RequestContext, *, supersedes: bool = False, **data: Any
+) -> OperationRow:
+    """Record an operation. That of a snapshot has its volume for a subject, so that they take turns."""
+    signals.work_recorded()
+    notifications.add(f"{kind}.start", about)
+    return OperationRow.create(
+        kind=kind,
+        subject=about.id if isinstance(about, VolumeRow) else about.volume_id,
+        subject_kind="volume",
+        request_id=context.request_id,
+        user_id=context.user_id,
+        project_id=about.project_id,
+        supersedes=supersedes,
+        data=data | ({trace.KEY: context.traceparent} if context.traceparent else {}),
+    )
+
+
+def under_way(volume_id: str) -> list[OperationRow]:
+    return OperationRow.where(f"subject = ? AND subject_kind = 'volume' AND state IN {UNFINISHED}", volume_id)
+
+
+def using_image(image_id: str) -> list[str]:
+    """Ids of the volumes into which that image is being written."""
+    rows = OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'")
+    return [row.subject for row in rows if row.data.get("from_image") == image_id]
+
+
+def change(row: VolumeRow | VolumeSnapshotRow, **columns: Any) -> None:
+    """In the store and in the row at hand."""
+    columns["updated_at"] = now()
+    type(row).change({"id": row.id}, **columns)
+    row.__data__.update(columns)
+
+
+def require(row: VolumeRow | VolumeSnapshotRow, to: str, *statuses: str) -> None:
+    """Raises BadRequest unless it has one of these."""
+    if row.status not in statuses:
+        what = "volume" if isinstance(row, VolumeRow) else "snapshot"
+        raise BadRequest(
+            f"Invalid {what}: {what.capitalize()} {row.id} status must be {' or '.join(statuses)} to {to}, "
+            f"but current status is: {row.status}."
+        )
+
+
+def refuse_while_copied(row: VolumeRow | VolumeSnapshotRow) -> None:
+    """Raises BadRequest while a new volume is being made of it."""
+    source = VolumeRow.source_volume_id if isinstance(row, VolumeRow) else VolumeRow.snapshot_id
+    if VolumeRow.select().where(source == row.id, VolumeRow.status == "creating").exists():
+        raise BadRequest(f"Invalid input: a volume is being made of {row.id}: ask again when that is available.")
