@@ -95,4 +95,6 @@ def crash_everywhere(world, option, name, way, fails_at=None):
 
 
 def test_every_operation_has_a_case():
-    assert {case.kind for case in CASES.values()} == {name for name, kind in kinds.known().items() if kind.subject_kind == "server"}
+    assert {case.kind for case in CASES.values()} == {
+        name for name, kind in kinds.known().items() if kind.subject_kind == "server"
+    }

@@ -121,9 +121,9 @@ def make_app(services: Services) -> WsgiApp:
         service("network", "/network/v2.0", routes_of(network)),
         service("network", "/network", routes_in(network_versions)),
         ("/placement", PlacementService("/placement", routes_of(placement), services, tokens)),
-        ("/volume/v3", VolumeService("/volume/v3", [*routes_of(volume), *volume_versions.this_version.routes],
+        ("/volume/v3", VolumeService("/volume/v3", [*routes_of(volume), *volume_versions.ONE],
                                      services, tokens)),
-        service("volume", "/volume", volume_versions.every_version.routes),
+        service("volume", "/volume", volume_versions.EVERY),
         service("compute", "", routes_in(compute_versions)),
     ]  # fmt: skip
     enabled = known_apis("enabled_apis", CONF.api.enabled_apis, APIS)

@@ -32,7 +32,7 @@ def create(
 ) -> VolumeSnapshotRow:
     """It is `creating`, and the conductor makes it `available` or `error`. `force`: also of a volume that is in use."""
     work.require(volume, "take a snapshot", "available", *(["in-use"] if force else []))
-    quotas.check(volume.project_id, types.of_volume(volume), snapshots=1, gigabytes=volume.size_gb)
+    quotas.check(volume.project_id, types.of(volume.type_id), snapshots=1, gigabytes=volume.size_gb)
     row = VolumeSnapshotRow.create(
         volume_id=volume.id,
         project_id=volume.project_id,

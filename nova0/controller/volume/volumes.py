@@ -9,6 +9,7 @@ from nova0.controller.compute import boot_image
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, quotas, snapshots, types, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
@@ -43,7 +44,7 @@ def create(
     if sum(one is not None for one in (image_id, snapshot_id, source_volume_id)) > 1:
         raise BadRequest("Invalid input received: a volume is made of one of imageRef, snapshot_id and source_volid.")
     row = VolumeRow(project_id=context.project_id, user_id=context.user_id, name=name, description=description)
-    row.size_gb, row.zone, row.properties = size_gb, zone or "", properties or {}
+    row.size_gb, row.zone, row.properties = size_gb or 0, zone or "", properties or {}
     row.snapshot_id, row.source_volume_id = snapshot_id, source_volume_id
     if snapshot_id is not None:
         snapshot = snapshots.get(snapshot_id, context)
@@ -53,13 +54,15 @@ def create(
         source = get(source_volume_id, context)
         work.require(source, "be cloned", "available", "in-use")
         _inherit(row, source, source)
-    if row.size_gb is None:
+    if row.size_gb < 1:
         raise BadRequest("Invalid input received: Volume size must be given, as an integer greater than 0.")
     if image_id is not None:
         image = usable_image(image_id, row.size_gb, context)
         row.bootable, row.image_properties = True, image_properties(image)
         volume_type = volume_type or image.properties.get("cinder_img_volume_type")
-    kind = types.find(volume_type or row.type_id, context)
+    kind = types.of(row.type_id) if row.type_id and not volume_type else types.find(volume_type, context)
+    if zone and (not zones.exists(zone) or zone not in (types.zones(kind) or [zone])):
+        raise BadRequest(f"Availability zone '{zone}' is invalid.")
     row.type_id, row.multiattach = kind.id, types.is_multiattach(kind)
     quotas.check(row.project_id, kind, volumes=1, gigabytes=row.size_gb)
     row = VolumeRow.create(**row.__data__)
@@ -75,7 +78,9 @@ def _inherit(row: VolumeRow, source: VolumeRow | VolumeSnapshotRow, volume: Volu
             f"{source.size_gb}GB."
         )
     if row.zone not in ("", volume.zone):
-        raise BadRequest(f"Invalid input received: Volume must be in the availability zone of its source, {volume.zone}.")
+        raise BadRequest(
+            f"Invalid input received: Volume must be in the availability zone of its source, {volume.zone}."
+        )
     row.zone, row.type_id = volume.zone, volume.type_id
     row.bootable, row.image_properties = source.bootable, source.image_properties
 
@@ -112,13 +117,14 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
             raise BadRequest(f"Invalid volume: Volume {row.id} is attached to {one.server_id}: detach it first.")
     if kept and not cascade:
         raise BadRequest(f"Invalid volume: Volume {row.id} has {len(kept)} snapshots: delete them, or use cascade.")
+    doomed: list[VolumeRow | VolumeSnapshotRow] = [row, *kept]
     if not force:
         for snapshot in kept:
             work.require(snapshot, "be deleted with its volume", "available", "error", "deleting")
-        for source in (row, *kept):
+        for source in doomed:
             work.refuse_while_copied(source)
-    for doomed in (row, *kept):
-        work.change(doomed, status="deleting")
+    for each in doomed:
+        work.change(each, status="deleting")
     for one in attached:
         attachments.remove(one.id)
     if not any(one.kind == "volume.delete" for one in work.under_way(row.id)):

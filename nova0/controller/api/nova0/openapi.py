@@ -33,7 +33,13 @@ _VARIABLE = re.compile(r"<([a-z_]{1,64})(?::re:([^>]{1,255})|:path)?>")
 _OUR_FORMATS = ("name", "ip", "cidr", "mac")
 
 
-@route("GET", "/openapi.json", needs="any", query=dict.fromkeys(("compute", "placement", "volume"), _VERSION), query_strict="2.1")
+@route(
+    "GET",
+    "/openapi.json",
+    needs="any",
+    query=dict.fromkeys(("compute", "placement", "volume"), _VERSION),
+    query_strict="2.1",
+)
 def document(request: Request) -> dict[str, Any]:
     """This document, at the microversions that are named, else at the newest."""
     paths: dict[str, dict[str, Any]] = {}

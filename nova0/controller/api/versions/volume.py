@@ -31,3 +31,6 @@ def _document(request: Request) -> dict[str, Any]:
         "media-types": [media],
     }
     return {"versions": [version]}
+
+
+EVERY, ONE = vars(every_version)["routes"], vars(this_version)["routes"]  # both are at the root of a mount

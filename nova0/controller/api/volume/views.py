@@ -30,7 +30,7 @@ def volume(request: Request, row: VolumeRow, *, whole: bool = True) -> dict[str,
 
 
 def volumes(request: Request, rows: Sequence[VolumeRow], *, whole: bool = True) -> list[dict[str, Any]]:
-    names = {row.type_id: types.of_volume(row).name for row in {row.type_id: row for row in rows}.values()}
+    names = types.names()
     attached: dict[str, list[dict[str, Any]]] = {row.id: [] for row in rows}
     table = VolumeAttachmentRow
     found = table.select().where(table.volume_id.in_(list(attached)), table.status.in_(("attached", "detaching")))
@@ -48,7 +48,7 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         "status": row.status,
         "size": row.size_gb,
         "description": row.description,
-        "availability_zone": row.zone or zones.default(),
+        "availability_zone": row.zone or zones.default_zone(),
         "created_at": time_of(row.created_at),
         "updated_at": time_of(row.updated_at),
         "volume_type": type_name,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar
 
 from oslo_config import cfg
 
@@ -21,12 +21,13 @@ from nova0.rpcapi.volume import VolumeAPI
 declare(
     [
         cfg.IntOpt(
-            "volume_host_timeout",
+            "host_timeout",
             default=120,
             min=0,
             help="Seconds for which work on a volume waits for its silent host before it fails: enough for a restart.",
         )
-    ]
+    ],
+    group="volume",
 )
 
 LOOK_S = 1.0  # how often a silent host is looked for
@@ -70,9 +71,8 @@ class VolumeOperation(Operation):
             row = self.volume()
             if not row.host:
                 raise Failed("the volume was never made in a pool: it can only be deleted")
-            volume = Volume(id=row.id, generation=row.generation, backend=row.backend, size_gb=size_gb or row.size_gb)
             try:
-                return self.ask(row.host, method, volume, *args, timeout_s=ASK_S)
+                return self.ask(row.host, method, told(row, size_gb), *args, timeout_s=ASK_S)
             except Stale as error:
                 if self.volume().generation == row.generation:
                     self._catch_up(error, row.generation)
@@ -95,9 +95,9 @@ class VolumeOperation(Operation):
         return Done(commit=commit)
 
     def later(self, error: Exception) -> RetryAfter:
-        """The step runs again, and keeps its turn. Raises the error once `volume_host_timeout` is over."""
+        """The step runs again, and keeps its turn. Raises the error once `host_timeout` is over."""
         moment = self.context.store.clock.now()
-        if moment - self.data.setdefault("silent_since", moment) >= CONF.volume_host_timeout:
+        if moment - self.data.setdefault("silent_since", moment) >= CONF.volume.host_timeout:
             raise error
         return RetryAfter(seconds=LOOK_S, at_work=True)
 
@@ -121,10 +121,15 @@ class VolumeOperation(Operation):
 
     def gave_up(self, error: Exception) -> Commit:
         def commit() -> None:
-            if volume := VolumeRow.one("id", self.uuid):
-                messages.record(volume, self.action, _for_its_user(error, cast(str, self.row.request_id)))
+            if about := self.about(self.row):
+                messages.record(about, self.action, _for_its_user(error, self.row.request_id), self.row.request_id)
 
         return commit
+
+
+def told(row: VolumeRow, size_gb: int | None = None) -> Volume:
+    """As its host is told of it."""
+    return Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=size_gb or row.size_gb)
 
 
 def _for_its_user(error: Exception, request_id: str) -> str:

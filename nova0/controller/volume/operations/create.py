@@ -21,13 +21,12 @@ class Create(VolumeOperation):
 
     def schedule(self) -> Done:
         """In the transaction, so that no two are promised the same space."""
-        alive = self.context.liveness.alive()
 
         def commit() -> None:
             row = self.stored()
-            host, backend = scheduler.choose(row, alive.__contains__, self.data["hints"])
+            host, backend = scheduler.choose(row, self.context.liveness.is_alive, self.data["hints"])
             status = "downloading" if self.data["from_image"] and row.status == "creating" else row.status
-            work.change(row, host=host, backend=backend, zone=row.zone or zones.of_host(host), status=status)
+            work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
 
         return Done(commit=commit)
 

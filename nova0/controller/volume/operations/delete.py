@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, work
-from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.base import VolumeOperation, told
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.volume import Volume
@@ -36,9 +36,7 @@ class Delete(VolumeOperation):
             if row.host:
                 self.tell("delete")
         except HostSilent:
-            row = self.volume()
-            owed = Volume(id=row.id, generation=row.generation, backend=row.backend, size_gb=row.size_gb)
-            self.data |= {"host": row.host, "volume": msgspec.to_builtins(owed)}
+            self.data |= {"host": row.host, "volume": msgspec.to_builtins(told(self.volume()))}
             return RetryAfter(seconds=LOOK_S, commit=self._forget, next="await_host")
         return Done(commit=self._forget)
 
