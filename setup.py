@@ -77,6 +77,11 @@ setup(
             "images=nova0.agents.images:ImagesAgent",
             "compute=nova0.agents.compute:ComputeAgent",
             "network=nova0.agents.network:NetworkAgent",
+            "volume=nova0.agents.volume:VolumeAgent",
+        ],
+        "nova0.volume_drivers": [
+            "file=nova0.host.volumes.file.driver:FileVolumeDriver",
+            "fake=nova0.host.volumes.fake:FakeVolumeDriver",
         ],
         "nova0.drivers": [
             "libvirt=nova0.host.virt.libvirt.driver:LibvirtDriver",

@@ -32,6 +32,7 @@ from nova0.controller.operations import shelve, soft_delete  # noqa: F401  (they
 from nova0.controller.routing import tending
 from nova0.controller.routing import views as routers
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume import authority
 from nova0.controller.wireguard import underlay, vpns
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
@@ -54,6 +55,7 @@ from nova0.objects.network import NetworkPiece, NetworkPieces
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.states import PowerState, VmState
+from nova0.objects.volume import HostCertificate
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
 from nova0.rpcapi.network import NetworkAPI
@@ -94,6 +96,9 @@ class ConductorAgent(ConductorAPI):
             self.controller.scheduler.stale(host)
         elif reported is Reported.CHANGED:
             self.controller.scheduler.reported(host)
+
+    def certify(self, public_key: bytes) -> HostCertificate:
+        return self.store.write(authority.of_cluster).certify(self._host(), public_key)
 
     def renew_lease(self, promise: SelfFence) -> tuple[str, ...]:
         host, alive = self._host(), self.controller.liveness.alive()

@@ -35,6 +35,7 @@ from nova0.objects.fields import (
 )
 from nova0.objects.instance import GuestCpu, GuestSpec
 from nova0.objects.states import PowerState
+from nova0.objects.volume import Pool
 
 # What a host can do, as a number: one more whenever a feature needs all hosts to have new code. `Task.service_version`
 # has an action wait for it.
@@ -45,6 +46,7 @@ SERVICE_VERSION = 2
 MOST = 1024  # entries of each list and mapping in a report
 MOST_NOTES = 64
 MOST_TROUBLES = 64
+MOST_POOLS = 64
 MOST_SELF_FENCED = 4096
 MOST_VOTERS = 6
 MOST_VPNS, MOST_VPN_CLIENTS = 100, 64  # of one host, of one VPN
@@ -167,6 +169,7 @@ class HostState(msgspec.Struct, kw_only=True):
     supported: Annotated[list[tuple[Word, Word, Word]], Meta(max_length=MOST)] = []
     disk_free_gb: Size = 0
     shared_storage: StorageId = ""  # where it makes root disks; its `disk_gb` is of that
+    pools: Annotated[tuple[Pool, ...], Meta(max_length=MOST_POOLS)] = ()  # its `volume_backends`
     auto_evacuate: bool = False  # its servers opt in, unless they say otherwise
     need_fencing: Count = 0  # servers that opt in, where it does not fence itself
     permits_post_copy: bool = False

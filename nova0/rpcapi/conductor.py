@@ -27,6 +27,7 @@ from nova0.objects.network import NetworkPieces
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.states import PowerState
+from nova0.objects.volume import HostCertificate, PublicKey
 
 MOST_PASSWORD = 2048  # characters of an encrypted password in base64: enough for RSA of 8192 bits
 MOST_GUESTS = 20_000  # of one host; ten thousand are tried (tests/unit/host/test_scale.py)
@@ -47,6 +48,10 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def report(self, state: HostState) -> None:
         """The calling host's capacity, at its start and whenever it changes."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def certify(self, public_key: PublicKey) -> HostCertificate:  # type: ignore[empty-body]
+        """A certificate for NBD in TLS, in the calling host's name and no other."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def renew_lease(self, promise: SelfFence) -> Annotated[tuple[HostName, ...], Meta(max_length=MOST_VOTERS)]:  # type: ignore[empty-body]

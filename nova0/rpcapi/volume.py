@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, Surface, call
-from nova0.objects.fields import Uuid
+from nova0.mesh.streams.files import FileOffer
+from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
+from nova0.objects.fields import Name, Uuid
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import Export, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Target, Volume
 
 
 class VolumeAPI(Surface):
@@ -19,7 +20,7 @@ class VolumeAPI(Surface):
     def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
         """Empty, or with the bytes of one of the two. It is there whole or not at all. Raises ImageUnusable."""
 
-    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def delete(self, volume: Volume) -> None:
         """With its exports and snapshots; its space is free afterwards. A `create` that is under way is ended."""
 
@@ -31,15 +32,15 @@ class VolumeAPI(Surface):
     def snapshot(self, volume: Volume, snapshot_id: Uuid) -> None:
         """Of this moment, also while it is written."""
 
-    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def delete_snapshot(self, volume: Volume, snapshot_id: Uuid) -> None:
         """One that is not there is no error."""
 
-    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def revert(self, volume: Volume, snapshot_id: Uuid) -> None:
         """It has that snapshot's bytes again, and keeps its size. Raises VolumeError where it has exports."""
 
-    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def reimage(self, volume: Volume, image: ImageRef) -> None:
         """It has that image's bytes, or still its own. Raises VolumeError where it has exports; ImageUnusable."""
 
@@ -47,3 +48,19 @@ class VolumeAPI(Surface):
     def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
         """It has these and no others. Those that go are closed hard first, and seen to be closed: once this has
         returned no write of theirs reaches the volume. None where there are none."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def make_copy(self, volume: Volume, copy_id: Uuid, disk_format: CopyFormat) -> None:
+        """A file with its bytes of this moment, also while it is written: for an image."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def offer_copy(self, volume: Volume, copy_id: Uuid, peer: Name) -> FileOffer:  # type: ignore[empty-body]
+        """Let that host fetch such a copy, once. Never Stale."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def drop_copy(self, volume: Volume, copy_id: Uuid) -> None:
+        """Remove it, or end its making. Never Stale; one that is not there is no error."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def public_key(self) -> PublicKey:  # type: ignore[empty-body]
+        """That of this host's certificate for NBD: by it the other end knows which name to expect."""

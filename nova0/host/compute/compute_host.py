@@ -35,15 +35,22 @@ from nova0.host.network.wireguard import underlay
 from nova0.host.operations.adopt import Adoption
 from nova0.host.operations.running import keep_posted_password
 from nova0.host.virt.driver_loader import load_driver
+from nova0.host.volumes import records as volume_records
+from nova0.host.volumes.backends import backends
+from nova0.host.volumes.connectors import Connectors
+from nova0.host.volumes.credentials import Credentials
+from nova0.host.volumes.driver import Machine
+from nova0.host.volumes.volumes import Volumes
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable
 from nova0.mesh.surface import Role, Surface
 from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkError
+from nova0.objects.host import Trouble
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
 
 LOG = logging.getLogger(__name__)
-AGENTS = ("compute", "network")  # entry points of the group nova0.agents this machine answers with
+AGENTS = ("compute", "network", "volume")  # entry points of the group nova0.agents this machine answers with
 
 declare(
     [
@@ -83,6 +90,7 @@ class Settings:
     compute_driver: str = ""
     network_driver: str = ""
     image_cache_dir: Path | None = None
+    volume_backends: tuple[str, ...] | None = None
 
 
 class ComputeHost:
@@ -116,6 +124,7 @@ class ComputeHost:
             tunnel_address=s.tunnel_address,
         )
         self._open_guests_files()
+        self._open_volumes()
         network_driver = self._network_driver()
         metadata = None if isinstance(network_driver, NoopNetworkDriver) else self._metadata_server()
         self.networks = Networks(
@@ -158,8 +167,9 @@ class ComputeHost:
             ranges=network_driver.ranges,
             underlay=lambda: network_driver.underlay.end if network_driver.underlay else None,
             carries=network_driver.carries,
+            pools=self.volumes.pools,
             shared=self.guests.shared,
-            troubles=lambda: self.upkeep.troubles() + self.self_fence.troubles() + self.exposure.troubles(),
+            troubles=self._troubles,
             need_fencing=self.self_fence.need_fencing,
         )
         self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report))
@@ -178,6 +188,11 @@ class ComputeHost:
     def agents(self) -> list[Surface]:
         """The agents to offer, as installed (entry points `nova0.agents`): a wheel may replace them."""
         found = _installed()
+        if missing := sorted(set(AGENTS) - set(found)):
+            raise DriverError(
+                f"{self.host}: no {missing[0]} agent, since nova0 was installed as an earlier version: install it again "
+                "with pip (in a checkout: pip install --no-deps -e .)"
+            )
         return [found[name](self) for name in AGENTS]
 
     def close(self) -> None:
@@ -189,6 +204,7 @@ class ComputeHost:
         self.adoption.close()
         self.power.close()
         self.guests.close()
+        self.volumes.close()
         self.networks.close()
         self.driver.close()
 
@@ -225,6 +241,23 @@ class ComputeHost:
             raise DriverError(
                 f"{self.host}: the files of its guests: {error}: mend the rights of {s.state_dir}"
             ) from error
+
+    def _open_volumes(self) -> None:
+        s, owner = self.settings, self.driver.owner()
+        credentials = Credentials(self.bus, s.state_dir, owner)
+        machine = Machine(
+            host=self.host, address=s.address, state_dir=s.state_dir, owner=owner, credentials=credentials
+        )
+        entries = CONF.volume_backends if s.volume_backends is None else s.volume_backends
+        drivers = [one.driver(machine) for one in backends(self.host, entries, self.driver.simulated)]
+        records = volume_records.Records(s.state_dir, lasting=any(one.name != "fake" for one in drivers))
+        self.volumes = Volumes(machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report))
+        self.volumes.open()
+        self.connectors = Connectors(machine)
+
+    def _troubles(self) -> list[Trouble]:
+        parts = (self.upkeep, self.self_fence, self.exposure, self.volumes)
+        return [trouble for part in parts for trouble in part.troubles()]
 
     def _network_driver(self) -> NetworkDriver:
         s = self.settings

@@ -29,6 +29,7 @@ from nova0.objects.host import (
     UnderlayEnd,
     lacking,
 )
+from nova0.objects.volume import Pool
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -94,8 +95,9 @@ class Resources:
         ranges: Callable[[], list[str]] = list,
         underlay: Callable[[], UnderlayEnd | None] = lambda: None,
         carries: Callable[[], Carries] = Carries,
+        pools: Callable[[], tuple[Pool, ...]] = tuple,
     ) -> None:
-        self._ranges, self._underlay, self._carries = ranges, underlay, carries
+        self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
         self._load, self._troubles = load or HostMetrics(), troubles
@@ -124,6 +126,7 @@ class Resources:
         return msgspec.structs.replace(
             measured,
             carries=carries,
+            pools=self._pools(),
             service_version=SERVICE_VERSION,
             run_id=self._run_id,
             guest_nat=self._guest_nat,

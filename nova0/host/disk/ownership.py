@@ -40,6 +40,10 @@ class Owner:
             if _is_a_file(descriptor):
                 self._take(descriptor, FILE)
 
+    def descriptor(self, descriptor: int) -> None:
+        """Take a file that we have just made. Raises OSError."""
+        self._take(descriptor, FILE)
+
     def read(self, path: Path, most_bytes: int) -> bytes:
         """The beginning of a file that is this user's. Raises OSError."""
         with opened(path, 0) as descriptor:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+import hashlib
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
@@ -11,6 +12,21 @@ from nova0.objects.fields import Address, Generation, HostName, Line, PathPart, 
 
 ExportName = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]  # random; never logged
 DeviceName = Annotated[str, Meta(pattern=r"\A(?:vd|sd|hd)[a-z]{1,2}\Z")]
+CopyFormat = Literal["raw", "qcow2"]  # of a copy that becomes an image
+PublicKey = Annotated[bytes, Meta(min_length=1, max_length=256)]  # on P-256, as DER
+Der = Annotated[bytes, Meta(min_length=1, max_length=4096)]  # an X.509 certificate
+
+
+def tls_name(host: str, public_key: bytes) -> str:
+    """The name in the certificate of that host with that key."""
+    return hashlib.sha256(host.encode() + b"\0" + public_key).hexdigest()[:48] + ".nova0"
+
+
+class HostCertificate(msgspec.Struct, frozen=True, kw_only=True):
+    """For either end of NBD in TLS, with the cluster's authority for that."""
+
+    certificate: Der
+    authority: Der
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):

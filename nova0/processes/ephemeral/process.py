@@ -67,6 +67,7 @@ class EphemeralProcess:
         self._gate.step_aside()
         with self._resetting, self._gate.closed(), controller.paused():
             self._remove_guests()
+            self._remove_volumes()
             self._saved.restore()
             self.faults.forget()
             extras["tokens"].forget()
@@ -87,6 +88,12 @@ class EphemeralProcess:
             delete(machine.guests, uuid, LAST_GENERATION)
         machine.networks.refresh_soon()
 
+    def _remove_volumes(self) -> None:
+        machine = self._host.machine
+        assert machine is not None
+        for record in machine.volumes.records.all():
+            machine.volumes.delete(record.volume)
+
 
 def _configure(folder: Path, url: str) -> None:
     """No file is read. What could lead out of the folder or off loopback is set here."""
@@ -97,6 +104,7 @@ def _configure(folder: Path, url: str) -> None:
         "my_ip": LOOPBACK,
         "compute_driver": "fake",
         "network_driver": "none",
+        "volume_backends": ["auto"],
         "fake.persist": False,
         "api.public_url": url,
         "mesh.listen": LOOPBACK,

@@ -158,6 +158,7 @@ def kill_host(machine: ComputeHost) -> None:
     machine.driver.on_event = lambda event: None
     machine.adoption.close()
     machine.exposure.close()
+    machine.volumes.close()
     machine.upkeep.close()
     machine.self_fence.close()
     machine.power.close()

@@ -1,0 +1,57 @@
+"""The volume agent: keeps the volumes in this machine's pools. How is in nova0/host/volumes."""
+
+from __future__ import annotations
+
+from nova0.host.compute.compute_host import ComputeHost
+from nova0.mesh.streams.files import FileOffer, Files
+from nova0.mesh.surface import every
+from nova0.objects.image import ImageRef
+from nova0.objects.volume import CopyFormat, Export, Source, Target, Volume
+from nova0.rpcapi.volume import VolumeAPI
+
+
+class VolumeAgent(VolumeAPI):
+    def __init__(self, machine: ComputeHost) -> None:
+        self._volumes, self._files = machine.volumes, Files(machine.bus)
+
+    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
+        self._volumes.create(volume, source, image)
+
+    def delete(self, volume: Volume) -> None:
+        self._volumes.delete(volume)
+
+    def extend(self, volume: Volume) -> None:
+        self._volumes.extend(volume)
+
+    def snapshot(self, volume: Volume, snapshot_id: str) -> None:
+        self._volumes.snapshot(volume, snapshot_id)
+
+    def delete_snapshot(self, volume: Volume, snapshot_id: str) -> None:
+        self._volumes.delete_snapshot(volume, snapshot_id)
+
+    def revert(self, volume: Volume, snapshot_id: str) -> None:
+        self._volumes.revert(volume, snapshot_id)
+
+    def reimage(self, volume: Volume, image: ImageRef) -> None:
+        self._volumes.reimage(volume, image)
+
+    def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
+        return self._volumes.set_exports(volume, exports)
+
+    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
+        self._volumes.make_copy(volume, copy_id, disk_format)
+
+    def offer_copy(self, volume: Volume, copy_id: str, peer: str) -> FileOffer:
+        with self._volumes.copy(volume, copy_id) as path:
+            return self._files.offer(path, peer=peer)
+
+    def drop_copy(self, volume: Volume, copy_id: str) -> None:
+        self._volumes.drop_copy(volume, copy_id)
+
+    def public_key(self) -> bytes:
+        return self._volumes.machine.credentials.public_key()
+
+    @every(300)
+    def finish_volume_deletes(self) -> None:
+        """Remove what is left of volumes whose delete was cut short."""
+        self._volumes.finish_deletes()

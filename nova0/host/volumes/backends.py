@@ -1,0 +1,65 @@
+"""Which pools this host has: the option `volume_backends`, whose drivers are entry points `nova0.volume_drivers`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import declare
+from nova0.drivers import loader
+from nova0.host.volumes.driver import Machine, VolumeDriver
+from nova0.objects.errors import DriverError
+from nova0.objects.fields import PathPart
+from nova0.objects.host import MOST_POOLS
+
+GROUP = "nova0.volume_drivers"
+
+declare(
+    [
+        cfg.ListOpt(
+            "volume_backends",
+            default=["auto"],
+            help="The pools in which this host keeps volumes, each NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. "
+            "ssd:file:/mnt/ssd. auto: file:file, which is below state_path; with the fake driver fake:fake. Empty: none.",
+        ),
+    ]
+)
+
+
+@dataclass(frozen=True)
+class Backend:
+    name: str
+    kind: type[VolumeDriver]
+    argument: str
+
+    def driver(self, machine: Machine) -> VolumeDriver:
+        """Unopened. Raises DriverError."""
+        try:
+            return self.kind(self.name, self.argument, machine)
+        except ValueError as error:
+            raise DriverError(f"{machine.host}: volume_backends: {self.name}: {error}") from error
+
+
+def backends(host: str, entries: Sequence[str], simulated: bool) -> list[Backend]:
+    """`simulated`: this host's guests are. Raises DriverError naming the entry that is wrong."""
+    found: dict[str, Backend] = {}
+    for entry in filter(None, entries):
+        if entry == "auto":
+            entry = "fake:fake" if simulated else "file:file"
+        name, _, rest = entry.partition(":")
+        driver, _, argument = rest.partition(":")
+        try:
+            if not driver or name in found or len(found) == MOST_POOLS:
+                raise DriverError(f"write NAME:DRIVER, each name once, at most {MOST_POOLS}")
+            if driver == "rbd" and driver not in {point.name for point in loader.offered(GROUP)}:
+                raise DriverError("rbd is not built yet: use file")
+            kind = loader.load(GROUP, driver, VolumeDriver)  # type: ignore[type-abstract]
+            found[name] = Backend(msgspec.convert(name, PathPart), kind, argument)
+        except msgspec.ValidationError:
+            raise DriverError(f"{host}: volume_backends: {entry}: name it with letters, digits and ._-") from None
+        except DriverError as error:
+            raise DriverError(f"{host}: volume_backends: {entry}: {error.message}") from error
+    return list(found.values())

@@ -1,0 +1,83 @@
+"""This host's key and certificate for NBD in TLS. The key is made here and stays here.
+
+A certificate's name stands for a host and its key (`tls_name`), and a host asks its peer for that name over the mesh. So
+the certificate of an evicted host, which never expires, is of no use: also not when another joins under its name.
+"""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from nova0 import atomic_file
+from nova0.host.disk import ownership
+from nova0.host.disk.ownership import Owner
+from nova0.mesh.bus import Bus
+from nova0.mesh.errors import MeshError
+from nova0.native import offload
+from nova0.objects.errors import VolumeError
+from nova0.objects.volume import tls_name
+from nova0.rpcapi.conductor import ConductorAPI
+from nova0.rpcapi.volume import VolumeAPI
+
+ENDS = ("server", "client")  # QEMU looks for a key and a certificate under each of these names
+
+
+class Credentials:
+    """Nothing is made before it is needed. All raise VolumeError, OSError."""
+
+    def __init__(self, bus: Bus, state_dir: Path, owner: Owner) -> None:
+        self._bus, self._owner = bus, owner
+        self._private = state_dir / "volume-tls"  # only we pass: daemons get `folder` as a descriptor
+        self.folder = self._private / "qemu"
+        self._certified = False
+
+    def name_of(self, host: str) -> str:
+        """The name in that host's certificate."""
+        if host == self._bus.host:
+            return tls_name(host, self.public_key())
+        try:
+            return tls_name(host, self._bus.stub(VolumeAPI, host).public_key())
+        except MeshError as error:
+            raise VolumeError(f"{host} does not tell its key ({error}): see `nova0 status`") from error
+
+    def public_key(self) -> bytes:
+        key = serialization.load_pem_private_key(self._key(), password=None)
+        return key.public_key().public_bytes(
+            serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
+        )
+
+    def certify(self) -> None:
+        """Have `folder` hold what QEMU needs. The controller is asked once in the life of this process."""
+        if self._certified:
+            return
+        try:
+            issued = self._bus.stub(ConductorAPI).certify(self.public_key())
+        except MeshError as error:
+            raise VolumeError(f"the controller gives no certificate ({error}): see `nova0 status`") from error
+        files = {"ca-cert.pem": ssl.DER_cert_to_PEM_cert(issued.authority).encode()}
+        certificate = ssl.DER_cert_to_PEM_cert(issued.certificate).encode()
+        for end in ENDS:
+            files |= {f"{end}-key.pem": self._key(), f"{end}-cert.pem": certificate}
+        offload(self._keep, files)
+        self._certified = True
+
+    def _key(self) -> bytes:
+        path = self._private / "key.pem"
+        if not path.exists():
+            encoding = (serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+            offload(atomic_file.create, path, ec.generate_private_key(ec.SECP256R1()).private_bytes(*encoding))
+        return path.read_bytes()
+
+    def _keep(self, files: dict[str, bytes]) -> None:
+        ownership.passage(self.folder)
+        for name, body in files.items():
+            path = self.folder / name
+            if not path.exists() or path.read_bytes() != body:
+                with atomic_file.writing(path) as file:
+                    file.write(body)
+                    self._owner.descriptor(file.fileno())
+            self._owner.file(path)

@@ -1,0 +1,111 @@
+"""The contract of a volume driver, which keeps the volumes of one pool. tests/unit/volumes/driver_contract.py holds it."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import ClassVar
+
+from nova0.drivers.findings import Finding, Look
+from nova0.host.disk.ownership import Owner
+from nova0.host.volumes.credentials import Credentials
+from nova0.objects.host import Trouble
+from nova0.objects.image import ImageRef
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+
+GIB = 1024**3
+Check = Callable[[], None]  # called at least every second of long work: what it raises ends that
+
+
+@dataclass(frozen=True, kw_only=True)
+class Machine:
+    """What a driver knows of its host. `address`: where other hosts reach it. `owner`: the user that guests run as."""
+
+    host: str
+    address: str
+    state_dir: Path
+    owner: Owner
+    credentials: Credentials
+
+
+@dataclass(frozen=True)
+class Image:
+    """`fetch` gives its verified file on this host, and raises ImageUnusable or NoSpace."""
+
+    ref: ImageRef
+    fetch: Callable[[], Path]
+
+
+class VolumeDriver(ABC):
+    """Generations are not its matter: it is asked only what the store still wants, and but for `create` and `delete` only
+    about volumes that it has made. Of one volume it is asked one thing at a time; only `set_exports` may come while a
+    snapshot or a copy is made or removed, and must not wait for a copy.
+
+    Every method may be called again, also after a crash in it, and comes to the same end; what it has done when it
+    returns outlives a power cut. All raise VolumeError, NoSpace or OSError; the caller adds the host's name."""
+
+    name: ClassVar[str]
+    extends_online: ClassVar[bool] = False
+
+    def __init__(self, backend: str, argument: str, machine: Machine) -> None:
+        """Touches nothing. `argument` is the end of its entry in `volume_backends`: raises ValueError for a bad one."""
+        self.backend, self.argument, self.machine = backend, argument, machine
+
+    @classmethod
+    def findings(cls, argument: str, look: Look) -> list[Finding]:
+        """What it needs of a machine, for `nova0 doctor`."""
+        return []
+
+    @abstractmethod
+    def open(self, volume_ids: list[str]) -> None:
+        """Take up these volumes, which an earlier run made, and serve their exports. It is called until it succeeds."""
+
+    def upkeep(self) -> list[Trouble]:
+        """Twice a second: mend what has died. Returns what it could not."""
+        return []
+
+    def close(self) -> None:
+        """The process ends; exports are served on."""
+        return
+
+    @abstractmethod
+    def pool(self) -> Pool: ...
+
+    @abstractmethod
+    def create(self, volume: Volume, content: Source | Image | None, check: Check) -> None:
+        """Whole or not at all. Raises VolumeNotFound for a snapshot that is not there, ImageUnusable."""
+
+    @abstractmethod
+    def delete(self, volume_id: str) -> None:
+        """With its exports, its snapshots and what a `create` left of it."""
+
+    @abstractmethod
+    def extend(self, volume: Volume) -> None:
+        """Never to less than it has."""
+
+    @abstractmethod
+    def snapshot(self, volume_id: str, snapshot_id: str) -> None: ...
+
+    @abstractmethod
+    def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None: ...
+
+    @abstractmethod
+    def revert(self, volume: Volume, snapshot_id: str, check: Check) -> None:
+        """It has no exports. Raises VolumeNotFound for a snapshot that is not there."""
+
+    @abstractmethod
+    def reimage(self, volume: Volume, image: Image, check: Check) -> None:
+        """It has no exports. Its snapshots stay. Raises ImageUnusable."""
+
+    @abstractmethod
+    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
+        """Write its bytes of this moment into `target`, an empty file of the machine's `owner`."""
+
+    @abstractmethod
+    def exports(self, volume_id: str) -> tuple[Export, ...]: ...
+
+    @abstractmethod
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> Target | None:
+        """See VolumeAPI.set_exports."""

@@ -1,0 +1,309 @@
+"""The volumes that this host keeps: each order is held against the volume's generation, then given to its pool's driver."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+import gevent
+from gevent.event import Event
+from msgspec.structs import replace
+
+from nova0 import atomic_file
+from nova0.crashpoints import crash_point
+from nova0.host.guests.locks import Locks
+from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.records import Record, Records
+from nova0.native import offload
+from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
+from nova0.objects.fields import one_line
+from nova0.objects.host import Trouble
+from nova0.objects.image import ImageRef
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+
+LOG = logging.getLogger(__name__)
+UPKEEP_S = 0.5
+COPIES = "volume-copies"  # below state_path
+
+Fetch = Callable[[ImageRef, Callable[[int], None]], Path]
+
+
+class Volumes:
+    """The methods are VolumeAPI's. `fetch`: the image cache's. `changed`: called when its troubles are others.
+
+    Work on a volume's bytes and a change of its exports have a lock each, so that no copy delays the closing of an
+    export. What needs a volume without exports takes both."""
+
+    def __init__(
+        self, machine: Machine, drivers: list[VolumeDriver], records: Records, fetch: Fetch, changed: Callable[[], None]
+    ) -> None:
+        self.machine, self.records, self._fetch, self._changed = machine, records, fetch, changed
+        self.drivers = {driver.backend: driver for driver in drivers}
+        self._unopened = dict.fromkeys(self.drivers, "")  # -> why
+        self._troubles: dict[str, list[Trouble]] = {}
+        self._bytes, self._exports = Locks(), Locks()
+        self._keepers: list[gevent.Greenlet] = []
+        self._used = Event()
+
+    def open(self) -> None:
+        """A pool that can't be opened says so in the host's report, and is tried again."""
+        self.records.open()
+        for driver in self.drivers.values():
+            self._open(driver)
+            self._keepers.append(gevent.spawn(self._keep, driver))
+        self._keepers.append(gevent.spawn(self.finish_deletes))
+        if self._unopened or self.held():
+            self._used.set()
+
+    def close(self) -> None:
+        gevent.killall(self._keepers)
+        for driver in self.drivers.values():
+            driver.close()
+
+    def held(self) -> list[Volume]:
+        return [record.volume for record in self.records.all() if record.state == "whole"]
+
+    def pools(self) -> tuple[Pool, ...]:
+        return tuple(self._pool(driver) for driver in self.drivers.values())
+
+    def troubles(self) -> list[Trouble]:
+        found = [trouble for some in self._troubles.values() for trouble in some]
+        for backend in sorted({volume.backend for volume in self.held()} - set(self.drivers)):
+            what = f"{self.machine.host} has volumes in the pool {backend}, which is not among its volume_backends"
+            found.append(Trouble(what=what, remedy="name it there again, and restart nova0"))
+        for path in self.records.damaged.values():
+            found.append(Trouble(what=one_line(f"{path} can't be read"), remedy="put it back from a backup"))
+        return found
+
+    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
+        with self._errors(volume):
+            if source and (image or source.volume_id == volume.id):
+                raise VolumeError("it is made of an image or of another volume: name one")
+            driver = self._driver(volume)
+            self._used.set()
+            with self.records.lock:
+                if self.records.get(volume.id) is None:
+                    self.records.put(Record(volume=volume, state="creating"))
+            with self._bytes.hold(volume.id), contextlib.ExitStack() as stack:
+                if self._admit(volume, whole=False).state == "whole":
+                    return
+                check = partial(self._refuse_deleted, volume.id)
+                if source:
+                    stack.enter_context(self._bytes.hold(source.volume_id))
+                    self._refuse_unfit(source, volume)
+                driver.create(volume, self._image(image, check) if image else source, check)
+                crash_point("host.volume.made")
+                self._note(volume.id, size_gb=volume.size_gb)
+
+    def delete(self, volume: Volume) -> None:
+        with self._errors(volume):
+            with self.records.lock:
+                known = self.records.get(volume.id)
+                if known is not None and not known.is_tombstone:
+                    self._driver(self._admit(volume, whole=False).volume)
+                if known is None or not known.is_tombstone:
+                    self.records.put(Record(volume=volume, state="deleting" if known else "deleted"))
+            crash_point("host.volume.tombstone")
+            with self._bytes.hold(volume.id), self._exports.hold(volume.id):
+                record = self.records.get(volume.id)
+                if record is not None and record.state == "deleting":
+                    self._driver(record.volume).delete(volume.id)
+                    self._drop_copies(volume.id, "*")
+                    self.records.put(replace(record, state="deleted"))
+
+    def finish_deletes(self) -> None:
+        """Those that were cut short."""
+        for record in self.records.all():
+            if record.state == "deleting":
+                try:
+                    self.delete(record.volume)
+                except (VolumeError, NoSpace) as error:
+                    LOG.warning("%s", error.message)
+
+    def extend(self, volume: Volume) -> None:
+        with self._alone(volume) as driver:
+            size_gb = self._admit(volume).volume.size_gb
+            if volume.size_gb < size_gb:
+                raise VolumeError(f"it has {size_gb} GiB, and can't shrink to {volume.size_gb}")
+            if volume.size_gb > size_gb:
+                if not driver.extends_online:
+                    _refuse_exported(driver, volume)
+                driver.extend(volume)
+                self._note(volume.id, size_gb=volume.size_gb)
+
+    def snapshot(self, volume: Volume, snapshot_id: str) -> None:
+        with self._reading(volume) as driver:
+            driver.snapshot(volume.id, snapshot_id)
+
+    def delete_snapshot(self, volume: Volume, snapshot_id: str) -> None:
+        with self._reading(volume) as driver:
+            driver.delete_snapshot(volume.id, snapshot_id)
+
+    def revert(self, volume: Volume, snapshot_id: str) -> None:
+        with self._alone(volume) as driver:
+            _refuse_exported(driver, volume)
+            driver.revert(self._admit(volume).volume, snapshot_id, partial(self._refuse_deleted, volume.id))
+
+    def reimage(self, volume: Volume, image: ImageRef) -> None:
+        with self._alone(volume) as driver:
+            _refuse_exported(driver, volume)
+            check = partial(self._refuse_deleted, volume.id)
+            driver.reimage(self._admit(volume).volume, self._image(image, check), check)
+
+    def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
+        with self._errors(volume), self._exports.hold(volume.id):
+            if len({export.name for export in exports}) < len(exports):
+                raise VolumeError("two of its exports have one name")
+            return self._driver(self._admit(volume).volume).set_exports(volume.id, exports)
+
+    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
+        with self._reading(volume) as driver:
+            whole = self._copy(volume.id, copy_id)
+            if whole.exists():
+                return
+            part = whole.with_suffix(".part")
+            whole.parent.mkdir(mode=0o700, exist_ok=True)
+            part.unlink(missing_ok=True)
+            self.machine.owner.file(part)
+
+            def check() -> None:
+                self._refuse_deleted(volume.id)
+                if not part.exists():
+                    raise VolumeError("its copy is not wanted any more")
+
+            try:
+                driver.copy_out(volume.id, disk_format, part, check)
+                offload(atomic_file.move, part, whole)
+            finally:
+                part.unlink(missing_ok=True)
+
+    @contextlib.contextmanager
+    def copy(self, volume: Volume, copy_id: str) -> Iterator[Path]:
+        with self._errors(volume):
+            yield self._copy(volume.id, copy_id)
+
+    def drop_copy(self, volume: Volume, copy_id: str) -> None:
+        with self._errors(volume):
+            self._drop_copies(volume.id, copy_id)
+
+    def _copy(self, volume_id: str, copy_id: str) -> Path:
+        return self.machine.state_dir / COPIES / f"{volume_id}.{copy_id}.whole"
+
+    def _drop_copies(self, volume_id: str, copy_id: str) -> None:
+        for path in (self.machine.state_dir / COPIES).glob(f"{volume_id}.{copy_id}.*"):
+            offload(path.unlink, missing_ok=True)
+
+    def _image(self, image: ImageRef, check: Check) -> Image:
+        return Image(image, lambda: self._fetch(image, lambda percent: check()))
+
+    @contextlib.contextmanager
+    def _reading(self, volume: Volume) -> Iterator[VolumeDriver]:
+        """For what leaves its bytes as they are: a later generation that comes while it waits does not end it."""
+        with self._errors(volume):
+            self._admit(volume)
+            with self._bytes.hold(volume.id):
+                self._refuse_deleted(volume.id)
+                yield self._driver(volume)
+
+    @contextlib.contextmanager
+    def _alone(self, volume: Volume) -> Iterator[VolumeDriver]:
+        with self._errors(volume), self._bytes.hold(volume.id), self._exports.hold(volume.id):
+            yield self._driver(self._admit(volume).volume)
+
+    def _admit(self, volume: Volume, whole: bool = True) -> Record:
+        """Its record, which has this generation on disk when it is returned."""
+        with self.records.lock:
+            record = self.records.get(volume.id)
+            self._refuse_deleted(volume.id)
+            if record is None or record.volume.backend != volume.backend:
+                raise VolumeNotFound(f"it is not in the pool {volume.backend}")
+            known = record.volume.generation
+            if volume.generation < known:
+                raise Stale(f"generation {volume.generation} is older than {known}", known=known)
+            if whole and record.state != "whole":
+                raise VolumeNotFound("it was never made whole: delete it")
+            record = replace(record, volume=replace(record.volume, generation=volume.generation))
+            self.records.put(record)
+            return record
+
+    def _note(self, volume_id: str, size_gb: int) -> None:
+        with self.records.lock:
+            self._refuse_deleted(volume_id)
+            record = self.records.get(volume_id)
+            assert record is not None
+            self.records.put(Record(volume=replace(record.volume, size_gb=size_gb), state="whole"))
+
+    def _refuse_deleted(self, volume_id: str) -> None:
+        record = self.records.get(volume_id)
+        if record is not None and record.is_tombstone:
+            raise Stale("it was deleted", known=record.volume.generation)
+
+    def _refuse_unfit(self, source: Source, volume: Volume) -> None:
+        record = self.records.get(source.volume_id)
+        if record is None or record.state != "whole" or record.volume.backend != volume.backend:
+            raise VolumeNotFound(f"its source {source.volume_id} is not in the pool {volume.backend}")
+        if not source.snapshot_id and record.volume.size_gb > volume.size_gb:
+            raise VolumeError(f"its source has {record.volume.size_gb} GiB: make it at least as large")
+
+    def _driver(self, volume: Volume) -> VolumeDriver:
+        if volume.backend not in self.drivers:
+            raise VolumeError(f"there is no pool {volume.backend}: name it in volume_backends")
+        if volume.backend in self._unopened:
+            raise VolumeError(self._unopened[volume.backend])
+        return self.drivers[volume.backend]
+
+    @contextlib.contextmanager
+    def _errors(self, volume: Volume) -> Iterator[None]:
+        where = f"{self.machine.host}: volume {volume.id}"
+        try:
+            yield
+        except (VolumeError, VolumeNotFound, NoSpace, Stale, ImageUnusable) as error:
+            message = error.message.removeprefix(f"{self.machine.host}: ")
+            raise type(error)(f"{where}: {message}", **error.data) from error
+        except OSError as error:
+            kind = NoSpace if atomic_file.is_full(error) else VolumeError
+            raise kind(f"{where}: {error}: free space there, or see to that disk") from error
+
+    def _pool(self, driver: VolumeDriver) -> Pool:
+        trouble = self._unopened.get(driver.backend)
+        if trouble is None:
+            try:
+                return driver.pool()
+            except (VolumeError, OSError) as error:
+                trouble = _words(driver, error)
+        return Pool(backend=driver.backend, driver=driver.name, total_gb=0, free_gb=0, trouble=trouble)
+
+    def _open(self, driver: VolumeDriver) -> None:
+        try:
+            driver.open([volume.id for volume in self.held() if volume.backend == driver.backend])
+            del self._unopened[driver.backend]
+        except (VolumeError, NoSpace, OSError) as error:
+            self._unopened[driver.backend] = _words(driver, error)
+
+    def _keep(self, driver: VolumeDriver) -> None:
+        self._used.wait()
+        while True:
+            gevent.sleep(UPKEEP_S)
+            before = (self._unopened.get(driver.backend), self._troubles.get(driver.backend, []))
+            try:
+                if driver.backend in self._unopened:
+                    self._open(driver)
+                else:
+                    self._troubles[driver.backend] = driver.upkeep()
+                if before != (self._unopened.get(driver.backend), self._troubles.get(driver.backend, [])):
+                    self._changed()
+            except Exception:
+                LOG.exception("%s: pool %s", self.machine.host, driver.backend)
+                gevent.sleep(20 * UPKEEP_S)
+
+
+def _words(driver: VolumeDriver, error: Exception) -> str:
+    return one_line(f"pool {driver.backend}: {getattr(error, 'message', None) or f'{error}: see to that disk'}")
+
+
+def _refuse_exported(driver: VolumeDriver, volume: Volume) -> None:
+    if driver.exports(volume.id):
+        raise VolumeError("it is in use: detach it first")
