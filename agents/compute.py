@@ -25,6 +25,7 @@ from nova0.host.operations import (
     prepare,
     running,
     start,
+    volumes,
 )
 from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.errors import BadArguments
@@ -144,6 +145,9 @@ class ComputeAgent(ComputeAPI):
 
     def change_cdrom(self, uuid: str, generation: int) -> None:
         disks.change_cdrom(self._guests, uuid, generation)
+
+    def change_volumes(self, uuid: str, generation: int) -> None:
+        volumes.change(self._guests, uuid, generation)
 
     def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
         running.set_admin_password(self._guests, uuid, generation, password)

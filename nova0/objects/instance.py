@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from nova0.objects.volume import AttachedVolume
 from nova0.objects.fields import (
     AddressOrNone,
     Base64,
@@ -76,6 +77,18 @@ class Cdrom(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return Cdrom(image=bare, boots_first=self.boots_first)
 
 
+class RootVolume(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """What stands in for the image of a server whose root disk is a volume: that volume's image metadata, with the
+    kernel and ramdisk which it names."""
+
+    properties: dict[Name, Text] = {}
+    kernel: ImageRef | None = None
+    ramdisk: ImageRef | None = None
+
+
+_NO_ORIGIN = RootVolume()
+
+
 class GuestCpu(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A guest's processor: one of the hypervisor's models ("": none by name), and the features that it must have."""
 
@@ -88,6 +101,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     flavor: Flavor
     image: ImageRef | None = None
+    root_volume: RootVolume | None = None  # then it has no `image`, and no file for its `disk`
     keypair: Keypair | None = None
     config_drive: bool = False
     launch_index: Count = 0  # its place among those made by one request, from 0
@@ -99,8 +113,18 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     machine_type: Word = ""  # with its version, as it first booted: pc-i440fx-7.2
 
     @property
+    def origin(self) -> ImageRef | RootVolume:
+        """What has its properties, kernel and ramdisk."""
+        return self.image or self.root_volume or _NO_ORIGIN
+
+    @property
     def image_properties(self) -> dict[str, str]:
-        return self.image.properties if self.image else {}
+        return self.origin.properties
+
+    @property
+    def made_of(self) -> list[ImageRef]:
+        """Its image, kernel and ramdisk, as far as it has them."""
+        return [part for part in (self.image, self.origin.kernel, self.origin.ramdisk) if part]
 
     @property
     def medium(self) -> ImageRef | None:
@@ -134,6 +158,7 @@ class Instance(GuestSpec, frozen=True, kw_only=True, gc=False):
     project_id: Name
     user_id: Name
     ports: tuple[Port, ...] = ()
+    volumes: tuple[AttachedVolume, ...] = ()
     user_data: Text | None = None  # base64 as the user sent it
     metadata: dict[str, str] = {}  # properties that its user gave it
     security_groups: tuple[Name, ...] = ()

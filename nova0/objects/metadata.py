@@ -123,6 +123,10 @@ def openstack_meta_data(instance: Instance, version: str, random_seed: bytes | N
             {"type": "nic", "bus": "none", "address": "none", "mac": port.mac, "tags": [instance.device_tags[port.mac]]}
             for port in instance.ports
             if port.mac in instance.device_tags
+        ] + [
+            {"type": "disk", "bus": "none", "address": "none", "serial": volume.volume_id, "tags": [volume.tag]}
+            for volume in instance.volumes
+            if volume.tag
         ]
     if version >= "2020-10-14":
         dedicated = numa.wanted(instance.flavor, instance.image_properties).dedicated
@@ -175,7 +179,9 @@ def ec2_meta_data(instance: Instance, version: str) -> dict[str, Any]:
     if version >= "2007-08-29":
         data["instance-type"] = instance.flavor.name
     if version >= "2007-12-15":
-        data["block-device-mapping"] = {"ami": "vda", "root": "/dev/vda"}
+        data["block-device-mapping"] = {"ami": "vda", "root": "/dev/vda"} | {
+            f"ebs{number}": f"/dev/{volume.device}" for number, volume in enumerate(instance.volumes)
+        }
         if instance.image and instance.image.kernel:
             data["kernel-id"] = ec2_image_id(instance.image.kernel.id, "aki")
         if instance.image and instance.image.ramdisk:

@@ -165,6 +165,11 @@ class ComputeAPI(Surface):
         """Make its CD drive what the store says (`ConductorAPI.instance`). Of a guest that runs only the CD changes.
         Raises Stale, InstanceNotFound, NoSpace, ImageUnusable, DriverError, NotSupported."""
 
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def change_volumes(self, uuid: Uuid, generation: Generation) -> None:
+        """Give the guest the volumes that the store says (`ConductorAPI.instance`), and no others. One that runs is
+        seen to let go of each. Raises Stale, InstanceNotFound, VolumeError, DriverError, NotSupported."""
+
     @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
         """By the guest agent, for the image's os_admin_user or root. Raises as `pause`."""

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from nova0.objects.volume import Connection
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
 from nova0.objects.diagnostics import Nics
 from nova0.objects.fields import Base64, Count, Generation, HostName, Ipv4, Line, PageMark, Uuid
@@ -43,6 +44,11 @@ class ConductorAPI(Surface):
     def may_start(self, uuid: Uuid, generation: Generation) -> Annotated[Count, "milliseconds"]:  # type: ignore[empty-body]
         """Permission to start this instance, valid for the milliseconds returned. The host starts its clock before it
         sends this call, so a slow answer can only shorten the time. Raises StartRefused, Stale."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def volume_connection(self, uuid: Uuid, attachment_id: Uuid) -> Connection:  # type: ignore[empty-body]
+        """The calling host's way to a volume of a server that is placed on it, or migrates to it live. No other host
+        has one by then, but the other end of that migration. Raises InstanceNotFound, VolumeError."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def report(self, state: HostState) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import gevent
 
+from nova0.mesh.errors import MeshError
 from nova0.clock import until_next
 from nova0.host.compute.addresses import Addresses
 from nova0.host.guests.guests import Guests
@@ -63,10 +64,12 @@ class Upkeep:
         running = [record for record in guests.records.all() if record.run]
         for gone in self._broken.keys() - {record.uuid for record in running}:
             del self._broken[gone]
+        connected = guests.volumes.connectors.connected() if any(one.instance.volumes for one in running) else ()
         for record in running:
             let_others()  # there may be ten thousand
             taps = [port.tap for port in record.instance.ports if port.id in loose]
-            if taps or record.uuid in self._broken or not guests.driver.intact(record.uuid):
+            cut_off = any(volume.attachment_id not in connected for volume in record.instance.volumes)
+            if taps or cut_off or record.uuid in self._broken or not guests.driver.intact(record.uuid):
                 self._mend(record, taps)
         self._addresses.look_at(running)
 
@@ -87,6 +90,7 @@ class Upkeep:
                         guests.driver.attach_interface(record.instance, port)
                 except (NetworkError, DriverError) as error:
                     lacks = [error.message]
+                lacks += self._connect_again(uuid, found.disk_error)
         for lack in lacks:
             if lack not in self._broken.get(uuid, []):
                 LOG.error("%s: server %s: %s: reboot it (--hard)", guests.host, uuid, lack)
@@ -94,6 +98,20 @@ class Upkeep:
             self._broken[uuid] = lacks
         else:
             self._broken.pop(uuid, None)
+
+    def _connect_again(self, uuid: str, waits: bool) -> list[str]:
+        """Connectors that have died. A guest that `waits` since its disk failed goes on then."""
+        guests, record = self._guests, self._guests.records.get(uuid)
+        if record is None or not (missing := guests.volumes.missing(record)):
+            return []
+        try:
+            guests.volumes.connect(record, missing)
+            if waits:
+                guests.driver.unpause(uuid)
+        except MeshError as error:
+            return [f"it can't reach its volume {missing[0].volume_id}, which is tried again ({error.message})"]
+        LOG.warning("%s: server %s: %d connectors had ended, and run again", guests.host, uuid, len(missing))
+        return []
 
     def _keep(self) -> None:
         reported, failed = self.troubles(), ""

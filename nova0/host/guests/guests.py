@@ -16,6 +16,8 @@ import gevent
 from gevent.event import Event
 from gevent.lock import BoundedSemaphore
 
+from nova0.host.guests.volumes import Volumes
+from nova0.host.volumes.connectors import Connectors
 from nova0.config import CONF
 from nova0.host.disk.shared_storage import SharedStorage
 from nova0.host.guests.lease import Lease
@@ -51,6 +53,7 @@ class Guests:
         images: ImageCache,
         records: Records,
         conductor: Callable[[], ConductorAPI],
+        connectors: Connectors,
         builds_at_once: int = 10,
         store_mismatch: Callable[[], str] = lambda: "",
     ) -> None:
@@ -58,6 +61,7 @@ class Guests:
         self.transfers = state_dir / "images" / "_transfers"  # copies of disks on their way
         self.driver, self.networks, self.images, self.records = driver, networks, images, records
         self.conductor, self.store_mismatch = conductor, store_mismatch
+        self.volumes = Volumes(connectors, driver, records, conductor)
         self.unassigned = UnassignedGuests(records)
         self.shared = SharedStorage(host, CONF.shared_storage_path, records.directory)
         self.lease = Lease(host, records.directory)
@@ -123,7 +127,7 @@ class Guests:
 
     def image_ids(self, instance: Instance) -> set[str]:
         """Images this instance is made of. The ISO that it was installed from is one only while it is in its drive."""
-        parts = [part for part in (instance.image.parts() if instance.image else ()) if not part.is_iso]
+        parts = [part for part in instance.made_of if not part.is_iso]
         others = (instance.medium, instance.rescue.image if instance.rescue else None)
         return {part.id for part in parts} | {part.id for image in others if image for part in image.parts()}
 
@@ -203,6 +207,7 @@ class Guests:
         return {
             "guests": sorted(found.uuid for found in self.driver.found()),
             "disks": sorted(disks),
+            "connectors": sorted(self.volumes.connectors.connected()),
             "metadata": sorted(record.uuid for record in self.records.all()),
             **self.networks.driver.inventory(),
         }

@@ -38,6 +38,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     by_person: bool = False  # asked by a person at this machine, and the controller has not decided since
     started_at: float | None = None  # seconds since the epoch, for show
     bases: dict[str, str] = {}  # disk -> the image under it, for disks that are here though `instance` names another
+    attachments: list[str] = []  # of volumes for which a connector may run, whatever `instance` names
     journal: list[LocalAction] = []  # what persons did here, until the controller has it
 
     @property

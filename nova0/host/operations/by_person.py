@@ -42,6 +42,13 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
                     f"{guests.host}: its network {port.network_name} is not known here until the controller answers "
                     f"({error.message}); nothing was started"
                 ) from error
+        try:
+            guests.volumes.connect(record, guests.volumes.missing(record))
+        except MeshError as error:
+            raise StartRefused(
+                f"{guests.host}: its volumes are out of reach until the controller and their hosts answer "
+                f"({error.message}); nothing was started"
+            ) from error
         _wish(guests, record, action, run=True)
         guests.driver.start(uuid)
         return guests.info(uuid)

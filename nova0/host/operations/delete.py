@@ -12,7 +12,7 @@ from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.native import offload
-from nova0.objects.errors import DriverError, NetworkError, Stale
+from nova0.objects.errors import DriverError, NetworkError, Stale, VolumeError
 from nova0.objects.instance import storage_of
 
 
@@ -40,6 +40,11 @@ def remove(guests: Guests, uuid: str) -> None:
     guests.outgoing.pop(uuid, None)
     guests.driver.remove(uuid)  # raises: nothing is taken from under a guest that may still run
     failed: list[str] = []
+    try:
+        if record:
+            guests.volumes.disconnect(record)
+    except VolumeError as error:
+        failed.append(error.message)
     for port in ports:
         try:
             guests.unplug(uuid, port.id)

@@ -56,6 +56,7 @@ def prepare(guests: Guests, instance: Instance, networks: list[NetworkView], mod
             guests.driver.owner().folder(disk.parent)
             migration.make_disk(instance, disk)
         redefine(guests, instance, networks)
+        guests.volumes.connect(guests.record(uuid, instance.generation), instance.volumes)
 
 
 def offer(guests: Guests, bus: Bus, uuid: str, generation: int, source: str, mode: MigrationMode) -> dict[str, Ticket]:

@@ -41,6 +41,7 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
         if state in (*OFF, PowerState.SUSPENDED) or (hard and found and found.generation < generation):
             start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
             return guests.info(uuid)
+        guests.volumes.connect(record, guests.volumes.missing(record))
         is_off = not hard and state == PowerState.RUNNING and shut_down(guests, uuid, generation, SOFT_REBOOT_S)
         guests.lease.check(uuid)
         if is_off:
@@ -86,6 +87,8 @@ def hand_over(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: fl
             guests.records.keep(record)
         if not shut_down(guests, uuid, generation, shutdown_timeout_s):
             guests.driver.cut_power(uuid)
+        if record:
+            guests.volumes.disconnect(record)
 
 
 def shut_down(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: float) -> bool:

@@ -65,7 +65,7 @@ def _make(
     guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress, disks: GuestDisks
 ) -> None:
     shared = guests.disk(instance.uuid, instance.disk).parent if storage_of(instance.disk) else None
-    disks = dataclasses.replace(disks, shared=shared)
+    disks = dataclasses.replace(disks, shared=shared, volumes=guests.volumes.sockets(instance))
     progress({"stage": "network", "percent": 0})
     plugging = gevent.spawn(copy_context().run, wrap_errors(Exception, _plug), guests, instance, networks)
     try:  # meanwhile: a definition needs no tap
@@ -110,7 +110,7 @@ def remember(guests: Guests, instance: Instance) -> None:
     record = Record(instance=without_password(instance), generation=instance.generation)
     if known is not None:
         record.started_at = known.started_at
-        record.run, record.journal = known.run, known.journal
+        record.run, record.journal, record.attachments = known.run, known.journal, known.attachments
         record.leased = known.leased and (known.generation == instance.generation or _runs(guests, instance.uuid))
         record.bases = dict(known.bases)
         for one in (known.instance, instance) if known.instance.disk != instance.disk else ():
@@ -129,7 +129,7 @@ def _runs(guests: Guests, uuid: str) -> bool:
 def _fetch_images(guests: Guests, instance: Instance, progress: Progress, from_image: bool) -> GuestDisks:
     directory = guests.files(instance.uuid)
     image = instance.rescue.image if instance.rescue else instance.image
-    if image is None or not guests.driver.needs_files():
+    if (image is None and not instance.root_volume) or not guests.driver.needs_files():
         return GuestDisks(directory=directory, base=None, base_format="raw")
 
     reported = -1
@@ -144,14 +144,15 @@ def _fetch_images(guests: Guests, instance: Instance, progress: Progress, from_i
     def fetch(part: ImageRef) -> Path:
         return guests.images.fetch(part, watch)
 
+    disk, origin = image if image and not image.is_iso else None, image or instance.origin
     return GuestDisks(
         directory=directory,
-        base=fetch(image) if (from_image or instance.rescue) and not image.is_iso else None,
-        blank=from_image and image.is_iso and not instance.rescue,
+        base=fetch(disk) if disk and (from_image or instance.rescue) else None,
+        blank=bool(from_image and image and image.is_iso and not instance.rescue),
         cdrom=fetch_medium(guests, instance, watch),
-        base_format=image.disk_format if image.disk_format in guests.driver.formats and not image.is_iso else "raw",
-        kernel=fetch(image.kernel) if image.kernel else None,
-        ramdisk=fetch(image.ramdisk) if image.ramdisk else None,
+        base_format=disk.disk_format if disk and disk.disk_format in guests.driver.formats else "raw",
+        kernel=fetch(origin.kernel) if origin.kernel else None,
+        ramdisk=fetch(origin.ramdisk) if origin.ramdisk else None,
     )
 
 

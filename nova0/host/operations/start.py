@@ -36,6 +36,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     try:
         if found is None or (found.generation < generation and found.power_state != PowerState.SUSPENDED):
             _define_again(guests, uuid, generation)
+        _connect_volumes(guests, uuid)
         asked_at = time.monotonic()
         lease_ms = guests.conductor().may_start(uuid, generation)
     except (Unreachable, CallTimeout, Busy, ControllerUnavailable) as error:
@@ -63,6 +64,14 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
         )
     guests.driver.start(uuid)
     crash_point("host.start.started")
+
+
+def _connect_volumes(guests: Guests, uuid: str) -> None:
+    """Each is asked for again: a connector that still runs may be of an export that is closed."""
+    record = guests.records.get(uuid)
+    if record and (record.attachments or record.instance.volumes):
+        guests.volumes.disconnect(record, keep=record.instance.volumes)
+        guests.volumes.connect(record, record.instance.volumes)
 
 
 def _define_again(guests: Guests, uuid: str, generation: int) -> None:

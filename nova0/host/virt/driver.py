@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
+from nova0.host.virt.volumes import GuestVolumes
 from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
@@ -74,6 +75,7 @@ class GuestDisks:
     cdrom: Path | None = None  # the ISO in `Instance.drive`: read-only, and raw whatever its bytes say
     blank: bool = False  # its root disk is to be made empty, where it is not there
     shared: Path | None = None  # the folder on shared storage that has its root disk, which needs no base then
+    volumes: dict[str, Path] = field(default_factory=dict)  # by attachment: the socket, which is there at each start
 
     def root(self, instance: Instance) -> Path:
         """The file of its root disk."""
@@ -228,6 +230,9 @@ class Driver(ABC):
 
     def consoles(self) -> GuestConsoles:
         raise NotSupported(f"{self.host}: the {self.name} driver has no consoles")
+
+    def volumes(self) -> GuestVolumes:
+        raise NotSupported(f"{self.host}: the {self.name} driver takes no volumes")
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         """To its definition, and to the guest if it runs. The tap is there."""

@@ -18,6 +18,7 @@ import gevent
 import msgspec
 from oslo_config import cfg
 
+from nova0.host.virt.fake_guest import FakeGuest, FakeVolumes
 from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
@@ -34,7 +35,7 @@ from nova0.relay import End
 LOG = logging.getLogger(__name__)
 STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",
           "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi",
-          "migrate", "change_cdrom")  # fmt: skip
+          "migrate", "change_cdrom", "attach_volume", "detach_volume")  # fmt: skip
 NO_SPACE = "paused since its disk found no space: free some on this host, then it goes on by itself"
 DISK_FAILS = "paused by an I/O error of its disk: see this host's kernel log; it is tried again every few minutes"
 MONITOR_S = 0.02
@@ -66,26 +67,6 @@ declare(
     ],
     group="fake",
 )
-
-
-class FakeGuest(msgspec.Struct, gc=False):
-    """What the fake hypervisor knows of one guest."""
-
-    generation: int
-    name: str
-    domain: str
-    directory: str
-    power: int = PowerState.SHUTDOWN
-    boots: int = 0
-    fail: str = ""
-    reason: str = ""  # why it is paused or off though nobody asked
-    disk: str = ""  # id of the one it boots from
-    cdrom: str = ""  # id of the image in its drive
-    vcpus: int = 1
-    memory_mb: int = 0
-    macs: dict[str, str] = {}  # by tap
-    # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
-    migration: str = ""
 
 
 _guests = msgspec.json.Decoder(dict[str, FakeGuest])
@@ -166,6 +147,7 @@ class FakeDriver(Driver):
             cdrom=instance.drive.image.id if instance.drive and instance.drive.image else "",
             vcpus=instance.flavor.vcpus,
             memory_mb=instance.flavor.memory_mb,
+            volumes={volume.attachment_id: volume.volume_id for volume in instance.volumes},
             macs={port.tap: port.mac for port in instance.ports},
         )
         self._work("define", made)
@@ -226,6 +208,9 @@ class FakeDriver(Driver):
 
     def consoles(self) -> FakeConsoles:
         return self._consoles
+
+    def volumes(self) -> FakeVolumes:
+        return FakeVolumes(self._guest, self._work, self._save)
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         guest = self._guest(instance.uuid)

@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Address, Generation, HostName, Line, PathPart, PortNumber, Size, Uuid, Word
+from nova0.objects.fields import Address, Generation, HostName, Line, Name, PathPart, PortNumber, Size, Uuid, Word
 
 ExportName = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]  # random; never logged
 DeviceName = Annotated[str, Meta(pattern=r"\A(?:vd|sd|hd)[a-z]{1,2}\Z")]
@@ -83,3 +83,4 @@ class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     boot_index: Annotated[int, Meta(ge=0, le=255)] | None = None
     read_only: bool = False
     multiattach: bool = False
+    tag: Name = ""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt import guest_xml, libvirt
 from nova0.objects.states import PowerState
 
 POWER = {
@@ -57,8 +57,13 @@ def _panic(console: bytes) -> str:
 def _io_error(domain: Any) -> tuple[str, bool]:
     try:
         errors: dict[str, int] = domain.diskErrors()
+        volumes = guest_xml.volumes(domain.XMLDesc()).values()
     except libvirt.libvirtError:  # it stopped meanwhile, or its monitor is busy
-        errors = {}
+        errors, volumes = {}, {}.values()
+    for disk in volumes:
+        if error := errors.get(disk.findall("target")[0].attrib["dev"]):
+            why = "found no space" if error == libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE else "fails, or is out of reach"
+            return f"paused since volume {disk.findtext('serial')} {why}: it is tried again every few minutes", False
     disks = ", ".join(sorted(errors)) or "its disk"
     if libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE in errors.values():
         return f"paused since {disks} found no space: free some on this host, then it goes on by itself", True

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, TypeVar
 from gevent.lock import BoundedSemaphore, RLock
 from oslo_config import cfg
 
+from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0 import native
 from nova0.config import CONF, declare
 from nova0.drivers.findings import Finding, Look
@@ -152,7 +153,7 @@ class LibvirtDriver(Driver):
         )
         self.notes = [note] if note else []
         self._owner = self._call("asking whose guests are", capacity.owner)
-        self._call("looking at its guests' screens", self._close_screens)
+        self._call("looking at its guests' screens", lambda conn: screen.close_all(conn, self._about, self._directory))
         self._events.paused = {guest.uuid for guest in self.found() if guest.power_state == PowerState.PAUSED}
         return list(self.notes)
 
@@ -261,6 +262,9 @@ class LibvirtDriver(Driver):
 
     def consoles(self) -> DomainConsoles:
         return DomainConsoles(self.host, self.on_guest, self._owner.uid)
+
+    def volumes(self) -> DomainVolumes:
+        return DomainVolumes(self.host, self.on_guest, self._slow)
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         element = guest_xml.interface(port, instance.image_properties)
@@ -371,19 +375,6 @@ class LibvirtDriver(Driver):
 
     def owner(self) -> Owner:
         return self._owner
-
-    def _close_screens(self, conn: Any) -> None:
-        """Guests of an earlier version have their VNC on TCP: from their next start on it is a socket of theirs."""
-        whole = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
-        for domain in conn.listAllDomains():
-            about = self._about(domain)
-            if about is None:
-                continue
-            folder = Path(about.get("directory") or self._directory(domain.UUIDString()))
-            mended = guest_xml.with_own_screen(domain.XMLDesc(whole), folder)
-            if mended is not None:
-                conn.defineXML(mended)
-            ownership.close_socket(folder / guest_xml.SCREEN)
 
     def _screen(self, domain: Any, uuid: str) -> Path:
         about = self._about(domain) or {}

@@ -10,6 +10,7 @@ import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from nova0.objects.volume import AttachedVolume
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
@@ -19,6 +20,7 @@ from nova0.objects.network import Port
 NAMESPACE = "https://nova0.dev/xmlns/guest/1"
 CONSOLE_LOG, SCREEN = "console.log", "vnc"
 DRIVE = "ua-cdrom"  # the alias that tells its CD drive from a config drive
+VOLUME = "ua-volume-"  # with the id of its attachment: the alias of a volume
 AGENT_CHANNEL = "org.qemu.guest_agent.0"
 PCIE_PORTS = 9  # beside those of its interfaces: three or more stay free for what is attached while it runs
 MOST_SOCKET_PATH = 107  # bytes the kernel takes for a UNIX socket's path
@@ -141,7 +143,7 @@ def _os(
         if disks.ramdisk is not None:
             _text(os, "initrd", disks.ramdisk)
         _text(os, "cmdline", properties.get("os_command_line", DEFAULT_COMMAND_LINE))
-    elif not (_is_stable_rescue(instance) or instance.drive):  # else its disks say their order
+    elif not _disks_say_order(instance):
         ET.SubElement(os, "boot", dev="hd")
     ET.SubElement(os, "smbios", mode="sysinfo")
     return os
@@ -168,7 +170,7 @@ def _devices(
     devices.extend([interface(port, properties) for port in instance.ports])
     if "q35" in board or board.startswith("virt"):
         ET.SubElement(devices, "controller", type="pci", model="pcie-root")
-        for _ in range(PCIE_PORTS + len(instance.ports)):
+        for _ in range(PCIE_PORTS + len(instance.ports) + len(instance.volumes)):
             ET.SubElement(devices, "controller", type="pci", model="pcie-root-port")
     if instance.image_says("hw_qemu_guest_agent"):
         ET.SubElement(ET.SubElement(devices, "channel", type="unix"), "target", type="virtio", name=AGENT_CHANNEL)
@@ -204,19 +206,30 @@ def _is_stable_rescue(instance: Instance) -> bool:
     return "hw_rescue_device" in properties or "hw_rescue_bus" in properties
 
 
+def _disks_say_order(instance: Instance) -> bool:
+    others = any(volume.boot_index for volume in instance.volumes) and not instance.rescue
+    return bool(_is_stable_rescue(instance) or instance.drive or others)
+
+
 def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom_bus: str) -> None:
     drive = instance.drive
     rescue = None if drive else instance.rescue  # a rescue from an ISO has no disk
     if rescue and not _is_stable_rescue(instance):
         _add_disk(devices, disks.directory / disk_name(rescue.disk), "qcow2", "disk", "virtio")
-    if disks.base is not None or instance.image or instance.flavor.root_gb:
+    root = None
+    if first := next((volume for volume in instance.volumes if volume.boot_index == 0), None):
+        root = volume_disk(first, disks.volumes[first.attachment_id], devices)
+        devices.append(root)
+    elif instance.root_volume:
+        raise DriverError(f"server {instance.uuid} has lost its root volume: make another server of that volume")
+    elif disks.base is not None or instance.image or instance.flavor.root_gb:
         root = _add_disk(devices, disks.root(instance), "qcow2", "disk", "virtio")
         if disks.shared:  # another host goes on with it, and may have written its header
             root[0].set("cache", "none")
             ET.SubElement(root[1], "seclabel", model="dac", relabel="no")  # it would be root's when the guest ends
             ET.SubElement(root, "backingStore")
-        if drive:
-            ET.SubElement(root, "boot", order="2" if drive.boots_first else "1")
+    if root is not None and _disks_say_order(instance) and not rescue:
+        ET.SubElement(root, "boot", order="2" if drive and drive.boots_first else "1")
     if disks.config_drive is not None:
         _add_disk(devices, disks.config_drive, "raw", "cdrom", cdrom_bus)
     if drive:  # on a bus on which its CD can be changed
@@ -228,19 +241,53 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
         bus = _word(rescue.image.properties, "hw_rescue_bus", cdrom_bus if device == "cdrom" else "virtio")
         last = _add_disk(devices, disks.directory / disk_name(rescue.disk), "qcow2", device, bus)
         ET.SubElement(last, "boot", order="1")
+    for volume in instance.volumes:
+        if volume is not first:
+            devices.append(volume_disk(volume, disks.volumes[volume.attachment_id], devices))
+            if volume.boot_index and not instance.rescue and disks.kernel is None:
+                ET.SubElement(devices[-1], "boot", order=str(2 + volume.boot_index))
+
+
+def volume_disk(volume: AttachedVolume, socket: Path, devices: ET.Element) -> ET.Element:
+    """Under its own name, unless a disk among `devices` has that. Any error pauses the guest: a connector passes on no
+    more than that a write failed, and one that has died is started again."""
+    taken = {target.get("dev") for target in devices.iterfind("disk[@type='file']/target")}
+    disk = ET.Element("disk", type="network", device="disk")
+    ET.SubElement(disk, "driver", name="qemu", type="raw", cache="none", error_policy="stop", discard="unmap")
+    source = ET.SubElement(disk, "source", protocol="nbd")
+    ET.SubElement(source, "host", transport="unix", socket=str(socket))
+    name = volume.device.replace("vd", "vdz", 1) if volume.device in taken else volume.device
+    ET.SubElement(disk, "target", dev=name, bus=volume.bus)
+    if volume.read_only:
+        ET.SubElement(disk, "readonly")
+    elif volume.multiattach:
+        ET.SubElement(disk, "shareable")
+    _text(disk, "serial", volume.volume_id)
+    ET.SubElement(disk, "alias", name=VOLUME + volume.attachment_id)
+    return disk
+
+
+def volumes(text: str) -> dict[str, ET.Element]:
+    """A domain's disks that are volumes, by attachment."""
+    return {
+        alias.attrib["name"].removeprefix(VOLUME): disk
+        for disk in ET.fromstring(text).iterfind("devices/disk")  # noqa: S314  libvirt's own answer
+        for alias in disk.iterfind("alias")
+        if alias.attrib["name"].startswith(VOLUME)
+    }
 
 
 def _add_disk(devices: ET.Element, path: Path | None, disk_format: str, device: str, bus: str) -> ET.Element:
     """Under the next free name of its bus. virtio has no CD-ROM: there it is a read-only disk."""
     prefix = {"virtio": "vd", "sata": "sd", "scsi": "sd", "usb": "sd"}.get(bus, "hd")
-    before = sum(target.attrib["dev"].startswith(prefix) for target in devices.iterfind("disk/target"))
+    taken = {target.get("dev") for target in devices.iterfind("disk/target")}
     disk = ET.SubElement(
         devices, "disk", type="file", device="cdrom" if device == "cdrom" and bus != "virtio" else "disk"
     )
     driver = ET.SubElement(disk, "driver", name="qemu", type=disk_format)
     if path is not None:
         ET.SubElement(disk, "source", file=str(path))
-    ET.SubElement(disk, "target", dev=prefix + "abc"[before], bus=bus)
+    ET.SubElement(disk, "target", dev=next(prefix + letter for letter in "abcd" if prefix + letter not in taken), bus=bus)
     if device == "cdrom":
         ET.SubElement(disk, "readonly")
     else:

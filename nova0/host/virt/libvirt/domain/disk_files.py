@@ -27,7 +27,7 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
     owner.folder(disks.directory)
     if instance.image and (instance.rescue or not (disks.base or disks.blank)) and not root.exists():
         raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
-    boots, size_gb = root, instance.flavor.root_gb
+    boots, size_gb = root, 0 if instance.root_volume else instance.flavor.root_gb
     if instance.rescue:
         boots, size_gb = disks.directory / disk_name(instance.rescue.disk), 0
     if (disks.base or size_gb) and not boots.exists():

@@ -118,6 +118,7 @@ def _devices(tree: ET.Element) -> dict[tuple[str, ...], ET.Element]:
             ("target", "name"),
         ):
             key += tuple(part.get(name, "") for part in device.iterfind(path))
+        key += tuple(serial.text or "" for serial in device.iterfind("serial"))  # of a disk: which volume it is
         if key in found:
             raise NotAllowed(f"its guest has the same {device.tag!r:.80} twice")
         found[key] = device

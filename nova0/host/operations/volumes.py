@@ -1,0 +1,37 @@
+"""Give a guest volumes, or take them from it, whether it runs or not."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from nova0.crashpoints import crash_point
+from nova0.host.guests.guests import OFF, Guests
+from nova0.objects.errors import DriverError, Stale
+from nova0.objects.states import PowerState
+
+
+def change(guests: Guests, uuid: str, generation: int) -> None:
+    """See ComputeAPI.change_volumes. A guest that is off gets its connections when it starts."""
+    with guests.work_on(uuid, generation):
+        record, driver = guests.record(uuid, generation), guests.driver.volumes()
+        instance = guests.conductor().instance(uuid)
+        if (instance.uuid, instance.generation) != (uuid, generation):
+            raise Stale(f"{guests.host}: server {uuid} is at generation {instance.generation}, not {generation}")
+        state, sockets, had = guests.info(uuid).power_state, guests.volumes.sockets(instance), driver.attached(uuid)
+        if state == PowerState.SUSPENDED and had != sockets.keys():
+            raise DriverError(f"{guests.host}: guest {uuid} is suspended with other volumes: resume or reboot it")
+        for attachment_id in sorted(had - sockets.keys()):
+            driver.detach(uuid, attachment_id, partial(guests.check, uuid, generation))
+            crash_point("host.volumes.detached")
+        guests.volumes.disconnect(record, keep=instance.volumes)
+        guests.unplug_others(record, instance)
+        record.instance = instance
+        guests.records.keep(record)
+        if state not in (*OFF, PowerState.SUSPENDED):
+            missing = guests.volumes.missing(record)
+            guests.volumes.connect(
+                record, [volume for volume in instance.volumes if volume in missing or volume.attachment_id not in had]
+            )
+            crash_point("host.volumes.connected")
+        for volume in instance.volumes:
+            driver.attach(uuid, volume, sockets[volume.attachment_id])
