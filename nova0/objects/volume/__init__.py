@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Address, Generation, HostName, Line, PathPart, PortNumber, Size, Uuid, Word
+from nova0.objects.fields import Address, Generation, HostName, Line, Name, PathPart, PortNumber, Size, Uuid, Word
 
 ExportName = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]  # random; never logged
 DeviceName = Annotated[str, Meta(pattern=r"\A(?:vd|sd|hd)[a-z]{1,2}\Z")]
@@ -118,3 +118,4 @@ class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool = False
     multiattach: bool = False
     limits: IoLimits = IoLimits()  # of its type's QoS specs
+    tag: Name = ""
