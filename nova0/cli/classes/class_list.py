@@ -22,6 +22,8 @@ QUOTAS = {  # column -> the service, and its name there
     "cores": ("compute", "cores"),
     "ram": ("compute", "ram"),
     "networks": ("network", "network"),
+    "volumes": ("volume", "volumes"),
+    "gigabytes": ("volume", "gigabytes"),
     "images": ("image", "image_count_total"),
     "image_mb": ("image", "image_size_total"),
 }

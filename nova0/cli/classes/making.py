@@ -66,6 +66,7 @@ def _project(admin: Cloud, name: str, team: list[Student], there: Members) -> st
         endpoint, path, body = {
             "compute": ("compute", "os-quota-sets", {"quota_set": limits | {"force": True}}),
             "network": ("network", "quotas", {"quota": limits | {"force": True}}),
+            "volume": ("block-storage", "os-quota-sets", {"quota_set": limits}),
             "image": ("nova0", "image-quotas", limits),
         }[service]
         admin.ask("PUT", endpoint, f"/{path}/{project_id}", json=body)

@@ -20,6 +20,7 @@ KINDS = {  # in the order in which they can go: service, path, the filter by pro
         "project_id",
         [{"all_tenants": 1}, {"all_tenants": 1, "status": "SOFT_DELETED"}],
     ),
+    "volumes": ("block-storage", "/volumes", "project_id", [{"all_tenants": 1}]),
     "images": ("image", "/images", "owner", [{"visibility": "all"}, {"visibility": "all", "os_hidden": "true"}]),
     "floatingips": ("network", "/floatingips", "project_id", [{}]),
     "routers": ("network", "/routers", "project_id", [{}]),
@@ -48,10 +49,11 @@ def remove(admin: Cloud, members: Members, begun: Callable[[str], None]) -> None
             with suppress(NotFound):
                 _delete(admin, service, f"{path}/{id}")
         deadline = time.monotonic() + SERVERS_GONE_WITHIN_S
-        while kind == "servers" and (left := owned(admin, members, kind)):
+        while kind in ("servers", "volumes") and (left := owned(admin, members, kind)):
             if time.monotonic() > deadline:
-                raise Failure(f"{len(left)} servers are not gone yet: see `nova0 ps --all`")
-            time.sleep(0.2)  # polling: as any client of the compute API
+                where = "nova0 ps --all" if kind == "servers" else "openstack volume list --all-projects"
+                raise Failure(f"{len(left)} {kind} are not gone yet: see `{where}`")
+            time.sleep(0.2)  # polling: as any client of the API
     for kind, named in (("projects", members.projects), ("users", members.users)):
         begun(kind)
         for one in named.values():
@@ -61,6 +63,10 @@ def remove(admin: Cloud, members: Members, begun: Callable[[str], None]) -> None
 def _delete(admin: Cloud, service: str, path: str) -> None:
     if service == "compute":
         admin.post(service, f"{path}/action", {"forceDelete": None})
+        return
+    if service == "block-storage":
+        whole, version = {"cascade": "true", "force": "true"}, {"OpenStack-API-Version": "volume 3.23"}
+        admin.ask("DELETE", service, path, params=whole, headers=version)
         return
     if service == "image":
         change = [{"op": "replace", "path": "/protected", "value": False}]

@@ -1,7 +1,7 @@
-"""Show or set a project's quota of compute in the store, whether or not the controller runs.
+"""Show or set a project's quota of compute and volumes in the store, whether or not the controller runs.
 
 Example:
-    $ sudo nova0 manage quota class instances=30 cores=-1
+    $ sudo nova0 manage quota class instances=30 cores=-1 gigabytes=200
 """
 
 import argparse
@@ -15,13 +15,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from nova0.cli.failure import Failure
     from nova0.cli.store import offline
 
     wanted = {name: value for name, _, value in (word.partition("=") for word in args.limits)}
     with offline.api(args) as api:
-        path = f"/v2.1/os-quota-sets/{api.named('/identity/v3/projects', args.project, 'project')['id']}"
-        if wanted:
-            api.ask("PUT", path, {"quota_set": wanted})
-        quota = api.ask("GET", f"{path}/detail")["quota_set"]
+        project_id = api.named("/identity/v3/projects", args.project, "project")["id"]
+        compute, volume = f"/v2.1/os-quota-sets/{project_id}", f"/volume/v3/os-quota-sets/{project_id}"
+        before = api.ask("GET", volume)["quota_set"]
+        of_volumes = {name: wanted.pop(name) for name in list(wanted) if name in before and name != "id"}
+        if of_volumes:
+            api.ask("PUT", volume, {"quota_set": of_volumes})
+        try:
+            if wanted:
+                api.ask("PUT", compute, {"quota_set": wanted})
+        except Failure:
+            api.ask("PUT", volume, {"quota_set": {name: before[name] for name in of_volumes}})
+            raise
+        quota = api.ask("GET", f"{compute}/detail")["quota_set"] | api.ask("GET", f"{volume}?usage=true")["quota_set"]
     rows = [{"name": name} | one for name, one in quota.items() if name != "id"]
     return offline.show(args, rows, "name", "limit", "in_use")

@@ -82,7 +82,7 @@ class Api:
     def __init__(self, opened: Store) -> None:
         alone: Any = _Alone()
         CONF.set_override("wsgi_filters", [], "api")
-        CONF.set_override("enabled_apis", ["compute", "identity", "network"], "api")
+        CONF.set_override("enabled_apis", ["compute", "identity", "network", "volume"], "api")
         services = Services(store=opened, hosts=alone, guests=alone, state_dir=Path(CONF.state_path), public_url="")
         services.extras["tokens"] = alone
         self._app = make_app(services)

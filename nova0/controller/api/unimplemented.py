@@ -11,10 +11,7 @@ from nova0.controller.errors import ApiError
 
 _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> what is missing
     "compute": {
-        "os-assisted-volume-snapshots": "block storage",
         "os-baremetal-nodes": "bare metal nodes",
-        "os-snapshots": "block storage",
-        "os-volumes": "block storage",
     },
     "identity": {
         "OS-ENDPOINT-POLICY": "policies of endpoints",
@@ -60,7 +57,7 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     },
 }  # fmt: skip
 _GONE_AFTER = {  # compute's addresses of what other services have: OpenStack ended them itself
-    name: Version(2, 35) for name in ("os-baremetal-nodes", "os-snapshots", "os-volumes")
+    "os-baremetal-nodes": Version(2, 35)
 }
 # Where OpenStack itself has parts that may be absent, clients take 404 for that and go on.
 _CODES = {"network": 404, "image": 404}

@@ -41,6 +41,7 @@ from nova0.controller.db.network_tables import (
 )
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.image import catalogue
+from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeMessageRow
 
 _GO_ALONG = {  # rows of a project that nobody has to delete first
     PortRow: PortRow.made_by_us,  # with their server
@@ -93,6 +94,8 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
         ApplicationCredentialRow,
         CredentialRow,
         TrustRow,
+        VolumeDefaultTypeRow,
+        VolumeMessageRow,
     )
     _delete(project_id, *(table.project_id for table in owned))
     ImageMemberRow.delete().where(ImageMemberRow.member_id == project_id).execute()

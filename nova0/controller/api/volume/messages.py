@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import validation as v
-from nova0.controller.api.compute.views.times import micro
 from nova0.controller.api.request import Request
-from nova0.controller.api.resource import route
 from nova0.controller.api.volume import small_lists
+from nova0.controller.api.volume.service import route
+from nova0.controller.api.volume.views import time_of
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import NotFound
 from nova0.controller.volume.messages import KEPT_S
@@ -53,7 +53,7 @@ def _view(request: Request, row: VolumeMessageRow) -> dict[str, Any]:
         "resource_type": row.resource_type,
         "resource_uuid": row.resource_id,
         "request_id": row.request_id or "",
-        "created_at": micro(row.created_at),
-        "guaranteed_until": micro(row.created_at + KEPT_S),
+        "created_at": time_of(row.created_at),
+        "guaranteed_until": time_of(row.created_at + KEPT_S),
         "links": small_lists.links(request, "messages", row.id),
     }

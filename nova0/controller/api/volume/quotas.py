@@ -6,7 +6,7 @@ from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.api.resource import route
+from nova0.controller.api.volume.service import route
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.quota import limits
@@ -75,7 +75,7 @@ def update_class(request: Request, name: str) -> dict[str, Any]:
 def absolute(request: Request) -> dict[str, Any]:
     other = request.query.get("project_id") if request.at_least("3.39") and request.context.is_admin else None
     quota, used = _read(request, other or request.context.project_id)
-    shown = {}
+    shown: dict[str, int] = {}
     for name, (most, in_use) in _ABSOLUTE.items():
         shown |= {most: quota[name], in_use: used[name]}
     return {"limits": {"rate": [], "absolute": shown}}

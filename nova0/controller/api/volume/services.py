@@ -4,19 +4,18 @@ Each pool is a service `cinder-volume` on `HOST@BACKEND`; the controller is the 
 
 from __future__ import annotations
 
-import socket
 from collections import Counter, defaultdict
 from typing import Any, NoReturn
 
-from nova0.config import CONF
 from nova0.controller.api import validation as v
-from nova0.controller.api.compute.views.times import micro
 from nova0.controller.api.request import Request
-from nova0.controller.api.resource import route
+from nova0.controller.api.volume.service import route
+from nova0.controller.api.volume.views import time_of
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import zones
+from nova0.controller.hosts.compute_services import controller_host
 from nova0.controller.volume import scheduler, types
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.scheduler.pools import PoolView
@@ -114,7 +113,9 @@ def host(request: Request, name: str) -> dict[str, Any]:
 @route("GET", "/scheduler-stats/get_pools", needs="admin", query_open=True)
 def get_pools(request: Request) -> dict[str, Any]:
     """Those that are up and enabled. From 3.28 any capability filters them, from 3.35 `volume_type`."""
-    wanted = {key: request.query.get(key) or "" for key in request.query if key != "detail" and request.at_least("3.28")}
+    wanted = {
+        key: request.query.get(key) or "" for key in request.query if key != "detail" and request.at_least("3.28")
+    }
     name, type_name = wanted.pop("name", None), wanted.pop("volume_type", None)
     specs = list(wanted.items())
     if type_name and request.at_least("3.35"):
@@ -125,7 +126,7 @@ def get_pools(request: Request) -> dict[str, Any]:
         return {"pools": [{"name": view.name} for view in found]}
     return {
         "pools": [
-            {"name": view.name, "capabilities": view.capabilities | {"timestamp": micro(view.reported_at)}}
+            {"name": view.name, "capabilities": view.capabilities | {"timestamp": time_of(view.reported_at)}}
             for view in found
         ]
     }
@@ -170,8 +171,14 @@ def _pool(request: Request, name: str) -> PoolView:
 def _services(request: Request) -> list[dict[str, Any]]:
     moment = now()
     found: list[dict[str, Any]] = [
-        {"binary": SCHEDULER, "host": CONF.host, "zone": zones.default_zone(), "status": "enabled", "state": "up"}
-        | {"updated_at": micro(moment), "disabled_reason": None}
+        {
+            "binary": SCHEDULER,
+            "host": controller_host(),
+            "zone": zones.default_zone(),
+            "status": "enabled",
+            "state": "up",
+        }
+        | {"updated_at": time_of(moment), "disabled_reason": None}
     ]
     for view in _pools(request):
         found.append(
@@ -181,7 +188,7 @@ def _services(request: Request) -> list[dict[str, Any]]:
                 "zone": view.zone,
                 "status": "disabled" if view.disabled else "enabled",
                 "state": "up" if view.alive else "down",
-                "updated_at": micro(moment if view.alive else view.reported_at),
+                "updated_at": time_of(moment if view.alive else view.reported_at),
                 "disabled_reason": view.disabled_reason,
                 "frozen": False,
                 "replication_status": "disabled",
@@ -194,7 +201,7 @@ def _services(request: Request) -> list[dict[str, Any]]:
 
 def _named(request: Request) -> list[str]:
     name, binary = request.body["host"], request.body.get("binary") or request.body.get("service")
-    if binary == SCHEDULER and name == CONF.host:
+    if binary == SCHEDULER and name == controller_host():
         raise BadRequest(f"{SCHEDULER} is part of the controller, and always enabled: disable a {VOLUME}.")
     if binary == VOLUME and (names := [one.service for one in _pools(request) if name in (one.service, one.host)]):
         return names

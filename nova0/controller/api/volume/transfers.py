@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import validation as v
-from nova0.controller.api.compute.views.times import micro
 from nova0.controller.api.request import Request
-from nova0.controller.api.resource import route
 from nova0.controller.api.volume import small_lists
+from nova0.controller.api.volume.service import route
+from nova0.controller.api.volume.views import time_of
 from nova0.controller.errors import BadRequest
 from nova0.controller.volume import transfers, volumes
 from nova0.controller.volume.type_tables import VolumeTransferRow
@@ -64,7 +64,9 @@ def accept(request: Request, transfer_id: str) -> dict[str, Any]:
     if not request.context.project_id:
         raise BadRequest("A volume is taken into a project: use a token scoped to one.")
     key = request.body["accept"]["auth_key"]
-    return {"transfer": _brief(request, request.store.write(lambda: transfers.accept(transfer_id, key, request.context)))}
+    return {
+        "transfer": _brief(request, request.store.write(lambda: transfers.accept(transfer_id, key, request.context)))
+    }
 
 
 @route("DELETE", f"{OLD}/<transfer_id>", needs="member", success=202)
@@ -79,7 +81,7 @@ def _brief(request: Request, row: VolumeTransferRow) -> dict[str, Any]:
 
 
 def _detail(request: Request, row: VolumeTransferRow) -> dict[str, Any]:
-    shown = _brief(request, row) | {"created_at": micro(row.created_at)}
+    shown = _brief(request, row) | {"created_at": time_of(row.created_at)}
     if request.at_least("3.55"):
         shown["no_snapshots"] = row.no_snapshots
     if request.at_least("3.57"):

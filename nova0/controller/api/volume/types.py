@@ -6,11 +6,10 @@ import ast
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.api.resource import route
 from nova0.controller.api.volume import small_lists
+from nova0.controller.api.volume.service import route
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound, Unimplemented
 from nova0.controller.volume import quotas, types
@@ -267,8 +266,8 @@ def _wanted_specs(request: Request) -> dict[str, Any]:
 
 
 def _view(request: Request, row: VolumeTypeRow, qos: bool = True) -> dict[str, Any]:
-    shown = {"id": row.id, "name": row.name, "description": row.description, "extra_specs": _specs(request, row)}
-    shown |= {"is_public": row.is_public, PUBLIC: row.is_public}
+    shown: dict[str, Any] = {"id": row.id, "name": row.name, "description": row.description}
+    shown |= {"extra_specs": _specs(request, row), "is_public": row.is_public, PUBLIC: row.is_public}
     return shown | ({"qos_specs_id": row.qos_id} if qos and request.context.is_admin else {})
 
 

@@ -31,8 +31,9 @@ def choose(
     volume: VolumeRow, is_alive: Callable[[str], bool], hints: Mapping[str, Any] | None = None
 ) -> tuple[str, str]:
     """(host, backend). A copy stays in the pool of its source, and one that has a pool in that: so this also says
-    whether a volume may have a larger `size_gb` or another `type_id`. An empty `zone` is any. Raises NoValidHost."""
-    type_, known = types.of(volume.type_id), pools.everything(is_alive, without=volume.id)
+    whether a volume may have a larger `size_gb` or another `type_id` than the store has. An empty `zone` is any.
+    Raises NoValidHost."""
+    type_, known = types.of(volume.type_id), pools.everything(is_alive)
     if not known:
         raise NoValidHost("No valid host was found. No host keeps volumes: an admin sets volume_backends on one.")
     left = known
@@ -48,7 +49,7 @@ def choose(
 
 
 def offers(view: PoolView, key: str, wanted: str) -> bool:
-    """Whether a pool meets an extra spec. One with a scope other than `capabilities:` is not for the scheduler."""
+    """Whether a pool meets an extra spec. One of a scope other than `capabilities:` is not ours."""
     scope, _, name = key.rpartition(":")
     if key == "provisioning:type":
         return wanted == "thin"
@@ -78,9 +79,10 @@ def _conditions(volume: VolumeRow, type_: VolumeTypeRow, hints: Mapping[str, Any
         f"none has what the extra specs of the type {type_.name} ask for: name another type",
     )
     yield from _hinted(volume.project_id, hints)
+    more_gb = volume.size_gb - (VolumeRow.known("id", volume.id).size_gb if volume.host else 0)
     yield (
-        lambda view: view.room_gb >= volume.size_gb,
-        f"none has room for {volume.size_gb} GiB: ask for less, or delete volumes or snapshots",
+        lambda view: view.room_gb >= more_gb,
+        f"none has room for {more_gb} GiB: ask for less, or delete volumes or snapshots",
     )
 
 

@@ -34,8 +34,7 @@ declare(
 )
 
 _PROMISED = """
-    SELECT 'volumes', host, backend, count(*), sum(size_gb) FROM volume WHERE host IS NOT NULL AND id != ?
-        GROUP BY host, backend
+    SELECT 'volumes', host, backend, count(*), sum(size_gb) FROM volume WHERE host IS NOT NULL GROUP BY host, backend
     UNION ALL SELECT 'snapshots', v.host, v.backend, count(*), sum(s.size_gb) FROM volume_snapshot AS s
         JOIN volume AS v ON v.id = s.volume_id GROUP BY v.host, v.backend
 """
@@ -98,11 +97,11 @@ class PoolView:
         }
 
 
-def everything(is_alive: Callable[[str], bool], without: str = "") -> list[PoolView]:
-    """By the names of their hosts. `without`: a volume that is not counted."""
+def everything(is_alive: Callable[[str], bool]) -> list[PoolView]:
+    """By the names of their hosts."""
     count: Counter[tuple[str, str, str]] = Counter()
     size: Counter[tuple[str, str, str]] = Counter()
-    for what, host, backend, number, size_gb in DATABASE.rows(_PROMISED, (without,)):
+    for what, host, backend, number, size_gb in DATABASE.rows(_PROMISED, ()):
         count[what, host, backend], size[what, host, backend] = int(number), int(size_gb)
     named = zones.zones_of_hosts()
     hosts = {row.host: row for row in HostRow.where("1 = 1", names=("host", "forced_down", "updated_at"))}

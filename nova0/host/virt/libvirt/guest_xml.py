@@ -10,12 +10,14 @@ import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from nova0.objects.volume import AttachedVolume
+from msgspec import structs
+
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import Instance
 from nova0.objects.network import Port
+from nova0.objects.volume import AttachedVolume
 
 NAMESPACE = "https://nova0.dev/xmlns/guest/1"
 CONSOLE_LOG, SCREEN = "console.log", "vnc"
@@ -262,6 +264,10 @@ def volume_disk(volume: AttachedVolume, socket: Path, devices: ET.Element) -> ET
         ET.SubElement(disk, "readonly")
     elif volume.multiattach:
         ET.SubElement(disk, "shareable")
+    if limits := {name: most for name, most in structs.asdict(volume.limits).items() if most}:
+        iotune = ET.SubElement(disk, "iotune")
+        for name, most in limits.items():
+            _text(iotune, name, most)
     _text(disk, "serial", volume.volume_id)
     ET.SubElement(disk, "alias", name=VOLUME + volume.attachment_id)
     return disk
@@ -287,7 +293,9 @@ def _add_disk(devices: ET.Element, path: Path | None, disk_format: str, device: 
     driver = ET.SubElement(disk, "driver", name="qemu", type=disk_format)
     if path is not None:
         ET.SubElement(disk, "source", file=str(path))
-    ET.SubElement(disk, "target", dev=next(prefix + letter for letter in "abcd" if prefix + letter not in taken), bus=bus)
+    ET.SubElement(
+        disk, "target", dev=next(prefix + letter for letter in "abcd" if prefix + letter not in taken), bus=bus
+    )
     if device == "cdrom":
         ET.SubElement(disk, "readonly")
     else:

@@ -1,0 +1,44 @@
+"""Extensions: the parts of this API that were once optional, and are here."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api.request import Request
+from nova0.controller.api.volume.service import route
+
+_EXTENSIONS = {  # alias -> name, what it gives
+    "OS-SCH-HNT": ("SchedulerHints", "Hints for the choice of a volume's pool."),
+    "capabilities": ("Capabilities", "What a back end can do."),
+    "os-admin-actions": ("AdminActions", "Resetting a status, and deleting by force."),
+    "os-availability-zone": ("AvailabilityZones", "Zones that keep volumes."),
+    "os-extended-services": ("ExtendedServices", "Why a service is disabled."),
+    "os-extended-snapshot-attributes": ("ExtendedSnapshotAttributes", "A snapshot's project and progress."),
+    "os-hosts": ("Hosts", "Hosts, and what they keep."),
+    "os-image-create": ("CreateVolumeExtension", "Volumes of images."),
+    "os-quota-class-sets": ("QuotaClasses", "Default quotas."),
+    "os-quota-sets": ("Quotas", "Quotas of projects."),
+    "os-services": ("Services", "Listing, enabling and disabling services."),
+    "os-snapshot-actions": ("SnapshotActions", "Actions on snapshots."),
+    "os-types-extra-specs": ("TypesExtraSpecs", "Extra specs of volume types."),
+    "os-types-manage": ("TypesManage", "Making and deleting volume types."),
+    "os-used-limits": ("UsedLimits", "What is used, beside the limits."),
+    "os-vol-host-attr": ("VolumeHostAttribute", "A volume's pool, for admins."),
+    "os-vol-image-meta": ("VolumeImageMetadata", "The properties of a volume's image."),
+    "os-vol-tenant-attr": ("VolumeTenantAttribute", "A volume's project."),
+    "os-volume-actions": ("VolumeActions", "Actions on volumes."),
+    "os-volume-transfer": ("VolumeTransfer", "Giving a volume to another project."),
+    "os-volume-type-access": ("VolumeTypeAccess", "Private volume types."),
+    "qos-specs": ("Qos_specs_manage", "Limits of volumes' disks."),
+    "scheduler-stats": ("Scheduler_stats", "Pools, with their capacity."),
+}
+
+
+@route("GET", "/extensions", needs="any")
+def index(request: Request) -> dict[str, Any]:
+    return {
+        "extensions": [
+            {"alias": alias, "name": name, "description": gives, "links": [], "updated": "2026-12-26T00:00:00+00:00"}
+            for alias, (name, gives) in _EXTENSIONS.items()
+        ]
+    }
