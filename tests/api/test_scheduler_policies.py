@@ -477,7 +477,7 @@ def test_a_filter_that_does_not_exist_ends_the_start_in_one_line(tmp_path):
 # what is not there yet
 
 
-@pytest.mark.covers("S165", "S115", "S127")
+@pytest.mark.covers("S165")
 def test_what_is_not_there_says_so_and_changes_nothing(cloud):
     lab = cloud()
     body = {"name": "s", "flavorRef": lab.flavor(), "imageRef": lab.images["plain"], "networks": "none"}
@@ -488,12 +488,6 @@ def test_what_is_not_there_says_so_and_changes_nothing(cloud):
     assert lab.cloud.admin.get("/v2.1/os-cells").status_code == 410
     assert lab.cloud.admin.post("/v2.1/servers", {"server": body | {"availability_zone": "mars"}}).status_code == 400
     assert [one["id"] for one in lab.get("/v2.1/servers?all_tenants=1")["servers"]] == []
-
-    for path in ("/os-volumes", "/os-volumes/detail", "/os-snapshots"):
-        assert "no block storage yet" in lab.cloud.demo.get(f"/v2.1{path}").text
-    answer = lab.cloud.demo.post("/v2.1/os-volumes", {"volume": {"size": 1, "availability_zone": "nova"}})
-    assert (answer.status_code, "no block storage yet" in answer.text) == (501, True)
-    assert lab.cloud.demo.get("/v2.1/os-volumes", version="2.36").status_code == 404
 
 
 # what the claim would refuse is not chosen, whatever the policy

@@ -189,6 +189,7 @@ MADE = {  # what is made by POST and shown at its own address
     and route.action is None and not route.path.endswith(("tokens", "limits"))  # limits are made several at once
     and route.path not in ("/os-volumes_boot", "/os-server-external-events")
     and not route.path.startswith(("/os-security-group", "/os-floating"))  # gone in the latest microversion
+    and route.path not in ("/os-volumes", "/os-snapshots", "/os-assisted-volume-snapshots")  # these too, or refused
     and body_schema(mount, route) is not None
 }  # fmt: skip
 

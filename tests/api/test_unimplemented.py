@@ -14,7 +14,6 @@ import pytest
         ("GET /network/v2.0/qos/policies/x/dscp_marking_rules", 404, "QoS rules that mark packets"),
         ("GET /network/v2.0/address-scopes?name=x", 404, "address scopes"),
         ("GET /image/v2/cache", 404, "control of the image cache"),
-        ("GET /v2.1/os-volumes/detail", 501, "block storage"),
     ],
 )
 @pytest.mark.covers("S063")
@@ -29,7 +28,7 @@ def test_what_openstack_has_neither_is_not_found(cloud):
     for path in ("/identity/v3/nonsense", "/network/v2.0/nonsense", "/image/v2/nonsense", "/v2.1/nonsense"):
         answer = cloud.admin.get(path)
         assert (answer.status_code, "nova0 has no" in answer.text) == (404, False)
-    assert cloud.admin.get("/v2.1/os-volumes", version="2.36").status_code == 404, "OpenStack ended it there"
+    assert cloud.admin.get("/v2.1/os-baremetal-nodes", version="2.36").status_code == 404, "OpenStack ended it there"
 
 
 def test_an_empty_id_is_no_project(cloud):

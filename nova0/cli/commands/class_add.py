@@ -2,8 +2,8 @@
 
 The file's first line names the columns. Only `user` is needed; others are project (default: one for each user),
 role, email, password (default: one is made), expires, and the project's quotas: instances, cores, ram (MiB), networks,
-images, image_mb. Each project gets a network, and rules that let ssh and ping in. Given again, it adds who is new and
-brings the others up to date, but for their passwords; it removes nobody. docs/teaching.md.
+volumes, gigabytes, images, image_mb. Each project gets a network, and rules that let ssh and ping in. Given again, it
+adds who is new and brings the others up to date, but for their passwords; it removes nobody. docs/teaching.md.
 
 Example:
     $ nova0 class add os101.csv --expires 2027-03-31

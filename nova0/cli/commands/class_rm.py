@@ -1,10 +1,10 @@
-"""Delete a class for good: its users, its projects, and their servers, images and networks, locked or protected or not.
+"""Delete a class for good: users, projects, their servers, volumes, images and networks, locked or protected or not.
 
 It says what goes, and asks first.
 
 Example:
     $ nova0 class rm os101
-    Delete class os101 for good: 30 users, 30 projects, 41 servers, 2 images, 30 networks? [y/N] y
+    Delete class os101 for good: 30 users, 30 projects, 41 servers, 9 volumes, 2 images, 30 networks? [y/N] y
     class os101 is gone
 """
 
@@ -27,7 +27,7 @@ def run(args: argparse.Namespace) -> int:
     admin = members.administrator(args)
     found = members.Members.everybody(admin).of(args.name)
     counts = {"users": len(found.users), "projects": len(found.projects)}
-    counts |= {kind: len(removing.owned(admin, found, kind)) for kind in ("servers", "images", "networks")}
+    counts |= {kind: len(removing.owned(admin, found, kind)) for kind in ("servers", "volumes", "images", "networks")}
     listed = ", ".join(f"{number} {kind}" for kind, number in counts.items())
     confirm(f"Delete class {args.name} for good: {listed}?", args.yes)
     progress = Progress(quiet=args.json)

@@ -21,8 +21,9 @@ def test_the_store_is_managed_with_the_api_stopped(box):
     one.run("manage", "project", "create", "class")
     [alice] = one.json("manage", "user", "create", "alice", "--project", "class")
     one.run("manage", "flavor", "create", "big", "--ram", "4096")
-    assert "instances" in one.run("manage", "quota", "class", "instances=many", code=1).stderr
-    one.run("manage", "quota", "class", "instances=3")
+    assert "instances" in one.run("manage", "quota", "class", "instances=many", "volumes=1", code=1).stderr
+    quota = {row["name"]: row["limit"] for row in one.json("manage", "quota", "class", "instances=3", "gigabytes=7")}
+    assert (quota["instances"], quota["gigabytes"], quota["volumes"]) == (3, 7, 10)
     assert "NAME is missing" in one.run("manage", "network", "delete", code=2).stderr
     network = ("manage", "network", "create", "lab", "--project", "class", "--cidr")
     assert "cidr" in one.run(*network, "no range", code=1).stderr
