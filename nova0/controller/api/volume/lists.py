@@ -1,0 +1,184 @@
+"""Lists of volumes and of snapshots: filters, order, pages and counts; and the summary of volumes."""
+
+from __future__ import annotations
+
+import ast
+import operator
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from nova0.controller.api import paging
+from nova0.controller.api import validation as v
+from nova0.controller.api.request import Request
+from nova0.controller.api.times import seconds_of
+from nova0.controller.api.volume import values, views
+from nova0.controller.api.volume.service import route
+from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.numbers import whole
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+
+Test = Callable[[Any], bool]
+# The API's names of what is filtered and sorted by, and their columns.
+_SHARED = {name: name for name in ("id", "name", "status", "description", "user_id", "project_id")}
+_SHARED |= {"created_at": "created_at", "updated_at": "updated_at", "display_name": "name", "size": "size_gb"}
+_COLUMNS: dict[Any, dict[str, str]] = {
+    VolumeRow: _SHARED
+    | {name: name for name in ("bootable", "multiattach", "snapshot_id")}
+    | {"availability_zone": "zone", "volume_type_id": "type_id", "source_volid": "source_volume_id"},
+    VolumeSnapshotRow: _SHARED | {"volume_id": "volume_id", "volume_size": "size_gb"},
+}
+_NOBODY_HAS = ("group_id", "consistencygroup_id", "migration_status", "group_snapshot_id")
+_CONTROLS = ("limit", "marker", "offset", "sort", "sort_key", "sort_dir", "with_count", "all_tenants")
+_QUERY = dict.fromkeys((*_CONTROLS, "name", "status", "project_id"), v.TEXT) | {"metadata": v.LONG_TEXT}
+_COMPARISONS = {"gt": operator.gt, "gte": operator.ge, "eq": operator.eq, "neq": operator.ne, "lt": operator.lt,
+                "lte": operator.le}  # fmt: skip
+
+
+@route("GET", "/volumes", query=_QUERY, query_open=True)
+def volumes(request: Request) -> dict[str, Any]:
+    return _listed(request, VolumeRow, lambda rows: [views.brief(request, row) for row in rows])
+
+
+@route("GET", "/volumes/detail", query=_QUERY, query_open=True)
+def volumes_in_detail(request: Request) -> dict[str, Any]:
+    return _listed(request, VolumeRow, partial(views.volumes, request))
+
+
+@route("GET", "/snapshots", query=_QUERY, query_open=True)
+def snapshots(request: Request) -> dict[str, Any]:
+    return _listed(request, VolumeSnapshotRow, lambda rows: [views.snapshot(request, row, whole=False) for row in rows])
+
+
+@route("GET", "/snapshots/detail", query=_QUERY, query_open=True)
+def snapshots_in_detail(request: Request) -> dict[str, Any]:
+    return _listed(request, VolumeSnapshotRow, lambda rows: [views.snapshot(request, row) for row in rows])
+
+
+@route("GET", "/volumes/summary", query={"all_tenants": v.TEXT, "project_id": v.TEXT}, since="3.12")
+def summary(request: Request) -> dict[str, Any]:
+    rows = request.store.read(lambda: _found(request, VolumeRow, {"size_gb", "properties"}))
+    shown: dict[str, Any] = {"total_count": len(rows), "total_size": sum(row.size_gb for row in rows)}
+    if request.at_least("3.36"):
+        shown["metadata"] = {}
+        for key, value in sorted({pair for row in rows for pair in row.properties.items()}):
+            shown["metadata"].setdefault(key, []).append(value)
+    return {"volume-summary": shown}
+
+
+def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[dict[str, Any]]]) -> dict[str, Any]:
+    name = "volumes" if table is VolumeRow else "snapshots"
+    limit, order = paging.limit_of(request.query), _order(request, _COLUMNS[table])
+    offset = whole(request.query.get("offset") or "0")
+    if offset is None:
+        raise BadRequest("offset must be an integer, 0 or more.")
+
+    def closure() -> dict[str, Any]:
+        rows = _found(request, table, {column for column, _ in order})
+        count, marker = len(rows), request.query.get("marker")
+        if marker and all(row.id != marker for row in rows):  # it may have left the filter since its page
+            last = table.one("id", marker)
+            if last is None or not request.context.can_see(last.project_id):
+                raise NotFound(f"Marker {marker} could not be found.")
+            rows.append(last)
+        for column, way in reversed(order):
+            rows.sort(key=partial(_sort_key, column), reverse=way == "desc")
+        page, more = paging.cut(paging.after_marker(rows, marker, lambda row: row.id)[offset:], limit)
+        by_id = {row.id: row for row in table.rows_of(table.select().where(table.id.in_([row.id for row in page])))}
+        page, more = paging.cut_by_bytes([by_id[row.id] for row in page], more, _length)
+        request.query.values.pop("offset", None)  # the next page begins at its marker
+        links = paging.compute_links(request, name, page, limit, more, page[-1].id if page else "")
+        counted = request.at_least("3.45") and values.flag(request, "with_count")
+        return {name: shown(page)} | links | ({"count": count} if counted else {})
+
+    return request.store.read(closure)
+
+
+def _length(row: Any) -> int:
+    return len(str(row.properties)) + len(str(row.image_properties))
+
+
+def _sort_key(column: str, row: Any) -> tuple[bool, Any]:
+    value = getattr(row, column)
+    return value is not None, value
+
+
+def _order(request: Request, columns: dict[str, str]) -> list[tuple[str, str]]:
+    """Columns and directions; the newest first where nothing else decides."""
+    query = request.query
+    if "sort" in query and ("sort_key" in query or "sort_dir" in query):
+        raise BadRequest("The 'sort_key' and 'sort_dir' parameters cannot be used with the 'sort' parameter.")
+    text = query.get("sort") or f"{query.get('sort_key') or 'created_at'}:{query.get('sort_dir') or ''}"
+    order = []
+    for part in text.split(","):
+        key, _, way = (word.strip() for word in part.partition(":"))
+        if key not in columns:
+            raise BadRequest(f"Invalid input received: Invalid sort key {key}: it is one of {', '.join(columns)}.")
+        if way.lower() not in ("", "asc", "desc"):
+            raise BadRequest("Invalid input received: Unknown sort direction, must be 'desc' or 'asc'.")
+        order.append((columns[key], way.lower() or "desc"))
+    return [*order, ("created_at", order[0][1]), ("id", order[0][1])]
+
+
+def _found(request: Request, table: Any, columns: set[str]) -> list[Any]:
+    """Those that pass the filters, with these columns and few more."""
+    context, selected = request.context, table.select()
+    if not (context.is_admin and values.flag(request, "all_tenants")):
+        selected = selected.where(table.project_id == context.project_id)
+    elif project_id := request.query.get("project_id"):
+        selected = selected.where(table.project_id == project_id)
+    given = [key for key in request.query if key not in (*_CONTROLS, "project_id")]
+    tests = [found for key in given if (found := _filter(request, table, key))]
+    rows = table.rows_of(selected, tuple(sorted({"id", *columns, *(column for column, _ in tests)})))
+    return [row for row in rows if all(test(getattr(row, column)) for column, test in tests)]
+
+
+def _filter(request: Request, table: Any, key: str) -> tuple[str, Test] | None:
+    """A column, and what its value must pass. One that is not known is left out, and from 3.31 on refused."""
+    text, columns, of_volumes = request.query.get(key) or "", _COLUMNS[table], table is VolumeRow
+    if key == "metadata" and (of_volumes or request.at_least("3.22")):
+        return "properties", _holding(key, text)
+    if key == "glance_metadata" and of_volumes and request.at_least("3.4"):
+        return "image_properties", _holding(key, text)
+    if key in ("created_at", "updated_at") and request.at_least("3.60"):
+        return key, _within(key, text)
+    if key in ("bootable", "multiattach") and of_volumes:
+        wanted = values.flag(request, key)
+        return key, lambda value: value == wanted
+    if key == "consumes_quota" and request.at_least("3.65"):
+        consumes = values.flag(request, key)
+        return "id", lambda _: consumes
+    if key in _NOBODY_HAS:
+        return "id", lambda _: False
+    if key == "host" and of_volumes and request.context.is_admin:
+        return "host", lambda host: host == text.partition("@")[0]
+    if key == "availability_zone" and not of_volumes:
+        there = {row.id for row in VolumeRow.select(VolumeRow.id).where(VolumeRow.zone == text)}
+        return "volume_id", there.__contains__
+    if key in columns:
+        return columns[key], lambda value: value is not None and str(value) == text
+    if key.endswith("~") and key[:-1] in columns and request.at_least("3.34"):
+        return columns[key[:-1]], lambda value: value is not None and text.lower() in str(value).lower()
+    if request.at_least("3.31"):
+        raise BadRequest(f"Invalid filters {key[:80]} are found in query options.")
+    return None
+
+
+def _holding(key: str, text: str) -> Test:
+    """Clients write a mapping as JSON, or as Python prints it."""
+    try:
+        wanted = ast.literal_eval(text)
+    except (ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
+        wanted = None
+    if not isinstance(wanted, dict):
+        raise BadRequest(f"{key}: it is a mapping such as {{'key': 'value'}}.")
+    return lambda found: all(name in found and found[name] == value for name, value in wanted.items())
+
+
+def _within(key: str, text: str) -> Test:
+    try:
+        parts = [part.partition(":") for part in text.split(",")]
+        bounds = [(_COMPARISONS[name], seconds_of(time)) for name, _, time in parts]
+    except (KeyError, ValueError):
+        raise BadRequest(f"{key}: it is one of {', '.join(_COMPARISONS)}, a colon, and a time in ISO 8601.") from None
+    return lambda at: at is not None and all(holds(round(at, 6), bound) for holds, bound in bounds)

@@ -1,0 +1,107 @@
+"""Extend, revert and reimage: one call each, which changes a volume where it lies."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.conductor.operation import Commit, Done, HostSilent, RetryAfter
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.create import image_of
+from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
+from nova0.objects.errors import NoSpace
+
+
+class Change(VolumeOperation):
+    """One that fails before `act` has touched nothing: the volume is as it was."""
+
+    steps = ("order", "close", "act")
+
+    def close(self) -> Done | RetryAfter:
+        """The host may not have heard of the last detach yet."""
+        if self.context.store.read(VolumeExportRow.select().where(VolumeExportRow.volume_id == self.uuid).exists):
+            return Done()
+        return self.patiently(lambda: None, "set_exports", ())
+
+    def is_untouched(self, error: Exception) -> bool:
+        return self.step == "order" or (self.step == "close" and isinstance(error, HostSilent))
+
+    def gave_up(self, error: Exception) -> Commit:
+        record = super().gave_up(error)
+
+        def commit() -> None:
+            record()
+            row = VolumeRow.one("id", self.uuid)
+            if row and row.status in self.during and self.is_untouched(error):
+                work.change(row, status=attachments.resting_status(row.id))
+
+        return commit
+
+    def rest(self, **columns: Any) -> None:
+        self.finish(attachments.resting_status(self.uuid), **columns)
+
+
+class Extend(Change):
+    kind = "volume.resize"
+    action = "extend volume"
+    during = ("extending",)
+    failed = "error_extending"
+
+    def order(self) -> Done:
+        def commit() -> None:
+            scheduler.choose(self.stored(), lambda _: True)
+            self.raise_generation()
+
+        return Done(commit=commit)
+
+    def act(self) -> Done | RetryAfter:
+        return self.patiently(self.rest, "extend")
+
+    def is_untouched(self, error: Exception) -> bool:
+        return super().is_untouched(error) or isinstance(error, NoSpace)
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        VolumeRow.change({"id": row.subject}, size_gb=row.data["size_before"])
+        super().abandoned(row)
+
+
+class Revert(Change):
+    kind = "volume.revert"
+    action = "revert volume"
+    during = ("reverting",)
+
+    def act(self) -> Done | RetryAfter:
+        def commit() -> None:
+            snapshot = _release(self.row)
+            self.rest(**{name: getattr(snapshot, name) for name in ("bootable", "image_properties") if snapshot})
+
+        return self.patiently(commit, "revert", self.data["snapshot_id"])
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        _release(row)
+        super().abandoned(row)
+
+
+def _release(operation: OperationRow) -> VolumeSnapshotRow | None:
+    snapshot = VolumeSnapshotRow.one("id", operation.data["snapshot_id"])
+    if snapshot and snapshot.status == "restoring":
+        work.change(snapshot, status="available")
+    return snapshot
+
+
+class Reimage(Change):
+    """One that fails leaves it in `error`, always: nobody is to take its old bytes for the image's."""
+
+    kind = "volume.reimage"
+    action = "reimage volume"
+    during = ("downloading",)
+
+    def act(self) -> Done | RetryAfter:
+        image = self.context.store.read(lambda: image_of(self.data["from_image"]))
+        return self.patiently(lambda: self.rest(bootable=True, image_properties=self.data["image"]), "reimage", image)
+
+    def is_untouched(self, error: Exception) -> bool:
+        return False

@@ -1,0 +1,64 @@
+"""Upload: the volume's bytes of one moment become an image. The volume stays as it is, whatever comes of it."""
+
+from __future__ import annotations
+
+import logging
+from typing import ClassVar
+
+from nova0.controller.conductor.operation import Done, HostSilent, RetryAfter
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.image import catalogue, storage
+from nova0.controller.operations.image_upload import ImageUpload
+from nova0.controller.volume import attachments, work
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.tables import VolumeRow
+from nova0.mesh.errors import FileIncomplete, MeshError
+from nova0.mesh.streams.files import FileOffer
+from nova0.native import offload
+
+log = logging.getLogger(__name__)
+
+
+class Upload(VolumeOperation, ImageUpload):
+    kind = "volume.upload"
+    action = "copy volume to image"
+    steps = ("order", "act", "upload", "clean")
+    undo: ClassVar[dict[str, str]] = {"act": "drop"}
+    during = ("uploading",)
+
+    def act(self) -> Done | RetryAfter:
+        return self.patiently(lambda: None, "make_copy", self.data["copy"], self.data["format"])
+
+    def offered(self, peer: str) -> FileOffer:
+        offer: FileOffer = self.tell("offer_copy", self.data["copy"], peer)
+        return offer
+
+    def upload(self) -> Done | RetryAfter:
+        try:
+            self.make_image()
+        except (HostSilent, FileIncomplete) as error:
+            self.next_round()
+            return self.later(error)
+        return Done(no_return=True)
+
+    def clean(self) -> Done:
+        self.drop()
+        return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
+
+    def drop(self) -> Done:
+        offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
+        try:
+            self.tell("drop_copy", self.data["copy"])
+        except MeshError as error:
+            log.warning("a copy of volume %s stays on its host until that is deleted: %s", self.uuid, error.message)
+        return Done()
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        """An image that is whole stays."""
+        if not catalogue.ref(row.data["image_id"]):
+            catalogue.delete(row.data["image_id"])
+        volume = VolumeRow.one("id", row.subject)
+        if volume and volume.status in cls.during:
+            work.change(volume, status=attachments.resting_status(volume.id))
+        super().abandoned(row)
