@@ -17,6 +17,8 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import cache, storage
 from nova0.controller.image import catalogue as images
 from nova0.controller.image.stores.base import ImageStoreFailed
+from nova0.controller.volume import work
+from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import NotAllowed
 from nova0.mesh.streams.contents import Contents
 from nova0.mesh.streams.files import Files
@@ -33,7 +35,7 @@ FAILED_S = 5.0  # a fetch that failed is the answer for so long, so that each ho
 
 
 class ImagesAgent(ImagesAPI):
-    """A host reads only images that servers placed on it are made of, or are about to be."""
+    """A host reads only images that servers or volumes placed on it are made of, or are about to be."""
 
     def __init__(self, controller: Controller) -> None:
         self.controller, self.store = controller, controller.store
@@ -117,6 +119,8 @@ class ImagesAgent(ImagesAPI):
             here = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null())
             if here.where(InstanceRow.image_id == image_id).exists():
                 return True
+            if any(VolumeRow.known("id", volume_id).host == host for volume_id in work.using_image(image_id)):
+                return True
             claimed = ClaimRow.select(ClaimRow.instance_uuid).where(ClaimRow.host == host)
             coming = OperationRow.select().where(OperationRow.state == "running", OperationRow.subject.in_(claimed))
             if any(image_id in row.data.get("images", ()) for row in coming):
@@ -129,5 +133,5 @@ class ImagesAgent(ImagesAPI):
             return any(part and part.id == image_id for one in made_of if one for part in (one.kernel, one.ramdisk))
 
         if not self.store.read(closure):
-            raise NotAllowed(f"{host} has no server made from image {image_id}")
+            raise NotAllowed(f"{host} has no server or volume made from image {image_id}")
         self._allowed.add((host, image_id))  # pieces come by the thousand; a host keeps what it may have

@@ -112,6 +112,7 @@ class Service:
         environ["nova0.path"] = (self.mount + path).rstrip("/")
         in_place_of_id = path.endswith("/os-simple-tenant-usage") or (self.name == "image" and path != "/")
         in_place_of_id |= path.endswith(("/images", "/os-security-groups")) and environ["REQUEST_METHOD"] == "DELETE"
+        in_place_of_id |= self.name == "volume" and path == "/volumes" and environ["REQUEST_METHOD"] != "POST"
         if in_place_of_id and environ["PATH_INFO"].endswith("/"):
             return  # an empty id, which is no project's and no image's
         first, _, rest = path[1:].partition("/")

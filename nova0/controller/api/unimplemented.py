@@ -58,6 +58,20 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "trunks": "trunks",
         "vpn": "VPNs",
     },
+    "volume": {
+        "backups": "backups of volumes",
+        "cgsnapshots": "groups of volumes",
+        "clusters": "clusters of volume services",
+        "consistencygroups": "groups of volumes",
+        "group_snapshots": "groups of volumes",
+        "group_types": "groups of volumes",
+        "groups": "groups of volumes",
+        "manageable_snapshots": "managing of snapshots that lie in a back end already",
+        "manageable_volumes": "managing of volumes that lie in a back end already",
+        "os-snapshot-manage": "managing of snapshots that lie in a back end already",
+        "os-volume-manage": "managing of volumes that lie in a back end already",
+        "workers": "clusters of volume services",
+    },
 }  # fmt: skip
 _GONE_AFTER = {  # compute's addresses of what other services have: OpenStack ended them itself
     name: Version(2, 35) for name in ("os-baremetal-nodes", "os-snapshots", "os-volumes")

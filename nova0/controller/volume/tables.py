@@ -24,7 +24,7 @@ class VolumeRow(Table):
     generation = BigIntegerField(default=1)
     bootable = BooleanField(default=False)
     multiattach = BooleanField(default=False)
-    read_only = BooleanField(default=False)
+    read_only = BooleanField(null=True)  # None: nobody has said
     snapshot_id = CharField(null=True)  # what it was made of
     source_volume_id = CharField(null=True)
     properties = JsonField(default=dict)  # the API's `metadata`
@@ -47,6 +47,7 @@ class VolumeSnapshotRow(Table):
     description = CharField(null=True)
     size_gb = IntegerField()
     status = CharField(default="creating")
+    progress = CharField(null=True)  # 100%
     bootable = BooleanField(default=False)
     properties = JsonField(default=dict)
     image_properties = JsonField(default=dict)

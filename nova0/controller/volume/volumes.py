@@ -8,6 +8,7 @@ from typing import Any
 from nova0.controller.compute import boot_image
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, quotas, snapshots, types, work
@@ -104,6 +105,14 @@ def image_properties(image: ImageRow) -> dict[str, str]:
     own |= {name: getattr(image, name) for name in ("checksum", "container_format", "disk_format", "size")}
     own |= {"image_id": image.id, "image_name": image.name, "min_disk": image.min_disk, "min_ram": image.min_ram}
     return {name: str(value) for name, value in own.items() if value is not None}
+
+
+def reimage(row: VolumeRow, image_id: str, context: RequestContext) -> OperationRow:
+    """It is `downloading` until it has that image's bytes. Its status is the caller's to check."""
+    image = usable_image(image_id, row.size_gb, context)
+    work.refuse_while_copied(row)
+    work.change(row, status="downloading")
+    return work.begin("volume.reimage", row, context, from_image=image_id, image=image_properties(image))
 
 
 def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, force: bool = False) -> None:

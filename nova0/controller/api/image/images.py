@@ -15,6 +15,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image import catalogue, storage
 from nova0.controller.image.stores import enabled
 from nova0.controller.quota import images
+from nova0.controller.volume import work
 from nova0.native import offload
 
 
@@ -85,6 +86,8 @@ def delete(request: Request, image_id: str) -> None:
             raise errors.Conflict(
                 f"Image {image_id} is what a shelved server boots with: unshelve or delete that first."
             )
+        if work.using_image(image_id):
+            raise errors.Conflict(f"Image {image_id} is being written to a volume: ask again when that is done.")
         catalogue.delete(image_id)
 
     request.store.write(closure)

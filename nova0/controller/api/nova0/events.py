@@ -88,7 +88,9 @@ class _Changes:
         context = request.context
         mine = [one for one in (EVERYONE, project_id, context.user_id) if one]
         self._audiences: dict[str, Collection[str]] = {
-            kind: [ADMINS] if context.is_admin and not (project_id and kind in ("servers", "metrics")) else mine
+            kind: [ADMINS]
+            if context.is_admin and not (project_id and kind in ("servers", "volumes", "metrics"))
+            else mine
             for kind in KINDS
         }
         self._feed: Source | None = request.services.extras["feed"] if v.truth(request.query.get("changes")) else None
@@ -116,7 +118,7 @@ def _newest(request: Request) -> int:
 
 def _event(request: Request, row: OutboxRow) -> bytes:
     message = row.payload
-    if not request.context.is_admin and "payload" in message:  # hosts are an administrator's to know
+    if not request.context.is_admin and payloads.DATA in message.get("payload", ()):  # hosts are for administrators
         message["publisher_id"] = "nova-compute"
         message["payload"][payloads.DATA] |= {"host": None, "node": None}
     return b"id: %d\nevent: %s\ndata: %s\n\n" % (row.id, row.event_type.encode(), msgspec.json.encode(message))

@@ -17,7 +17,9 @@ _STATUSES = ["creating", "available", "deleting", "error", "error_deleting"]
 _PROGRESS = {"type": ["string", "null"], "maxLength": 4, "pattern": "[0-9]{1,3}%"}
 
 
-@route("POST", "/snapshots", needs="member", success=202, body=v.wrapped("snapshot", values.NAMES | _NEW, ["volume_id"]))
+@route(
+    "POST", "/snapshots", needs="member", success=202, body=v.wrapped("snapshot", values.NAMES | _NEW, ["volume_id"])
+)
 def create(request: Request) -> dict[str, Any]:
     wanted, context = request.body["snapshot"], request.context
     force = v.truth(wanted.get("force"))
@@ -38,7 +40,9 @@ def create(request: Request) -> dict[str, Any]:
 
 @route("GET", _ONE)
 def show(request: Request, snapshot_id: str) -> dict[str, Any]:
-    return {"snapshot": views.snapshot(request, request.store.read(lambda: snapshots.get(snapshot_id, request.context)))}
+    return {
+        "snapshot": views.snapshot(request, request.store.read(lambda: snapshots.get(snapshot_id, request.context)))
+    }
 
 
 @route("PUT", _ONE, needs="member", body=v.wrapped("snapshot", values.NAMES))

@@ -54,7 +54,7 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         "volume_type": type_name,
         "snapshot_id": row.snapshot_id,
         "source_volid": row.source_volume_id,
-        "metadata": row.properties | ({"readonly": "True"} if row.read_only else {}),
+        "metadata": row.properties | ({} if row.read_only is None else {"readonly": str(row.read_only)}),
         "user_id": row.user_id,
         "bootable": "true" if row.bootable else "false",
         "encrypted": False,
@@ -117,7 +117,7 @@ def snapshot(request: Request, row: VolumeSnapshotRow, *, whole: bool = True) ->
     }
     if whole:
         shown["os-extended-snapshot-attributes:project_id"] = row.project_id
-        shown["os-extended-snapshot-attributes:progress"] = "0%" if row.status in ("creating", "error") else "100%"
+        shown["os-extended-snapshot-attributes:progress"] = row.progress or "0%"
         if request.at_least("3.14"):
             shown["group_snapshot_id"] = None
         if request.at_least("3.41"):

@@ -99,7 +99,9 @@ def revert(request: Request, volume_id: str) -> None:
     _on(request, volume_id, change)
 
 
-@action(action="os-reimage", since="3.68", body=v.obj({"image_id": v.UUID, "reimage_reserved": v.BOOLEAN}, ["image_id"]))
+@action(
+    action="os-reimage", since="3.68", body=v.obj({"image_id": v.UUID, "reimage_reserved": v.BOOLEAN}, ["image_id"])
+)
 def reimage(request: Request, volume_id: str) -> None:
     def change(row: VolumeRow) -> None:
         reserved = ["reserved"] if v.truth(request.body.get("reimage_reserved")) else []

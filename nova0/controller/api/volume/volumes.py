@@ -23,7 +23,7 @@ _NEW = values.NAMES | {
     "source_volid": values.TEXT,
     "imageRef": values.TEXT,
     "image_id": values.TEXT,
-    "multiattach": {"enum": [*v.BOOLEAN["enum"], None]},
+    "multiattach": values.BOOLEAN,
     "consistencygroup_id": v.missing("groups of volumes"),
     "group_id": v.missing("groups of volumes"),
     "backup_id": v.missing("backups of volumes"),

@@ -47,6 +47,9 @@ class VolumeOperation(Operation):
     def order(self) -> Done:
         return Done(commit=self.raise_generation)
 
+    def progress(self, value: Any) -> None:
+        """A volume has no column for it."""
+
     def raise_generation(self, above: int = 0) -> None:
         VolumeRow.change({"id": self.uuid}, generation=max(self.stored().generation, above) + 1)
 
@@ -64,7 +67,7 @@ class VolumeOperation(Operation):
         about = instance_actions.about(self.row)
         return self.context.bus.stub(VolumeAPI, name, request_id=self.request_id(method), context=about)
 
-    def tell(self, method: str, *args: Any, size_gb: int | None = None) -> Any:
+    def tell(self, method: str, *args: Any) -> Any:
         """Ask the volume's host, at the generation that the store has: an attach may raise it at any time. Raises what
         `ask` raises."""
         while True:
@@ -72,7 +75,7 @@ class VolumeOperation(Operation):
             if not row.host:
                 raise Failed("the volume was never made in a pool: it can only be deleted")
             try:
-                return self.ask(row.host, method, told(row, size_gb), *args, timeout_s=ASK_S)
+                return self.ask(row.host, method, told(row), *args, timeout_s=ASK_S)
             except Stale as error:
                 if self.volume().generation == row.generation:
                     self._catch_up(error, row.generation)
@@ -86,10 +89,10 @@ class VolumeOperation(Operation):
         self.data["caught_up"] = True
         self.write(lambda: self.raise_generation(known))
 
-    def patiently(self, commit: Commit, method: str, *args: Any, size_gb: int | None = None) -> Done | RetryAfter:
+    def patiently(self, commit: Commit, method: str, *args: Any) -> Done | RetryAfter:
         """A step that is one call, and `commit` after it."""
         try:
-            self.tell(method, *args, size_gb=size_gb)
+            self.tell(method, *args)
         except HostSilent as error:
             return self.later(error)
         return Done(commit=commit)
@@ -127,9 +130,9 @@ class VolumeOperation(Operation):
         return commit
 
 
-def told(row: VolumeRow, size_gb: int | None = None) -> Volume:
+def told(row: VolumeRow) -> Volume:
     """As its host is told of it."""
-    return Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=size_gb or row.size_gb)
+    return Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=row.size_gb)
 
 
 def _for_its_user(error: Exception, request_id: str) -> str:

@@ -21,7 +21,7 @@ class CreateSnapshot(OfSnapshot):
     during = ("creating",)
 
     def act(self) -> Done | RetryAfter:
-        return self.patiently(lambda: self.finish("available"), "snapshot", self.data["snapshot_id"])
+        return self.patiently(lambda: self.finish("available", progress="100%"), "snapshot", self.data["snapshot_id"])
 
 
 class DeleteSnapshot(OfSnapshot):
