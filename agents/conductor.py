@@ -11,6 +11,8 @@ from typing import TypeVar
 
 import msgspec
 
+from nova0.controller.volume.servers import exports
+from nova0.objects.volume import Connection
 from nova0.config import CONF
 from nova0.controller import backup_plans, timeouts
 from nova0.controller.assembly import Controller
@@ -79,6 +81,10 @@ class ConductorAgent(ConductorAPI):
 
     def may_start(self, uuid: str, generation: int) -> int:
         return start_permission.grant(self.store, self._host(), uuid, generation)
+
+    def volume_connection(self, uuid: str, attachment_id: str) -> Connection:
+        bus, is_down = self.controller.bus, self.controller.liveness.is_down
+        return exports.connection(self.store, bus, is_down, self._host(), uuid, attachment_id)
 
     def report(self, state: HostState) -> None:
         host = self._host()
@@ -307,6 +313,12 @@ class ConductorAgent(ConductorAPI):
         """Routers get candidates in place of hosts that are down or have left their external network."""
         settled = time.monotonic() - self._started_at > SETTLED_S
         return f"changed: {tending.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
+
+    @every(5)
+    def close_volume_exports(self) -> str:
+        """Hosts that were silent when exports of their volumes were withdrawn close them."""
+        bus, is_down = self.controller.bus, self.controller.liveness.is_down
+        return f"still owed: {exports.pay(self.store, bus, is_down, self.store.read(exports.owed))}"
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
         return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)

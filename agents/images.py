@@ -125,8 +125,8 @@ class ImagesAgent(ImagesAPI):
                 return True
             # A property may name any id: only what became a part of the server's image counts.
             named = here.where((InstanceRow.kernel_id == image_id) | (InstanceRow.ramdisk_id == image_id))
-            made_of = (row.shown_spec.image for row in named)
-            return any(part and part.id == image_id for one in made_of if one for part in (one.kernel, one.ramdisk))
+            made_of = (row.shown_spec.origin for row in named)
+            return any(part and part.id == image_id for one in made_of for part in (one.kernel, one.ramdisk))
 
         if not self.store.read(closure):
             raise NotAllowed(f"{host} has no server made from image {image_id}")

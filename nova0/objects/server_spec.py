@@ -25,6 +25,7 @@ class ServerSpec(GuestSpec, frozen=True, kw_only=True, gc=False):
     requested_networks: list[dict[str, str]] | str | None = None  # [{"uuid" | "port", "fixed_ip"?, "tag"?}] | "none"
     security_groups: list[Short] = []  # names or ids
     block_devices: list[dict[str, Any]] = []  # block_device_mapping_v2 as normalised
+    shelved: bool = False  # of a server whose root is a volume: any other has an image to show that
     root_device_name: Short = "/dev/vda"
     disk_config: Short = "MANUAL"  # or "AUTO"
     access_ip_v4: Short | None = None

@@ -1,75 +1,142 @@
 """What a boot says of its disks, checked and brought into one form. Plain data: no store.
 
-There is no block storage yet, so the one disk a server can have is its image's, local to its host.
+A server's one local disk is its root, made of its image. All others are volumes.
 """
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from nova0.controller.errors import BadRequest
 
-# What a mapping may say of the root disk and hosts do not follow -> the only word that is true of it
-_OPTIONS: dict[str, Any] = {
-    "device_name": "/dev/vda", "device_type": "disk", "disk_bus": "virtio", "guest_format": None, "tag": None,
-    "volume_size": 0, "volume_type": None,
-}  # fmt: skip
-_NO_VOLUMES = "nova0 has no block storage yet: boot from an image to a local disk (destination_type local)"
+PROPERTY = "block_device_mapping"  # of an image that stands for snapshots of volumes
+MOST = 26
+_INVALID = "Block Device Mapping is Invalid"
+_BAD_ORDER = f"{_INVALID}: Boot sequence for the instance and image/block device mapping combination is not valid."
+# What a mapping may say and hosts do not follow -> the only word that is true
+_OPTIONS: dict[str, Any] = {"device_type": "disk", "disk_bus": "virtio", "guest_format": None}
+_OF_LOCAL: dict[str, Any] = {"device_name": "vda", "tag": None, "volume_size": 0, "volume_type": None}
+_TEXTS = ("uuid", "source_type", "destination_type", "device_name", "tag", "volume_type")
+
+Device = dict[str, Any]
 
 
-def normalised(image_id: str, v1: list[dict[str, Any]], v2: list[dict[str, Any]]) -> tuple[str, list[dict[str, Any]]]:
-    """(image id, devices). The image may be named only in the mapping. Raises BadRequest."""
+def normalised(image_id: str, v1: list[Device], v2: list[Device]) -> tuple[str, list[Device]]:
+    """(image id, devices), the root first. The image may be named only in the mapping, and is "" where the root is a
+    volume. Raises BadRequest."""
     if v1 and v2:
         raise BadRequest("Using different block_device_mapping syntaxes is not allowed in the same request.")
-    if v1:
-        raise BadRequest(f"block_device_mapping: {_NO_VOLUMES}.")
-    roots = []
-    for at, device in enumerate(v2):
-        field = f"block_device_mapping_v2.{at}"
-        source, destination = device.get("source_type", "blank"), device.get("destination_type")
-        if (
-            source in ("volume", "snapshot")
-            or destination == "volume"
-            or "volume_id" in device
-            or "snapshot_id" in device
-        ):
-            raise BadRequest(f"{field}: {_NO_VOLUMES}.")
-        if source == "blank":
-            raise BadRequest(f"{field}: nova0 makes no blank local disks yet; leave source_type blank out.")
-        if not device.get("uuid"):
-            raise BadRequest(f"{field}: source_type image needs the image's uuid.")
-        if _index(device, field) != 0:
-            raise BadRequest(f"{field}: a local disk from an image must be the root: boot_index 0.")
-        for name, only in _OPTIONS.items():
-            if device.get(name) not in (None, "", "0", only):
-                raise BadRequest(f"{field}.{name}: nova0 has no choice of that yet; leave it out.")
-        roots.append(device)
-    if len(roots) > 1:
-        raise BadRequest(
-            "Block Device Mapping is Invalid: Boot sequence for the instance and image/block device mapping "
-            "combination is not valid."
-        )
-    if roots and image_id and roots[0]["uuid"] != image_id:
-        raise BadRequest("Block Device Mapping is Invalid: its root image is not the one of imageRef.")
-    image_id = image_id or (roots[0]["uuid"] if roots else "")
-    if not image_id:
-        raise BadRequest("Missing imageRef attribute")
-    root: dict[str, Any] = {
-        "source_type": "image",
-        "destination_type": "local",
-        "uuid": image_id,
-        "boot_index": 0,
-        "delete_on_termination": True,
-    }
-    given = {key: value for key, value in (roots[0] if roots else {}).items() if value is not None}
-    return image_id, [{**root, **given, "boot_index": 0, "destination_type": "local"}]
+    devices = [_one(_of_v1(one), f"block_device_mapping.{at}") for at, one in enumerate(v1)]
+    devices += [_one(one, f"block_device_mapping_v2.{at}") for at, one in enumerate(v2)]
+    if not any(device["boot_index"] == 0 for device in devices):
+        if not image_id:
+            raise BadRequest(_BAD_ORDER if devices else "Missing imageRef attribute")
+        devices.append(_one({"source_type": "image", "uuid": image_id, "boot_index": 0}, "imageRef"))
+    root, *others = _ordered(devices)
+    if root["destination_type"] == "volume":
+        return "", [root, *others]
+    if image_id and root["uuid"] != image_id:
+        raise BadRequest(f"{_INVALID}: its root image is not the one of imageRef.")
+    return root["uuid"], [root, *others]
 
 
-def _index(device: dict[str, Any], field: str) -> int:
-    index = device.get("boot_index")
-    if index is None or index == "None":
-        return -1
+def with_those_of_image(devices: list[Device], text: str) -> list[Device]:
+    """With the mappings in that PROPERTY of the image, unless the request names the same device. Raises BadRequest."""
+    field = f"{PROPERTY} of the image"
     try:
-        return int(index)
-    except (TypeError, ValueError):
-        raise BadRequest(f"{field}.boot_index: {index!r} is no number.") from None
+        listed = json.loads(text)
+    except (ValueError, RecursionError):
+        listed = None
+    if not isinstance(listed, list) or len(listed) > MOST or not all(isinstance(one, dict) for one in listed):
+        raise BadRequest(f"{field}: that is no list of mappings in JSON.")
+    named = {device.get("device_name") for device in devices[1:]} - {None}
+    kept = [one for one in listed if one.get("snapshot_id") or one.get("volume_id")]
+    added = [_one(_of_v1(one) | {"boot_index": one.get("boot_index")}, field) for one in kept]
+    added = [device for device in added if device.get("device_name") not in named]
+    has_root = any(device["boot_index"] == 0 for device in added)
+    return _ordered([*devices[has_root:], *added])
+
+
+def _ordered(devices: list[Device]) -> list[Device]:
+    devices = sorted(devices, key=lambda device: (device["boot_index"] < 0, device["boot_index"]))
+    indexes = [device["boot_index"] for device in devices if device["boot_index"] >= 0]
+    if indexes != list(range(len(indexes))):
+        raise BadRequest(_BAD_ORDER)
+    return devices
+
+
+def _of_v1(device: Device) -> Device:
+    source = "snapshot" if device.get("snapshot_id") else "volume" if device.get("volume_id") else "blank"
+    is_root = str(device.get("device_name")).removeprefix("/dev/") == "vda"
+    return device | {
+        "source_type": source,
+        "destination_type": "local" if source == "blank" else "volume",
+        "uuid": device.get(f"{source}_id"),
+        "boot_index": 0 if is_root else -1,
+    }
+
+
+def _one(given: Device, field: str) -> Device:
+    if _truth(given.get("no_device")):
+        return {"destination_type": "none", "boot_index": -1, "device_name": _name(given)}
+    if any(not isinstance(given.get(name), str | None) or len(given.get(name) or "") > 255 for name in _TEXTS):
+        raise BadRequest(f"{field}: {', '.join(_TEXTS)} are short texts.")
+    source = given.get("source_type") or "blank"
+    destination = given.get("destination_type") or ("volume" if source in ("volume", "snapshot") else "local")
+    device = {
+        "source_type": source,
+        "destination_type": destination,
+        "uuid": given.get("uuid") or given.get(f"{source}_id"),
+        "boot_index": max(-1, _number(given, "boot_index", field, -1)),
+        "volume_size": _number(given, "volume_size", field, 0),
+        "delete_on_termination": destination == "local" or _truth(given.get("delete_on_termination")),
+        "device_name": _name(given),
+        "tag": given.get("tag"),
+        "volume_type": given.get("volume_type"),
+    }
+    if source != "blank" and not (device["uuid"] and isinstance(device["uuid"], str)):
+        raise BadRequest(f"{field}: source_type {source} needs the {source}'s uuid.")
+    for name, only in (_OPTIONS | (_OF_LOCAL if destination == "local" else {})).items():
+        if (given | device).get(name) not in (None, "", only) and (source, destination) != ("blank", "local"):
+            raise BadRequest(f"{field}.{name}: nova0 has no choice of that yet; leave it out.")
+    (_check_local if destination == "local" else _check_volume)(device, field)
+    return {name: value for name, value in device.items() if value or name in ("boot_index", "delete_on_termination")}
+
+
+def _check_local(device: Device, field: str) -> None:
+    if device["source_type"] == "blank":
+        raise BadRequest(f"{field}: nova0 makes no swap or blank local disks yet: say destination_type volume.")
+    if device["source_type"] != "image":
+        raise BadRequest(f"{field}: a {device['source_type']} can't become a local disk: say destination_type volume.")
+    if device["boot_index"] != 0:
+        raise BadRequest(f"{field}: a local disk from an image must be the root: boot_index 0.")
+
+
+def _check_volume(device: Device, field: str) -> None:
+    source = device["source_type"]
+    if device["volume_size"] < 0 or (source in ("image", "blank") and not device["volume_size"]):
+        raise BadRequest(f"{field}: {_INVALID}: a new volume needs a volume_size above 0.")
+    if source == "volume" and device["volume_type"]:
+        raise BadRequest(f"{field}: Specifying volume type to existing volume is not supported.")
+
+
+def _name(device: Device) -> str:
+    return str(device.get("device_name") or "").removeprefix("/dev/")
+
+
+def _truth(value: Any) -> bool:
+    return str(value).lower() in ("true", "1", "yes", "on", "t", "y")
+
+
+def _number(device: Device, name: str, field: str, usual: int) -> int:
+    value = device.get(name)
+    if value in (None, "", "None"):
+        return usual
+    try:
+        number = int(str(value))
+    except ValueError:
+        number = 2**31
+    if abs(number) >= 2**31:
+        raise BadRequest(f"{field}.{name}: {value!r:.40} is no number that fits.")
+    return number

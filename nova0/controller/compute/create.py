@@ -17,6 +17,9 @@ from typing import Any
 import msgspec
 from oslo_config import cfg
 
+from nova0.controller.compute import block_devices
+from nova0.controller.volume.servers import life as volumes
+from nova0.objects.instance import RootVolume
 from nova0.config import declare
 from nova0.controller.compute import boot_image, server_groups
 from nova0.controller.conductor import instance_actions
@@ -54,6 +57,8 @@ class Wanted:
     flavor_id: str
     image_id: str
     spec: Callable[..., ServerSpec] = ServerSpec
+    devices: list[dict[str, Any]] = field(default_factory=list)  # as `block_devices.normalised`
+    multiattach: bool = False  # its microversion knows such volumes
     at_least: int = 1
     at_most: int = 1
     hostname: str | None = None
@@ -74,19 +79,24 @@ def new_password() -> str:
 
 def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     """In a transaction of `Store.write`. Raises BadRequest, Forbidden naming the field."""
-    flavor = flavor_for(context, wanted.flavor_id, wanted.image_id)
-    image = boot_image.ref(wanted.image_id, context)
-    check_fit(flavor, image)
+    flavor = flavor_for(context, wanted.flavor_id)
+    origin, devices = _disks(context, wanted, flavor)
+    image = origin if isinstance(origin, ImageRef) else None
+    if image:
+        check_has_disk(context, flavor, image)
+    check_fit(flavor, origin)
     spec = checked(
         wanted.spec(
             flavor=flavor,
             image=image,
-            cdrom=Cdrom.for_image(image),
+            root_volume=origin if isinstance(origin, RootVolume) else None,
+            block_devices=devices,
+            cdrom=Cdrom.for_image(image) if image else None,
             keypair=keypair(context, wanted.key_name),
             files=files(context.project_id, wanted.personality),
             requested_networks=requested.validate_request(context, wanted.networks, wanted.at_most),
             security_groups=_security_groups(context, wanted.security_groups),
-            disk_config=_disk_config(wanted, image),
+            disk_config=_disk_config(wanted, origin),
         )
     )
     _check_place(spec)
@@ -124,30 +134,54 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
             tags=sorted(set(wanted.tags)),
             reservation_id=reservation,
         )
+        volumes.reserve_all(uuid, devices, context, multiattach=wanted.multiattach)
         batch = {"batch": reservation, "at_least": min(wanted.at_least, count)} if count > 1 else {}
         instance_actions.begin("boot", uuid, context, batch)
         rows.append(row)
     return rows
 
 
-def flavor_for(context: RequestContext, flavor_id: str, image_id: str = "") -> Flavor:
-    """One that the caller may give a server. Raises BadRequest, Forbidden."""
+def _disks(context: RequestContext, wanted: Wanted, flavor: Flavor) -> tuple[ImageRef | RootVolume, list[dict[str, Any]]]:
+    """What its root is made of, and all its devices: also those that its image or flavor ask for."""
+    devices = wanted.devices
+    if wanted.image_id:
+        image = boot_image.ref(wanted.image_id, context)
+        if listed := image.properties.get(block_devices.PROPERTY):
+            devices = block_devices.with_those_of_image(devices, listed)
+        if not devices or devices[0]["destination_type"] == "local":
+            if not (root := volumes.root_on_volume(flavor, image)):
+                return image, devices
+            devices = [root, *devices[1:]]
+    return volumes.root_of(devices[0], context), devices
+
+
+def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:
+    """One that the caller may give a server. Raises BadRequest."""
     row = flavors.find(flavor_id, context)
     if row is None or row.disabled:
         raise BadRequest(f"Flavor {flavor_id} could not be found.")
-    if not row.root_gb and not context.is_admin:
-        if (image := boot_image.find(image_id, context)) and image.disk_format == "iso":
-            raise _no_disk(row.name)
-        raise Forbidden("Only volume-backed servers are allowed for flavors with zero disk.")
     return flavors.as_object(row)
 
 
-def check_fit(flavor: Flavor, image: ImageRef) -> None:
+def check_has_disk(context: RequestContext, flavor: Flavor, image: ImageRef) -> None:
+    """For a server with a local disk. Raises BadRequest, Forbidden."""
+    if not flavor.root_gb and not context.is_admin:
+        if image.is_iso:
+            raise _no_disk(flavor.name)
+        raise Forbidden("Only volume-backed servers are allowed for flavors with zero disk.")
+
+
+def check_fit(flavor: Flavor, image: ImageRef | RootVolume) -> None:
     """Raises BadRequest."""
-    if image.is_iso and not flavor.root_gb:
+    if isinstance(image, RootVolume):
+        least = image.properties.get("min_ram", "")
+        min_ram_mb = int(least) if re.fullmatch("[0-9]{1,10}", least) else 0
+        flavors.check_image_fits(flavor, min_ram_mb=min_ram_mb, min_disk_gb=0, size_bytes=0)
+    elif image.is_iso and not flavor.root_gb:
         raise _no_disk(flavor.name)
-    size = 0 if image.is_iso else boot_image.disk_bytes(image.id)
-    flavors.check_image_fits(flavor, min_ram_mb=image.min_ram_mb, min_disk_gb=image.min_disk_gb, size_bytes=size)
+    else:
+        size = 0 if image.is_iso else boot_image.disk_bytes(image.id)
+        flavors.check_image_fits(flavor, min_ram_mb=image.min_ram_mb, min_disk_gb=image.min_disk_gb, size_bytes=size)
     cells = numa.wanted(flavor, image.properties).cells
     if cells and (flavor.vcpus % cells or flavor.memory_mb % cells):
         raise BadRequest(f"hw:numa_nodes: processors and memory of flavor {flavor.name} can't be divided by {cells}.")
@@ -198,10 +232,10 @@ def _hostname(wanted: Wanted, number: str, uuid: str) -> str:
     return hostname_from(wanted.name + number, uuid)
 
 
-def _disk_config(wanted: Wanted, image: ImageRef) -> str:
+def _disk_config(wanted: Wanted, image: ImageRef | RootVolume) -> str:
     image_says = image.properties.get("auto_disk_config")
     if wanted.disk_config == "AUTO" and image_says is not None and image_says.lower() in ("false", "0", "disabled"):
-        raise BadRequest(f"Requested image {image.id} has automatic disk resize disabled.")
+        raise BadRequest(f"Requested image {wanted.image_id} has automatic disk resize disabled.")
     if wanted.disk_config is None and image_says is not None:
         return "AUTO" if image_says.lower() in ("true", "1") else "MANUAL"
     return wanted.disk_config or "MANUAL"

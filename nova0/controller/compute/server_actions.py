@@ -61,7 +61,7 @@ def unfinished(uuid: str) -> list[OperationRow]:
 def held_state(row: InstanceRow) -> VmState | None:
     """The state that a server is in by what it has (a rescue disk, a shelved image, a way back), whatever its power.
     Only the operation that ends that state leads out of it."""
-    if row.shelved_image_id:
+    if row.shelved_image_id or row.shown_spec.shelved:
         return VmState.SHELVED if row.host else VmState.SHELVED_OFFLOADED
     if row.shown_spec.rescue and row.host:
         return VmState.RESCUED

@@ -102,7 +102,7 @@ def _end(context: OperationContext, uuid: str, host: str) -> bool:
     migrations.leave_other_hosts(uuid, context.scheduler)
     claims.free(uuid)
     networks.bind(uuid, None)
-    shelved = row.shelved_image_id  # then its disk is an image, and nothing is lost
+    shelved = row.shelved_image_id or row.shown_spec.shelved  # then its disk is elsewhere, and nothing is lost
     set_instance(
         uuid,
         vm_state=VmState.SHELVED_OFFLOADED if shelved else VmState.ERROR,

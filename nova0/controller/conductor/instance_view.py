@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 import msgspec
 
+from nova0.controller.volume.servers import mappings
+from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import fitting
 from nova0.controller.network import facade as networks
@@ -16,9 +18,9 @@ from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port, in_piece
 
 
-def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | None = None) -> Instance:
-    """The server as its host must know it, with its ports and compiled rules (`ports`, where they are
-    known already); without its password, which only the making of its guest needs (`plan`)."""
+def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | None = None, volumes: list[VolumeAttachmentRow] | None = None) -> Instance:
+    """The server as its host must know it, with its ports and compiled rules (`ports` and `volumes`, where they
+    are known already); without its password, which only the making of its guest needs (`plan`)."""
     return Instance(
         encrypted_password=row.encrypted_password or "",
         device_tags=_device_tags(row),
@@ -31,6 +33,7 @@ def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | Non
         project_id=row.project_id,
         user_id=row.user_id,
         ports=tuple(networks.ports_of(row.uuid)) if ports is None else ports,
+        volumes=mappings.for_host(mappings.of_each([row.uuid]).get(row.uuid, []) if volumes is None else volumes),
         user_data=row.user_data,
         metadata=row.metadata or {},
         security_groups=tuple(fields.name(name) for name in networks.group_names(row.uuid)),
@@ -80,7 +83,8 @@ def _instances(rows: list[InstanceRow], cluster_id: str) -> Callable[[InstanceRo
         ports = networks.ports_of_each([row.uuid for row in rows], rules=False)
     except fitting.REFUSED:
         return lambda row: _instances([row], cluster_id)(row) if len(rows) > 1 else instance_of(row, cluster_id)
-    return lambda row: instance_of(row, cluster_id, tuple(ports[row.uuid]))
+    volumes = mappings.of_each([row.uuid for row in rows])
+    return lambda row: instance_of(row, cluster_id, tuple(ports[row.uuid]), volumes.get(row.uuid, []))
 
 
 def plan(row: InstanceRow, host: str, cluster_id: str) -> tuple[Instance, list[NetworkPiece]]:

@@ -9,6 +9,7 @@ has said that the server is off there. The source may say so to the target direc
 
 from __future__ import annotations
 
+from nova0.controller.volume.servers import exports
 from nova0.controller.conductor import kinds
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, StartPermissionRow
@@ -89,6 +90,7 @@ def went_off(uuid: str, host: str, generation: int) -> None:
     StartPermissionRow.change({"instance_uuid": uuid, "after": host}, is_off=True)
 
 
-def withdraw(uuid: str) -> None:
-    """In a transaction: nobody runs the server, nor may start it."""
+def withdraw(uuid: str, next_host: str = "") -> None:
+    """In a transaction: nobody runs the server, nor may start it. Only its `next_host` keeps a way to its volumes."""
+    exports.withdraw_of_server(uuid, but=next_host)
     StartPermissionRow.delete().where(StartPermissionRow.instance_uuid == uuid).execute()

@@ -138,7 +138,7 @@ InstanceRow.add_index(InstanceRow.project_id, *_PAGE, where=_LIVING, name="insta
 
 def spec_columns(spec: ServerSpec) -> dict[str, Any]:
     """Of InstanceRow: `spec`, and those that repeat its values."""
-    properties = spec.image.properties if spec.image else {}
+    properties = spec.image_properties
     return {
         "spec": spec,
         "flavor_id": spec.flavor.flavor_id,

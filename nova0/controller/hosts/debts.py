@@ -12,14 +12,15 @@ from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.store import Store
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, StoreMismatch, Unreachable
-from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkError, Stale
+from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkError, Stale, VolumeError
 from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
 NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMismatch, ControllerUnavailable)
 TRIED_S = 86400.0  # what its host refuses for now stays owed this long
+_KEPT_WHEN_OVERTAKEN = ("attach_interface", "change_cdrom", "change_volumes")
 # The host asks the store whether these are still wanted, so a generation that was raised since does not end them.
-_CHECKED_BY_THE_HOST = ("attach_interface", "change_cdrom", "start")
+_CHECKED_BY_THE_HOST = (*_KEPT_WHEN_OVERTAKEN, "start")
 # Where these fail, the store takes the guest's power as its host reports it.
 _SETTLED_BY_A_REPORT = ("start", "stop")
 
@@ -52,8 +53,8 @@ def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -
         if error.data.get("unanswered") or error.data.get("expired"):
             raise Busy(error.message) from error
         log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
-        failed = isinstance(error, DriverError | NetworkError) and debt.method not in _SETTLED_BY_A_REPORT
-        overtaken = isinstance(error, Stale) and debt.method in ("attach_interface", "change_cdrom") and there
+        failed = isinstance(error, DriverError | NetworkError | VolumeError) and debt.method not in _SETTLED_BY_A_REPORT
+        overtaken = isinstance(error, Stale) and debt.method in _KEPT_WHEN_OVERTAKEN and there
         if (failed or overtaken) and now() - debt.created_at < TRIED_S:
             bus.acknowledge([asked])
             return

@@ -12,6 +12,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from nova0.controller.volume.servers import exports
 from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ClaimRow, FlavorRow, HostRow, InstanceRow, MigrationRow
@@ -92,7 +93,7 @@ def arrive(old: InstanceRow, host: str) -> None:
     before is held for the way back."""
     claims.swap(old.uuid)
     if host != old.host:
-        start_permission.withdraw(old.uuid)
+        start_permission.withdraw(old.uuid, next_host=host)
         instance_actions.happened_on(old.uuid, old.host)
         networks.activate_binding(old.uuid, host)
         networks.activate(old.uuid)
@@ -108,6 +109,7 @@ def leave(uuid: str, host: str, scheduler: Scheduler, disk: str | None = None) -
     after_commit(partial(scheduler.refused, host, uuid))
     if host != row.host:
         networks.drop_binding(uuid, host)
+        exports.withdraw_of_server(uuid, host=host)
         debts.owe(host, "delete", uuid, row.generation)
         if disk is not None:
             debts.owe(host, "drop_disk", uuid, row.generation, disk)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.errors import BadRequest
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.conductor.kinds import ServerAction, Task
@@ -38,6 +39,8 @@ class Backup(Snapshot):
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        if row.spec.root_volume:
+            raise BadRequest("Backup is not supported for volume-backed instances: take a snapshot of the server.")
         return cls.queued(row, context, body, {"image_type": "backup", "backup_type": body["backup_type"]})
 
     def uploaded(self) -> None:

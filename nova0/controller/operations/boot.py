@@ -14,6 +14,8 @@ from typing import Any, ClassVar
 import msgspec
 from gevent.event import Event
 
+from nova0.controller.volume import attachments
+from nova0.controller.volume.servers import life, mappings
 from nova0.config import CONF
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.cancellation import supersede
@@ -45,7 +47,7 @@ from nova0.controller.notifications import payloads
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost
+from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost, VolumeError
 from nova0.objects.instance import Instance, disk_on
 from nova0.objects.network import NetworkPiece
 from nova0.objects.states import PowerState, TaskState, VmState
@@ -54,6 +56,7 @@ log = logging.getLogger(__name__)
 
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
 STORE_TRIES = 3  # each is recorded, so the store was back in between
+VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
 SETTLE_LOOK_S = 2.0  # how often a silent host that may have started a guest is asked
 
 
@@ -129,9 +132,25 @@ class Boot(Operation):
             row = InstanceRow.known("uuid", self.uuid)
             networks.allocate(row, row.spec.requested_networks)
             networks.bind(self.uuid, row.host)
+            set_instance(self.uuid, task_state=TaskState.BLOCK_DEVICE_MAPPING if waits else TaskState.SPAWNING)
+
+        waits = self.context.store.read(lambda: attachments.of_server(self.uuid))
+        return Done(commit=commit, next="await_volumes" if waits else None)
+
+    def await_volumes(self) -> Done | RetryAfter:
+        """Those that are made for it."""
+        waiting = self.context.store.read(lambda: life.not_ready(self.uuid))
+        for volume_id, status in waiting.items():
+            if status not in life.BEING_MADE:
+                raise Failed(f"Volume {volume_id} is {status}: `openstack volume message list` says why")
+        if waiting:
+            return RetryAfter(seconds=VOLUMES_LOOK_S)
+
+        def commit() -> None:
+            mappings.turn_all(self.uuid, "attaching")
             set_instance(self.uuid, task_state=TaskState.SPAWNING)
 
-        return Done(commit=commit)
+        return Done(commit=commit, next="prepare")
 
     def prepare(self) -> Done | RetryAfter:
         """Image, disks, taps and definition on the host: long, and nothing is started."""
@@ -177,6 +196,7 @@ class Boot(Operation):
                 admin_password=None,  # its guest has it; nobody else needs it any more
             )
             networks.activate(self.uuid)
+            mappings.turn_all(self.uuid, "attached")
             self._owe_drops()
             finish_action(self)
 
@@ -286,7 +306,7 @@ class Boot(Operation):
         tried = [*self.data.get("tried", []), row.host]
         self.data |= {"reasons": reasons, "tried": tried}
         log.warning("%s of %s on %s: %s", self.kind, self.uuid, row.host, error.message)
-        if not isinstance(error, ImageUnusable) and not is_own_fault(self.step, error):  # `ask` has counted those
+        if not isinstance(error, ImageUnusable | VolumeError) and not is_own_fault(self.step, error):  # `ask` has counted those
             self.context.scheduler.failed(str(row.host))
         if len(tried) >= CONF.scheduler.max_attempts or row.spec.forced_host:
             raise Failed("; ".join(reasons))
@@ -348,6 +368,7 @@ class Boot(Operation):
         if host:
             after_commit(partial(self.context.scheduler.refused, host, self.uuid))
         networks.release(self.uuid)
+        mappings.turn_all(self.uuid, "reserved")
         start_permission.withdraw(self.uuid)
         set_instance(
             self.uuid,

@@ -44,7 +44,7 @@ class ChangeCdrom(StagedOperation):
             cdrom = cdrom.holding(None if image_id is None else _iso(image_id, context))
         if "boot_order" in body:
             cdrom = replace(cdrom, boots_first=body["boot_order"] == CD_FIRST)
-        if cdrom.boots_first and row.spec.image and row.spec.image.kernel:
+        if cdrom.boots_first and row.spec.origin.kernel:
             raise BadRequest(
                 f"boot_order: instance {row.uuid} boots a kernel outside its disks: rescue it with the ISO instead."
             )

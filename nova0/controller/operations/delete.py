@@ -1,13 +1,18 @@
 """Delete: supersede whatever else is under way, have the host remove the guest, give everything back.
 
 With its host silent the server is gone for its user at once; claim and addresses stay taken, and the
-operation waits, until the host answers or is fenced: a guest that may still run keeps its address.
+operation waits, until the host answers or is fenced: a guest that may still run keeps its address. Its volumes it
+loses at once: their hosts close its exports.
 """
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
+from nova0.controller.compute.server_actions import system_context
+from nova0.controller.operations.staged import close_exports
+from nova0.controller.volume import attachments
+from nova0.controller.volume.servers import exports, life
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import (
@@ -65,13 +70,16 @@ class Delete(Operation):
         """Guest, disks, taps and metadata gone from its host."""
         self.pay_debts()
         row = self.instance()
-        if not row.host:
-            return Done()
+        outcome: Done | RetryAfter = Done()
         try:
-            self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=TIMEOUT_S)
+            if row.host:
+                self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=TIMEOUT_S)
         except HostSilent:
-            return RetryAfter(seconds=LOOK_S, commit=self._hide, next="await_host")
-        return Done()
+            outcome = RetryAfter(seconds=LOOK_S, commit=self._hide, next="await_host")
+        if self.context.store.read(lambda: attachments.of_server(self.uuid)):  # before they are free for others
+            self.write(lambda: exports.withdraw_of_server(self.uuid))
+            close_exports(self)
+        return outcome
 
     def await_host(self) -> Done | RetryAfter:
         """The user's server is gone; its host still owes the removal."""
@@ -126,6 +134,7 @@ class Delete(Operation):
             group.save()
         exposed_ports.remove_all("server_id", self.uuid)
         console_tokens.remove_all(self.uuid)
+        life.release_all(self.uuid, system_context(row))
         if row.shelved_image_id:
             catalogue.delete(row.shelved_image_id)
         if row.shown_spec.files:

@@ -1,5 +1,6 @@
 """Evacuate: a server of a fenced host is made again on another. Id, ports and addresses stay, and so does a disk on
-shared storage; any other is made again of its image. The old host removes its guest when it returns. Decision 39."""
+shared storage or a volume; any other is made again of its image. The old host loses its way to the volumes, and removes
+its guest when it returns. Decisions 39 and 48."""
 
 from __future__ import annotations
 
@@ -52,7 +53,7 @@ def _normalised(request: Request) -> dict[str, Any]:
 
 
 def _answer(request: Request, operation: OperationRow) -> dict[str, str] | None:
-    shown = CONF.enable_instance_password and not request.at_least("2.14") and not operation.data["links"]
+    shown = CONF.enable_instance_password and not request.at_least("2.14") and "secret" in operation.data
     return {"adminPass": operation.data["secret"]["password"]} if shown else None
 
 
@@ -84,17 +85,18 @@ class Evacuate(Move):
         if host == row.host:
             raise BadRequest("host: the target host can't be the same one.")
         links = bool(storage_of(row.spec.disk))
-        if v.truth(body.get("onSharedStorage", links)) != links:
+        keeps = links or bool(row.spec.root_volume)
+        if v.truth(body.get("onSharedStorage", links)) != links and not row.spec.root_volume:
             where = "on shared storage, and is kept" if links else f"not on shared storage: it is lost with {row.host}"
             raise BadRequest(f"onSharedStorage: the server's disk is {where}.")
-        if links and "adminPass" in body:
+        if keeps and "adminPass" in body:
             raise BadRequest("adminPass: the server keeps its disk, and its password with it.")
         if not (body.get("self_fenced") or _is_fenced(str(row.host))):
             raise BadRequest(
                 f"Compute service of {row.host} is still in use: it may run the server. Switch that host off, then "
                 f"`nova0 fence {row.host}`."
             )
-        for part in image.parts() if image else ():
+        for part in row.spec.made_of:
             if not (links and part is image) and catalogue.ref(part.id) is None:
                 raise BadRequest(f"Image {part.id} is gone, and the server would be made of it.")
         new_password = {
@@ -111,7 +113,7 @@ class Evacuate(Move):
             "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body["stopped"],
             "links": links,
             "self_fenced": bool(body.get("self_fenced")),
-            **({} if links else new_password),
+            **({} if keeps else new_password),
         }
 
     @classmethod

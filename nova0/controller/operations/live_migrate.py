@@ -144,7 +144,7 @@ class LiveMigrate(Move):
         if forced and not host:
             raise BadRequest("force: name the host that is to be forced.")
         block = "auto" if body["block_migration"] == "auto" else v.truth(body["block_migration"])
-        if not block and not storage_of(row.spec.disk):
+        if not block and not (storage_of(row.spec.disk) or row.spec.root_volume):
             raise BadRequest(
                 f"block_migration: the server's disk on {row.host} is not on shared storage: say true or auto "
                 "(openstack server migrate --block-migration)."
@@ -201,7 +201,8 @@ class LiveMigrate(Move):
                     raise NoValidHost("; ".join([error.message, *list(unlike.values())[:MOST_NAMED]])) from error
         both = (states.get(host) for host in (self.source, self.target))
         self.data["post_copy"] = self.data["run"] and all(state and state.permits_post_copy for state in both)
-        self.data["links"] = block is not True and storage_of(self.data["disk"]) == storage_of(spec.disk) != ""
+        shared = block is not True and storage_of(self.data["disk"]) == storage_of(spec.disk) != ""
+        self.data["links"] = shared or bool(spec.root_volume)
         return scheduled
 
     def claimed(self) -> None:

@@ -27,7 +27,8 @@ from nova0.objects.instance import storage_of
 
 class Move(Replacement):
     """In `data`: `host`, the one that was asked for; `avoid`, those that will not do; `forced`, that the scheduler's
-    filters have no say; `links`, that the target gets the very disk that the source has, on shared storage."""
+    filters have no say; `links`, that the target gets the very disk that the source has, on shared storage or
+    a volume."""
 
     keeps_hardware: ClassVar[bool] = False  # its processor and machine type, for it does not boot there
     ejects: ClassVar[bool] = False  # a CD whose image is gone, for its user can't do that first
@@ -35,7 +36,7 @@ class Move(Replacement):
     @staticmethod
     def images_of(row: InstanceRow) -> list[str]:
         """The ids of those that its next host may fetch."""
-        return Replacement.ids_of(row.spec.image) + Replacement.ids_of(row.spec.medium)
+        return [part.id for part in row.spec.made_of] + Replacement.ids_of(row.spec.medium)
 
     @classmethod
     def cdrom_of(cls, row: InstanceRow) -> dict[str, Any]:
@@ -61,7 +62,8 @@ class Move(Replacement):
         """Write the migration's row; the operation's data. Raises Forbidden, Conflict."""
         migration = migrations.record(row, context.user_id, migration_type, flavor)
         spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()} | cls.cdrom_of(row)
-        return {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.images_of(row)}
+        data = {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.images_of(row)}
+        return data | ({"skipped": ["export", "transfer"]} if row.spec.root_volume else {})
 
     def without_its_disk(self) -> list[str]:
         """The hosts that do not have the shared storage on which its disk is."""
@@ -118,7 +120,10 @@ class Move(Replacement):
         """In the transaction of the claim."""
 
     def link(self) -> None:
-        self.ask(self.target, "link_disk", self.planned()[0], self.data["source"], self.instance().spec.disk)
+        """A volume needs none."""
+        spec = self.instance().spec
+        if not spec.root_volume:
+            self.ask(self.target, "link_disk", self.planned()[0], self.data["source"], spec.disk)
 
     def transfer(self) -> Done | RetryAfter:
         """The target fetches the copy by a stream, block by block, each checked."""

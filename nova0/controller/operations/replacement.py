@@ -73,16 +73,17 @@ class Replacement(StagedOperation):
         request = self.context.store.read(lambda: Request.of(row))
         self.changes(row, self.data)
         image = row.spec.rescue.image if row.spec.rescue else row.spec.image
-        if image != request.image:
-            self.context.scheduler.check_image(host, msgspec.structs.replace(request, image=image))
+        if (image, row.spec.root_volume) != (request.image, request.root_volume):
+            wanted = msgspec.structs.replace(request, image=image, root_volume=row.spec.root_volume)
+            self.context.scheduler.check_image(host, wanted)
         self.data[IMAGE_PASSED.until] = True
         return Done()
 
     def fetch_image(self) -> Done:
         """While the old guest still runs."""
         instance = self.planned()[0]
-        image = instance.rescue.image if instance.rescue else instance.image
-        self.ask(self.target, "cache_image", image, on_progress=self.progress)
+        if image := instance.rescue.image if instance.rescue else instance.image:
+            self.ask(self.target, "cache_image", image, on_progress=self.progress)
         return Done()
 
     def define(self) -> Done:

@@ -9,7 +9,7 @@ import msgspec
 from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.compute import boot_image, create
+from nova0.controller.compute import block_devices, boot_image, create
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -30,6 +30,10 @@ _BODY = v.or_null(v.obj({"adminPass": v.TEXT, "rescue_image_ref": v.NAME}))
 _STABLE = {"hw_rescue_device": ("disk", "cdrom"), "hw_rescue_bus": ("virtio", "scsi", "sata", "ide", "usb")}
 
 
+def _normalised(request: Request) -> dict[str, Any]:
+    return (request.body or {}) | {"knows_volumes": request.at_least("2.87")}
+
+
 def _answer(request: Request, operation: OperationRow) -> dict[str, Any]:
     return {"adminPass": operation.data["secret"]["password"]} if CONF.enable_instance_password else {}
 
@@ -37,15 +41,20 @@ def _answer(request: Request, operation: OperationRow) -> dict[str, Any]:
 class Rescue(Replacement):
     kind = "rescue"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
-    actions = (ServerAction(name="rescue", task=RESCUE, body=_BODY, success=200, answer=_answer, awaited=IMAGE_PASSED),)
+    actions = (ServerAction(name="rescue", task=RESCUE, body=_BODY, normalised=_normalised, success=200, answer=_answer, awaited=IMAGE_PASSED),)
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
         body = body or {}
+        if row.spec.root_volume and not body.get("knows_volumes"):
+            raise BadRequest("Cannot rescue a volume-backed instance below microversion 2.87.")
+        own = row.image_id or row.spec.image_properties.get("image_id", "")
         try:
-            image = boot_image.ref(body.get("rescue_image_ref") or row.image_id or "", context)
+            image = boot_image.ref(body.get("rescue_image_ref") or own, context)
         except BadRequest as error:
             raise BadRequest(f"rescue_image_ref: {error.message}: name an image to rescue it with.") from None
+        if image.properties.get(block_devices.PROPERTY):
+            raise BadRequest("rescue_image_ref: that image stands for snapshots of volumes: name one that has a disk.")
         most_gb = max(row.spec.flavor.root_gb, ANY_SERVER_GB)
         if image.id != row.image_id and not image.is_iso and boot_image.disk_bytes(image.id) > most_gb << 30:
             raise BadRequest(f"rescue_image_ref: that image has a disk of more than {most_gb} GiB: name a smaller one.")

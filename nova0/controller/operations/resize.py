@@ -47,12 +47,13 @@ class Resize(Move):
         old, new = row.spec.flavor, create.flavor_for(context, str(body["flavorRef"]).rsplit("/", 1)[-1])
         if new.flavor_id == old.flavor_id:
             raise BadRequest("flavorRef: when resizing, instances must change flavor.")
-        if new.root_gb < old.root_gb:
+        if row.spec.image:
+            create.check_has_disk(context, new, row.spec.image)
+        if new.root_gb < old.root_gb and not row.spec.root_volume:
             raise BadRequest(
                 f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, {new.name} {new.root_gb}."
             )
-        if row.spec.image:
-            create.check_fit(new, row.spec.image)
+        create.check_fit(new, row.spec.origin)
         data = cls.recorded(row, context, "resize", new)
         if "OS-DCF:diskConfig" in body:
             data["spec"]["disk_config"] = body["OS-DCF:diskConfig"]

@@ -1,9 +1,11 @@
-"""Shelve: the server is stopped and its disk becomes an image, so that its host can be given up."""
+"""Shelve: the server is stopped and its disk becomes an image, so that its host can be given up. A volume needs
+no image."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -51,6 +53,8 @@ class Shelve(Snapshot):
                 raise Conflict(
                     f"Instance {row.uuid} boots with image {part}, which is gone: no other host could run it."
                 )
+        if row.spec.root_volume:
+            return {"skipped": ["export", "upload"]}
         named = {"name": f"{row.name[:247]}-shelved"}
         return cls.queued(row, server_actions.system_context(row), named, {}, protected=True)
 
@@ -67,6 +71,9 @@ class Shelve(Snapshot):
         set_instance(self.uuid, shelved_image_id=self.data["image_id"])
 
     def finished(self) -> None:
+        spec = InstanceRow.known("uuid", self.uuid).spec
+        if spec.root_volume:
+            set_instance(self.uuid, spec=replace(spec, shelved=True))
         self.rest(VmState.SHELVED)
         if CONF.shelved_offload_time == 0:
             self.follow_with("shelveOffload")

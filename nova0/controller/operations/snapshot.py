@@ -144,7 +144,8 @@ class Snapshot(StagedOperation):
         """In the transaction that ends `upload`."""
 
     def roll_back(self) -> Done:
-        offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
+        if "image_id" in self.data:
+            offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
         return super().roll_back()
 
     def _awaiting(self, size: int = 0) -> None:

@@ -7,6 +7,7 @@ import secrets
 from contextlib import suppress
 from typing import Any, ClassVar
 
+from nova0.controller.volume.servers import exports
 from nova0.controller.compute import server_actions
 from nova0.controller.conductor import reports
 from nova0.controller.conductor.operation import (
@@ -41,16 +42,32 @@ def new_disk_id() -> str:
     return secrets.token_hex(8)
 
 
+def close_exports(operation: Operation) -> None:
+    """Those of its server's volumes that were withdrawn, as far as their hosts answer."""
+    context = operation.context
+    owed = context.store.read(lambda: exports.owed(operation.uuid))
+    exports.pay(context.store, context.bus, context.liveness.is_down, owed)
+
+
 class StagedOperation(Operation):
     """No step before `begin` changes anything; the last is `finish`.
 
     In `data`: `source`, the host it was on at the beginning; `ran`, whether its
-    guest was meant to run; `disk`, the id of the disk or copy that this operation makes, if any."""
+    guest was meant to run; `disk`, the id of the disk or copy that this operation makes, if any; `skipped`, steps
+    that this server does not need."""
 
     undo: ClassVar[dict[str, str]] = {"begin": "roll_back", "power_off": "note_restart"}
 
     def failure(self, error: Exception) -> str:
         return f"{self.kind} failed at {self.step}: {message_of(error)}"
+
+    def pay_debts(self) -> None:
+        super().pay_debts()
+        close_exports(self)
+
+    def following(self, step: str) -> str | None:
+        following = super().following(step)
+        return self.following(following) if following in self.data.get("skipped", ()) else following
 
     def begin(self) -> Done:
         """What is owed from before comes first; then calls of earlier operations are fenced off."""

@@ -49,23 +49,22 @@ class Unshelve(Move):
                 raise Conflict(
                     f"Instance {row.uuid} is still on its host: offload it before you name a zone or a host."
                 )
-            return {"target": row.host, "image_id": row.shelved_image_id or ""}
+            return {"target": row.host, "image_id": row.shelved_image_id or "", "spec": {"shelved": False}}
         cls.check_host(host)
         if zone is not None and not zones.exists(zone):
             raise BadRequest(f"The requested availability zone is not available: {zone}")
         if host and zone not in (None, zones.zones_of_hosts().get(host, zones.default_zone())):
             raise Conflict(f'Host "{host}" is not in the availability zone "{zone}".')
         image = catalogue.ref(row.shelved_image_id or "")
-        if image is None:
+        if image is None and not row.spec.root_volume:
             raise Conflict(f"Image {row.shelved_image_id} is the disk of instance {row.uuid}, and is not active.")
         disk = new_disk_id()
         return {
             "host": host,
             "disk": disk,
-            "image_id": image.id,
-            "format": image.disk_format,
+            **({"image_id": image.id, "format": image.disk_format} if image else {"image_id": "", "skipped": ["transfer"]}),
             "images": cls.images_of(row),
-            "spec": {"disk": disk, "zone": zone} | cls.cdrom_of(row),
+            "spec": {"disk": disk, "zone": zone, "shelved": False} | cls.cdrom_of(row),
         }
 
     def following(self, step: str) -> str | None:

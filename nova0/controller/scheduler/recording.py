@@ -58,8 +58,8 @@ def _server(row: InstanceRow, asked: dict[str, Any]) -> dict[str, Any] | None:
     except msgspec.ValidationError as error:
         LOG.warning("server %s: its record cannot be read (%s): left out of what is recorded", row.uuid, error)
         return None
-    properties = spec.image.properties if spec.image else {}
-    takes = taken_by(spec.flavor, properties)
+    properties = spec.image_properties
+    takes = taken_by(spec.flavor, properties, has_root=not spec.root_volume)
     hint = "".join(as_list(spec.hints.get("group"))[:1])
     group = ServerGroupRow.one("uuid", hint) if hint else None
     found: dict[str, Any] = {

@@ -57,7 +57,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     @cached_property
     def takes(self) -> Taken:
         """What the server will hold on its host: the flavor's numbers, or what its `resources:` say instead."""
-        return taken_by(self.flavor, self.image_properties)
+        return taken_by(self.flavor, self.image_properties, has_root=not self.root_volume)
 
     @cached_property
     def traits(self) -> tuple[frozenset[str], frozenset[str]]:
@@ -70,9 +70,11 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
         return frozenset(required), frozenset(forbidden)
 
 
-def taken_by(flavor: Flavor, image_properties: dict[str, str] | None = None) -> Taken:
-    """What a server of this flavor takes on a host, with the flavor's `resources:CLASS=N` applied."""
-    numbers = {"vcpus": flavor.vcpus, "memory_mb": flavor.memory_mb, "disk_gb": flavor.disk_gb}
+def taken_by(flavor: Flavor, image_properties: dict[str, str] | None = None, *, has_root: bool = True) -> Taken:
+    """What a server of this flavor takes on a host, with the flavor's `resources:CLASS=N` applied.
+    `has_root`: its root disk is there."""
+    disk_gb = flavor.disk_gb - (0 if has_root else flavor.root_gb)
+    numbers = {"vcpus": flavor.vcpus, "memory_mb": flavor.memory_mb, "disk_gb": disk_gb}
     custom: dict[str, int] = {}
     for name, value in flavor.extra_specs.items():
         number = whole(value.strip(), most=_MOST) if name.startswith("resources:") else None

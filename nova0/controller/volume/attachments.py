@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.volume.servers import exports
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
@@ -58,7 +59,7 @@ def remove(attachment_id: str) -> None:
     """With its exports, which the volume's host is to close."""
     if row := VolumeAttachmentRow.one("id", attachment_id):
         VolumeAttachmentRow.delete().where(VolumeAttachmentRow.id == attachment_id).execute()
-        VolumeExportRow.delete().where(VolumeExportRow.attachment_id == attachment_id).execute()
+        exports.withdraw(VolumeExportRow.attachment_id == attachment_id)
         settle(row.volume_id)
 
 

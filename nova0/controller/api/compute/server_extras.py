@@ -13,31 +13,9 @@ from nova0.controller.errors import NotFound, Unimplemented
 from nova0.objects import numa
 from nova0.objects.metadata import MOST_VCPUS
 
-_PAGE = {name: {"type": "string", "pattern": "[0-9]+", "maxLength": 20} for name in ("limit", "offset")}
-
 
 def _server(request: Request, server_id: str) -> InstanceRow:
     return request.store.read(lambda: instances.get(server_id, request.context))
-
-
-@route("GET", "/servers/<server_id>/os-volume_attachments", needs="reader", query=_PAGE, query_strict="2.75")
-def volumes(request: Request, server_id: str) -> dict[str, Any]:
-    _server(request, server_id)
-    return {"volumeAttachments": []}
-
-
-@route("GET", "/servers/<server_id>/os-volume_attachments/<volume_id>", needs="reader")
-@route("PUT", "/servers/<server_id>/os-volume_attachments/<volume_id>", needs="member")
-@route("DELETE", "/servers/<server_id>/os-volume_attachments/<volume_id>", needs="member")
-def volume(request: Request, server_id: str, volume_id: str) -> NoReturn:
-    _server(request, server_id)
-    raise NotFound(f"volume_id not found: {volume_id}")
-
-
-@route("POST", "/servers/<server_id>/os-volume_attachments", needs="member", also=(501,))
-def attach_volume(request: Request, server_id: str) -> NoReturn:
-    _server(request, server_id)
-    raise Unimplemented("nova0 has no block storage yet: volumes can't be attached.")
 
 
 @route("GET", "/servers/<server_id>/os-server-password", needs="reader")

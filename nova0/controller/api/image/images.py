@@ -81,6 +81,7 @@ def delete(request: Request, image_id: str) -> None:
             raise errors.Forbidden(f"Image {image_id} is protected and cannot be deleted.")
         boots = (InstanceRow.kernel_id == image_id) | (InstanceRow.ramdisk_id == image_id)
         shelved = InstanceRow.shelved_image_id.is_null(False) | InstanceRow.task_state.startswith("shelving")
+        shelved |= InstanceRow.vm_state.startswith("shelved")
         if InstanceRow.select().where(boots, shelved, InstanceRow.deleted_at.is_null()).exists():
             raise errors.Conflict(
                 f"Image {image_id} is what a shelved server boots with: unshelve or delete that first."

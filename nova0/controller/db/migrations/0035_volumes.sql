@@ -1,6 +1,7 @@
 CREATE TABLE "volume_attachment" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255), "status" VARCHAR(255) NOT NULL, "device" VARCHAR(255), "bus" VARCHAR(255) NOT NULL, "boot_index" INTEGER, "tag" VARCHAR(255), "read_only" BOOLEAN NOT NULL, "delete_on_termination" BOOLEAN NOT NULL, "connector" TEXT, "created_at" REAL NOT NULL, "attached_at" REAL);
 CREATE INDEX "volume_attachment_volume_id" ON "volume_attachment" ("volume_id");
 CREATE INDEX "volume_attachment_server_id" ON "volume_attachment" ("server_id");
+CREATE TABLE "volume_export_debt" ("volume_id" VARCHAR(255) NOT NULL PRIMARY KEY);
 CREATE TABLE "volume_export" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "attachment_id" VARCHAR(255) NOT NULL, "host" VARCHAR(255) NOT NULL);
 CREATE INDEX "volume_export_volume_id" ON "volume_export" ("volume_id");
 CREATE UNIQUE INDEX "volume_export_attachment_id_host" ON "volume_export" ("attachment_id", "host");

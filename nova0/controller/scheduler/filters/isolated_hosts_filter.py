@@ -15,7 +15,7 @@ class IsolatedHostsFilter(Filter):
 
     def host_passes(self, host: HostView, request: Request) -> bool:
         options = CONF.scheduler
-        isolated_image = request.image is not None and request.image.id in options.isolated_images
+        isolated_image = _image_id(request) in options.isolated_images
         isolated_host = host.host in options.isolated_hosts
         if isolated_image:
             return isolated_host
@@ -25,4 +25,9 @@ class IsolatedHostsFilter(Filter):
         return bool(CONF.scheduler.isolated_images or CONF.scheduler.isolated_hosts)
 
     def key(self, request: Request) -> Hashable:
-        return request.image.id if request.image else ""
+        return _image_id(request)
+
+
+def _image_id(request: Request) -> str:
+    """Also that of which its root volume was made."""
+    return request.image.id if request.image else request.image_properties.get("image_id", "")

@@ -46,7 +46,7 @@ def pinned(spec: GuestSpec, host: HostState, hosts: Iterable[HostState]) -> dict
         changes["machine_type"] = machine_type
     if hardware.cpu_mode == "baseline" and (spec.cpu is None or hardware.lacks(spec.cpu)):
         changes["cpu"] = baseline(host, hosts)
-    if (disk := disk_on(host.shared_storage, spec.disk)) != spec.disk:
+    if (disk := disk_on(host.shared_storage, spec.disk)) != spec.disk and not spec.root_volume:
         changes["disk"] = disk
     return changes
 

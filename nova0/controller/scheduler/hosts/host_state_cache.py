@@ -295,7 +295,7 @@ class HostStateCache:
                 spec = row.shown_spec
                 more[row.uuid] = {
                     "flavor_id": spec.flavor.flavor_id,
-                    "image": spec.image.properties if spec.image else {},
+                    "image": spec.image_properties,
                 }
         taken: dict[str, dict[str, Taken]] = {}
         for claim in claims:

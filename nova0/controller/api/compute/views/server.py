@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller.volume.servers import mappings
 from nova0.controller.api.compute.views.links import bookmark, pair
 from nova0.controller.api.compute.views.times import micro, seconds_z
 from nova0.controller.api.request import Request
@@ -49,6 +50,7 @@ class Gathered:
     hosts: dict[str, str] = field(default_factory=dict)  # -> what an operator has said of it: DOWN, MAINTENANCE or ""
     server_groups: dict[str, list[str]] = field(default_factory=dict)
     evicted: dict[str, tuple[str, float]] = field(default_factory=dict)
+    volumes: dict[str, list[tuple[str, bool]]] = field(default_factory=dict)  # id, and whether it goes with its server
 
     def about(self, request: Request, row: InstanceRow) -> tuple[Any, ...]:
         """All that the view of this server is made of."""
@@ -58,7 +60,7 @@ class Gathered:
             row.__data__, bool(row.metadata), bool(row.tags),  # what can't be read is empty, and true
             addresses, [self.group_names.get(group) for address in addresses for group in address.security_groups],
             fault and fault.__data__, self.zones.get(host, self.default_zone), self.server_groups.get(uuid),
-            self.hosts and host_status(request, host, self.hosts), self.evicted.get(host),
+            self.hosts and host_status(request, host, self.hosts), self.evicted.get(host), self.volumes.get(uuid),
         )  # fmt: skip
 
 
@@ -89,6 +91,10 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
         hosts=hosts,
         server_groups=groups,
         evicted=request.services.hosts.evicted(),
+        volumes={
+            uuid: [(one.volume_id, one.delete_on_termination) for one in its]
+            for uuid, its in mappings.of_each(uuids).items()
+        },
     )
 
 
@@ -129,7 +135,10 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
     view["OS-EXT-STS:task_state"] = row.task_state
     view["OS-EXT-STS:vm_state"] = row.vm_state
     view["OS-EXT-STS:power_state"] = row.power_state
-    view["os-extended-volumes:volumes_attached"] = []
+    view["os-extended-volumes:volumes_attached"] = [
+        {"id": volume_id} | ({"delete_on_termination": goes} if request.at_least("2.3") else {})
+        for volume_id, goes in known.volumes.get(row.uuid, ())
+    ]
     groups = _security_groups(row, spec, known)
     if groups:  # Nova leaves the key out where there are none
         view["security_groups"] = [{"name": name} for name in groups]
@@ -140,7 +149,7 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
         if request.at_least("2.3"):
             view["OS-EXT-SRV-ATTR:reservation_id"] = row.reservation_id
             view["OS-EXT-SRV-ATTR:launch_index"] = spec.launch_index
-            properties = spec.image.properties if spec.image else {}
+            properties = spec.image_properties
             view["OS-EXT-SRV-ATTR:kernel_id"] = properties.get("kernel_id", "")
             view["OS-EXT-SRV-ATTR:ramdisk_id"] = properties.get("ramdisk_id", "")
             view["OS-EXT-SRV-ATTR:root_device_name"] = spec.root_device_name

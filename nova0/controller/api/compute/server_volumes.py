@@ -1,0 +1,124 @@
+"""The volumes of a server: os-volume_attachments."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.api.resource import route
+from nova0.controller.compute import instances, preconditions, server_actions
+from nova0.controller.errors import BadRequest, Conflict, Forbidden
+from nova0.controller.operations.attach_volume import ATTACH
+from nova0.controller.operations.detach_volume import DETACH
+from nova0.controller.volume import attachments, volumes
+from nova0.controller.volume.servers import mappings
+from nova0.controller.volume.tables import VolumeAttachmentRow
+from nova0.objects.states import VmState
+
+PATH = "/servers/<server_id>/os-volume_attachments"
+_PAGE = {name: {"type": "string", "pattern": "[0-9]+", "maxLength": 20} for name in ("limit", "offset")}
+_DEVICE = {"type": ["string", "null"], "maxLength": 255, "pattern": r"/dev/x?[a-z]?d?[a-z]{1,8}[0-9]{0,8}"}
+_NEW = {"volumeId": v.UUID, "device": _DEVICE}
+_GOES_WITH_IT = {"delete_on_termination": v.BOOLEAN}
+_SHOWN = _NEW | _GOES_WITH_IT | {"tag": v.or_null(schemas.TAG), "serverId": v.UUID, "id": v.UUID}
+
+
+def _body(fields: dict[str, Any]) -> dict[str, Any]:
+    return v.obj({"volumeAttachment": v.obj(fields, ["volumeId"])}, ["volumeAttachment"])
+
+
+_ATTACH = {
+    "2.1": _body(_NEW),
+    "2.49": _body(_NEW | {"tag": schemas.TAG}),
+    "2.79": _body(_NEW | {"tag": schemas.TAG} | _GOES_WITH_IT),
+}
+_UPDATE = {"2.1": _body({"volumeId": v.UUID}), "2.85": _body(_SHOWN)}
+
+
+@route("GET", PATH, needs="reader", query=_PAGE, query_strict="2.75")
+def index(request: Request, server_id: str) -> dict[str, Any]:
+    rows = request.store.read(lambda: attachments.of_server(instances.get(server_id, request.context).uuid))
+    offset, limit = (int(request.query.get(name) or 0) for name in ("offset", "limit"))
+    return {"volumeAttachments": [_listed(request, row) for row in rows[offset:][: limit or None]]}
+
+
+@route("GET", PATH + "/<volume_id>", needs="reader")
+def show(request: Request, server_id: str, volume_id: str) -> dict[str, Any]:
+    row = request.store.read(lambda: mappings.get(instances.get(server_id, request.context).uuid, volume_id))
+    return {"volumeAttachment": _listed(request, row)}
+
+
+@route("POST", PATH, needs="member", body=_ATTACH, also=(202,))
+def attach(request: Request, server_id: str) -> Answer:
+    """Answered at once: the volume is in-use when the guest has it. A device is named in order, whatever is asked."""
+    given = request.body["volumeAttachment"]
+    wanted = {
+        "volume_id": given["volumeId"],
+        "tag": given.get("tag"),
+        "delete_on_termination": v.truth(given.get("delete_on_termination", False)),
+        "multiattach": request.at_least("2.60"),
+    }
+
+    def closure() -> VolumeAttachmentRow:
+        _check_shelved(request, server_id, ATTACH.name)
+        server_actions.begin_task(ATTACH.name, ATTACH, server_id, request.context, wanted)
+        return mappings.get(server_id, given["volumeId"])
+
+    row = request.store.write(closure)
+    return Answer(status=202) if request.at_least("2.101") else Answer({"volumeAttachment": _view(request, row)})
+
+
+@route("PUT", PATH + "/<volume_id>", needs="member", success=202, body=_UPDATE)
+def update(request: Request, server_id: str, volume_id: str) -> None:
+    """From 2.85 on: whether it is deleted with its server."""
+    given = request.body["volumeAttachment"]
+    swaps = given["volumeId"] != volume_id or not request.at_least("2.85")
+    if swaps and not request.context.is_admin:
+        raise Forbidden("Policy doesn't allow os_compute_api:os-volumes-attachments:swap to be performed.")
+
+    def closure() -> None:
+        server = instances.get(server_id, request.context)
+        row = mappings.get(server.uuid, volumes.get(volume_id, request.context).id)
+        if swaps:
+            raise BadRequest("volumeId: nova0 does not swap volumes yet: detach this one, and attach the other.")
+        preconditions.check("update a volume of", preconditions.UPDATE, server, request.context)
+        shown = _view(request, row)
+        for name in ("device", "tag", "serverId", "id"):
+            if given.get(name, shown[name]) != shown[name]:
+                raise BadRequest(f"The {name} property is not editable and should match: {shown[name]}")
+        if "delete_on_termination" in given:
+            VolumeAttachmentRow.change({"id": row.id}, delete_on_termination=v.truth(given["delete_on_termination"]))
+
+    request.store.write(closure)
+
+
+@route("DELETE", PATH + "/<volume_id>", needs="member", success=202)
+def detach(request: Request, server_id: str, volume_id: str) -> None:
+    def closure() -> None:
+        _check_shelved(request, server_id, DETACH.name)
+        mappings.get(server_id, volume_id)
+        server_actions.begin_task(DETACH.name, DETACH, server_id, request.context, {"volume_id": volume_id})
+
+    request.store.write(closure)
+
+
+def _check_shelved(request: Request, server_id: str, action: str) -> None:
+    state = instances.get(server_id, request.context).vm_state
+    if state in (VmState.SHELVED, VmState.SHELVED_OFFLOADED) and not request.at_least("2.20"):
+        raise Conflict(f"Cannot '{action}' instance {server_id} while it is in vm_state {state}: that needs 2.20")
+
+
+def _view(request: Request, row: VolumeAttachmentRow) -> dict[str, Any]:
+    view = {"id": row.volume_id, "volumeId": row.volume_id, "serverId": row.server_id, "device": f"/dev/{row.device}"}
+    tag = {"tag": row.tag} if request.at_least("2.70") else {}
+    return view | tag | ({"delete_on_termination": row.delete_on_termination} if request.at_least("2.79") else {})
+
+
+def _listed(request: Request, row: VolumeAttachmentRow) -> dict[str, Any]:
+    view = _view(request, row)
+    if request.at_least("2.89"):
+        del view["id"]
+        view |= {"attachment_id": row.id, "bdm_uuid": row.id}
+    return view

@@ -1,0 +1,167 @@
+"""Which hosts may reach a volume: see decision 48. The store is changed first, with a debt; then the volume's host is
+told the whole set. What takes no `store` runs inside a transaction."""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any
+
+import gevent
+
+from nova0.controller.db.compute_tables import InstanceRow, MigrationRow
+from nova0.controller.db.store import Store
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.mesh.bus import Bus
+from nova0.mesh.errors import Busy, CallTimeout, MeshError, OutcomeUnknown, Unreachable
+from nova0.objects.errors import InstanceNotFound, Stale, VolumeError, VolumeNotFound
+from nova0.objects.volume import Connection, Export, Target, Volume
+from nova0.rpcapi.volume import VolumeAPI
+
+log = logging.getLogger(__name__)
+TRIES = 8  # of telling a volume's host, while others change that volume or its agent is started again
+PAUSE_S = 0.25
+TELL_TIMEOUT_S = 8.0
+CLOSE_TIMEOUT_S = 2.0  # where it is only to close some: it may do that later
+HIGHEST_ADOPTED = 1 << 50  # a generation that a host names must leave room to count on
+_TAKING_IN = ("preparing", "running", "post-migrating")  # of a live migration whose target may have the guest
+
+IsDown = Callable[[str], bool]
+
+
+def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, attachment_id: str) -> Connection:
+    """See ConductorAPI.volume_connection. Why it fails may reach a member, and so does not name the volume's host."""
+    volume_id, name = store.write(partial(_grant, host, uuid, attachment_id))
+    try:
+        exports, target = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
+    except MeshError as error:
+        log.warning("%s can't reach volume %s: %s", host, volume_id, error.message)
+        what = "does not answer" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
+        raise VolumeError(
+            f"the host that keeps volume {volume_id} {what}: try again; an administrator finds more in `nova0 status` "
+            "and the controller's log"
+        ) from error
+    export = next((one for one in exports if one.name == name), None)
+    if export is None or target is None:
+        raise VolumeError(f"volume {volume_id} was taken from server {uuid} meanwhile")
+    return Connection(export=export, target=target)
+
+
+def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
+    """The volume's id and the export's name."""
+    server, attachment = InstanceRow.one("uuid", uuid), VolumeAttachmentRow.one("id", attachment_id)
+    hosts = _may_run(server) if server else set()
+    if host not in hosts:
+        raise InstanceNotFound(f"{host}: server {uuid} is not placed there")
+    if attachment is None or attachment.server_id != uuid or not attachment.device or attachment.status == "reserved":
+        raise VolumeError(f"{host}: server {uuid} has no attachment {attachment_id}")
+    table = VolumeExportRow
+    withdraw((table.attachment_id == attachment_id) & table.host.not_in(list(hosts)))
+    export = table.get_or_none(attachment_id=attachment_id, host=host)
+    if export is None:
+        name = secrets.token_hex(16)
+        export = table.create(name=name, volume_id=attachment.volume_id, attachment_id=attachment_id, host=host)
+        _changed(attachment.volume_id)
+    return attachment.volume_id, export.name
+
+
+def _may_run(server: InstanceRow) -> set[str]:
+    if server.deleted_at is not None or not server.host:
+        return set()
+    condition = f"instance_uuid = ? AND migration_type = 'live-migration' AND status IN {_TAKING_IN}"
+    return {server.host, *(one.dest_compute for one in MigrationRow.where(condition, server.uuid) if one.dest_compute)}
+
+
+def withdraw(condition: Any) -> None:
+    """The exports that meet it are to be closed."""
+    for export in list(VolumeExportRow.select().where(condition)):
+        VolumeExportRow.delete().where(VolumeExportRow.name == export.name).execute()
+        _changed(export.volume_id)
+
+
+def withdraw_of_server(uuid: str, *, host: str | None = None, but: str = "") -> None:
+    """Those of that `host`, or of all hosts `but` one."""
+    if its := [one.id for one in VolumeAttachmentRow.where("server_id = ?", uuid)]:
+        whose = VolumeExportRow.host == host if host else VolumeExportRow.host != but
+        withdraw(VolumeExportRow.attachment_id.in_(its) & whose)
+
+
+def _changed(volume_id: str) -> None:
+    VolumeRow.update(generation=VolumeRow.generation + 1).where(VolumeRow.id == volume_id).execute()
+    VolumeExportDebtRow.insert(volume_id=volume_id).on_conflict_ignore().execute()
+
+
+def owed(uuid: str | None = None) -> list[str]:
+    """Ids of the volumes whose hosts owe a change of exports: of one server, or all."""
+    if uuid is None:
+        return [row.volume_id for row in VolumeExportDebtRow.select()]
+    condition = "volume_id IN (SELECT volume_id FROM volume_attachment WHERE server_id = ?)"
+    return [row.volume_id for row in VolumeExportDebtRow.where(condition, uuid)]
+
+
+def pay(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) -> int:
+    """Tell those hosts that answer; the number of volumes for which it stays owed."""
+    left, silent = 0, set[str]()
+    for volume_id in volume_ids:
+        try:
+            _tell(store, bus, lambda host: host in silent or is_down(host), volume_id, CLOSE_TIMEOUT_S, 2)
+        except MeshError as error:
+            left += 1
+            if isinstance(error, Unreachable | CallTimeout):
+                volume = store.read(partial(VolumeRow.one, "id", volume_id))
+                silent.add(volume.host or "" if volume else "")
+            else:
+                log.warning("exports of volume %s are closed later: %s", volume_id, error.message)
+    return left
+
+
+def _tell(
+    store: Store, bus: Bus, is_down: IsDown, volume_id: str, timeout_s: float, tries: int
+) -> tuple[tuple[Export, ...], Target | None]:
+    """The exports that the volume has now, and where. Raises MeshError."""
+    while True:
+        tries -= 1
+        row, exports = store.read(partial(_wanted, volume_id))
+        target = None
+        if row is not None and row.host:
+            if is_down(row.host):
+                raise Unreachable(f"{row.host} is down")
+            volume = Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=row.size_gb)
+            try:
+                target = bus.stub(VolumeAPI, row.host, timeout_s=timeout_s).set_exports(volume, exports)
+            except (Stale, Busy, OutcomeUnknown, Unreachable) as error:
+                if tries <= 0:
+                    raise
+                if isinstance(error, Stale):
+                    store.write(partial(_catch_up, volume_id, error.data.get("known")))
+                else:
+                    gevent.sleep(PAUSE_S)
+                continue
+            except VolumeNotFound:
+                if exports:
+                    raise
+        store.write(partial(_paid, volume_id, row.generation if row else 0))
+        return exports, target
+
+
+def _wanted(volume_id: str) -> tuple[VolumeRow | None, tuple[Export, ...]]:
+    read_only = {one.id for one in VolumeAttachmentRow.where("volume_id = ?", volume_id) if one.read_only}
+    return VolumeRow.one("id", volume_id), tuple(
+        Export(name=one.name, host=one.host, read_only=one.attachment_id in read_only)
+        for one in VolumeExportRow.where("volume_id = ? ORDER BY name", volume_id)
+    )
+
+
+def _paid(volume_id: str, generation: int) -> None:
+    """Unless something was ordered since."""
+    row = VolumeRow.one("id", volume_id)
+    if row is None or row.generation == generation:
+        VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == volume_id).execute()
+
+
+def _catch_up(volume_id: str, known: Any) -> None:
+    """A store that was restored is behind the host."""
+    if isinstance(known, int) and known < HIGHEST_ADOPTED:
+        VolumeRow.update(generation=known + 1).where(VolumeRow.id == volume_id, VolumeRow.generation < known).execute()

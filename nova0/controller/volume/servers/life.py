@@ -1,0 +1,113 @@
+"""The volumes that a server gets when it is made, and what becomes of them at its end. Everything here runs inside a
+transaction. `devices` are as `block_devices.normalised` gives them."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from typing import Any
+
+from nova0.controller.compute import boot_image, preconditions
+from nova0.controller.context import RequestContext
+from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.volume import attachments, snapshots, volumes
+from nova0.controller.volume.servers import mappings
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.objects.flavor import Flavor
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import RootVolume
+
+ROOT_ON_VOLUME = "nova0:root_on_volume"  # an extra spec of flavors; with _ for : a property of images
+BEING_MADE = ("creating", "downloading")
+_TRUE = ("yes", "true", "1", "on")
+_INVALID = "Block Device Mapping is Invalid"
+
+Device = dict[str, Any]
+
+
+def root_on_volume(flavor: Flavor, image: ImageRef) -> Device | None:
+    """The root of a server of these two, where one of them asks for a volume. The flavor has the last word."""
+    asked = flavor.extra_specs.get(ROOT_ON_VOLUME, image.properties.get(ROOT_ON_VOLUME.replace(":", "_"), ""))
+    if asked.lower() not in _TRUE or image.is_iso:
+        return None
+    size_gb = flavor.root_gb or max(1, image.min_disk_gb, math.ceil(boot_image.disk_bytes(image.id) / 2**30))
+    return {"source_type": "image", "destination_type": "volume", "uuid": image.id, "boot_index": 0,
+            "volume_size": size_gb, "delete_on_termination": True}  # fmt: skip
+
+
+def root_of(device: Device, context: RequestContext) -> RootVolume:
+    """Raises BadRequest."""
+    source, properties = device["source_type"], dict[str, str]()
+    try:
+        if source == "image":
+            properties = volumes.image_properties(volumes.usable_image(device["uuid"], device["volume_size"], context))
+        elif source == "snapshot":
+            properties = snapshots.get(device["uuid"], context).image_properties
+        elif source == "volume":
+            volume = volumes.get(device["uuid"], context)
+            if not volume.bootable:
+                raise BadRequest(f"Block Device {volume.id} is not bootable: openstack volume set --bootable.")
+            properties = volume.image_properties
+    except NotFound as error:
+        raise BadRequest(f"{_INVALID}: {error.message}") from None
+    return root_with(properties, context)
+
+
+def root_with(properties: dict[str, str], context: RequestContext) -> RootVolume:
+    """Raises BadRequest for a kernel or a ramdisk that the caller may not use."""
+    named = {part: properties.get(f"{part}_id") for part in ("kernel", "ramdisk")}
+    parts = {part: boot_image.ref(id, context) for part, id in named.items() if id and id != "nokernel"}
+    return RootVolume(properties=properties, **parts)
+
+
+def reserve_all(uuid: str, devices: list[Device], context: RequestContext, *, multiattach: bool) -> None:
+    """Make the volumes that are not there, and reserve them all. `multiattach`: whether the request's microversion
+    knows that. Raises ApiError."""
+    wanted = [device for device in devices if device["destination_type"] == "volume"]
+    if wanted:
+        preconditions.all_hosts_have(mappings.SERVICE_VERSION, "A server with volumes")
+    for device in sorted(wanted, key=lambda one: (one["boot_index"] < 0, one["boot_index"], one.get("device_name", ""))):
+        columns = {
+            "device": mappings.ROOT if device["boot_index"] == 0 else mappings.free_device(uuid),
+            "boot_index": device["boot_index"] if device["boot_index"] >= 0 else None,
+            "tag": device.get("tag"),
+            "delete_on_termination": device["delete_on_termination"],
+        }
+        try:
+            if device["source_type"] == "volume":
+                reserve(volumes.get(device["uuid"], context), uuid, multiattach=multiattach, **columns)
+            else:
+                VolumeAttachmentRow.create(volume_id=_made(device, context).id, server_id=uuid, **columns)
+        except NotFound as error:
+            raise BadRequest(f"{_INVALID}: {error.message}") from None
+
+
+def reserve(volume: VolumeRow, uuid: str, *, multiattach: bool, **columns: Any) -> VolumeAttachmentRow:
+    """For a server's guest. Raises BadRequest."""
+    if volume.multiattach and not multiattach:
+        raise BadRequest("Multiattach volumes are only supported starting with compute API version 2.60.")
+    if any(one.volume_id == volume.id for one in attachments.of_server(uuid)):
+        raise BadRequest(f"Invalid volume: volume {volume.id} is already attached to instance {uuid}.")
+    return attachments.reserve(volume, uuid, **columns)
+
+
+def _made(device: Device, context: RequestContext) -> VolumeRow:
+    source = {} if device["source_type"] == "blank" else {f"{device['source_type']}_id": device["uuid"]}
+    size_gb, volume_type = device.get("volume_size"), device.get("volume_type")
+    return volumes.create(context, size_gb=size_gb, name="", volume_type=volume_type, **source)
+
+
+def not_ready(uuid: str) -> dict[str, str]:
+    """The status of each of its volumes that a guest can't have now."""
+    found = {one.volume_id: VolumeRow.known("id", one.volume_id).status for one in attachments.of_server(uuid)}
+    return {id: status for id, status in found.items() if status != attachments.resting_status(id)}
+
+
+def release_all(uuid: str, context: RequestContext) -> None:
+    """The server ends. A volume that was to go with it stays while it has snapshots or other servers."""
+    for one in attachments.of_server(uuid):
+        attachments.remove(one.id)
+        volume = VolumeRow.one("id", one.volume_id)
+        if volume and one.delete_on_termination:
+            with suppress(BadRequest):
+                volumes.delete(volume, context, force=volume.status in BEING_MADE)

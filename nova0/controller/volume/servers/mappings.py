@@ -1,0 +1,70 @@
+"""The volumes that servers have: their block device mappings. Everything here runs inside a transaction."""
+
+from __future__ import annotations
+
+import string
+from collections.abc import Sequence
+
+from nova0.controller.db.sql.connection import placeholders
+from nova0.controller.errors import Forbidden, NotFound
+from nova0.controller.volume import attachments
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.objects import fields
+from nova0.objects.volume import AttachedVolume
+
+SERVICE_VERSION = 3  # of hosts that take volumes
+ROOT = "vda"
+_DEVICES = [f"vd{letter}" for letter in string.ascii_lowercase[1:]]
+
+
+def of_each(uuids: Sequence[str]) -> dict[str, list[VolumeAttachmentRow]]:
+    """By server, each in the order of its devices; a server that has none is left out."""
+    found: dict[str, list[VolumeAttachmentRow]] = {}
+    condition = f"server_id IN {placeholders(len(uuids))} AND device IS NOT NULL ORDER BY device"
+    for row in VolumeAttachmentRow.where(condition, *uuids) if uuids else ():
+        found.setdefault(row.server_id or "", []).append(row)
+    return found
+
+
+def get(uuid: str, volume_id: str) -> VolumeAttachmentRow:
+    """Raises NotFound."""
+    for row in attachments.of_server(uuid):
+        if row.volume_id == volume_id:
+            return row
+    raise NotFound(f"Instance {uuid} is not attached to volume {volume_id}.")
+
+
+def for_host(rows: Sequence[VolumeAttachmentRow]) -> tuple[AttachedVolume, ...]:
+    """Those that the guest is to have: none that only waits for its turn, or is going."""
+    return tuple(
+        AttachedVolume(
+            attachment_id=row.id,
+            volume_id=row.volume_id,
+            device=row.device or "",
+            bus=row.bus,
+            boot_index=row.boot_index,
+            read_only=row.read_only,
+            multiattach=bool((volume := VolumeRow.one("id", row.volume_id)) and volume.multiattach),
+            tag=fields.name(row.tag or ""),
+        )
+        for row in rows
+        if row.status in ("attaching", "attached")
+    )
+
+
+def free_device(uuid: str) -> str:
+    """The first, as a guest names its disks whatever was asked for. Raises Forbidden."""
+    taken = {row.device for row in attachments.of_server(uuid)}
+    for device in _DEVICES:
+        if device not in taken:
+            return device
+    raise Forbidden(f"The maximum allowed number of disk devices ({len(_DEVICES) + 1}) has been exceeded.")
+
+
+def turn_all(uuid: str, status: str) -> None:
+    """For a boot, which attaches all of a server's volumes at once."""
+    for row in attachments.of_server(uuid):
+        if status == "attached":
+            attachments.complete(row.id)
+        else:
+            attachments.set_status(row.id, status)
