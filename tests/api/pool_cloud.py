@@ -66,7 +66,7 @@ class Storage:
 
     def settled(self, kind, id):
         with gevent.Timeout(30, AssertionError(f"{kind} {id} is not settled within 30 s")):
-            while (shown := self("GET", f"/{kind}s/{id}")[kind])["status"] == "creating":
+            while (shown := self("GET", f"/{kind}s/{id}")[kind])["status"] in ("creating", "extending"):
                 gevent.sleep(0.01)
         return shown
 

@@ -86,6 +86,10 @@ def test_volumes_asked_for_at_once_do_not_overfill(cloud):
     asked = gevent.joinall([gevent.spawn(admin.volume, 10) for _ in range(8)], raise_error=True)
     assert Counter(one.value["status"] for one in asked) == {"available": 3, "error": 5}
     assert "none has room for 1 GiB" in admin.where()
+    grown = next(one.value["id"] for one in asked if one.value["status"] == "available")
+    admin("POST", f"/volumes/{grown}/action", {"os-extend": {"new_size": 11}})
+    assert admin.settled("volume", grown)["size"] == 10
+    assert "none has room for 11 GiB" in str(admin("GET", f"/messages?resource_uuid={grown}"))
     [pool] = admin("GET", "/scheduler-stats/get_pools?detail=true")["pools"]
     assert (pool["name"], pool["capabilities"]["provisioned_capacity_gb"]) == ("lab1@a#a", 30)
 

@@ -90,7 +90,7 @@ def test_a_term(box, tmp_path):
     add = ("class", "add", str(listed), "--out", str(out), "--expires", "30d")
     listed.write_text(f"{LIST}demo,,,\n")
     assert "not of class os101: project demo, user demo" in one.run(*add, code=1).stderr and not out.exists()
-    listed.write_text(LIST)
+    listed.write_text(LIST.replace("\n", ",2\n").replace("expires,2", "expires,gigabytes"))
     assert "3 users (3 new) in 2 projects" in one.run(*add).stdout
     assert "(0 new)" in one.run(*add).stdout
     assert {file.stat().st_mode & 0o777 for file in out.glob("*/*")} == {0o600}
@@ -113,9 +113,11 @@ def test_a_term(box, tmp_path):
     assert rows["alice"]["servers"] == 1 and rows["alice"]["expires_at"] < "2999" < rows["bob"]["expires_at"]
     assert "is ready" in student("nova0 snapshot web kept >/dev/null && echo is ready")
     use_all_of_networks(signed_in(one.clouds, "nova0-admin"), signed_in(out / "alice/clouds.yaml", "nova0"))
+    assert "creating" in student("openstack --os-cloud nova0 volume create --size 2 data")
+    assert "quota is 2G" in student("openstack --os-cloud nova0 volume create --size 1 more")
     one.run("class", "expire", "os101", "now")
     assert "The user alice expired at" in student("nova0 ps")
-    assert "3 users, 2 projects, 1 servers, 1 images, 2 networks" in one.run("class", "rm", "os101", code=2).stderr
+    assert "3 users, 2 projects, 1 servers, 1 volumes, 1 images, 2 networks" in one.run("class", "rm", "os101", code=2).stderr
     one.run("class", "rm", "os101", "--yes")
     assert sorted(row["name"] for row in one.json("manage", "project", "list")) == ["admin", "demo", "service"]
     assert one.json("class", "list") == [] and "is ready" in one.run("launch").stdout

@@ -1,10 +1,12 @@
-"""Extensions: the parts of this API that were once optional, and are here."""
+"""Extensions: the parts of this API that were once optional, and are here; and what its lists are filtered by."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
+from nova0.controller.api.volume import messages
 from nova0.controller.api.volume.service import route
 
 _EXTENSIONS = {  # alias -> name, what it gives
@@ -32,6 +34,20 @@ _EXTENSIONS = {  # alias -> name, what it gives
     "qos-specs": ("Qos_specs_manage", "Limits of volumes' disks."),
     "scheduler-stats": ("Scheduler_stats", "Pools, with their capacity."),
 }
+_FILTERS = {
+    "volume": "name status metadata bootable multiattach availability_zone size created_at updated_at consumes_quota",
+    "snapshot": "name status volume_id metadata availability_zone consumes_quota",
+    "attachment": "volume_id status instance_id",
+    "message": " ".join(messages.FILTERS),
+    "pool": "name volume_type",
+    "volume_type": "is_public name extra_specs",
+}
+
+
+@route("GET", "/resource_filters", since="3.33", query={"resource": v.TEXT})
+def filters(request: Request) -> dict[str, Any]:
+    wanted = [name for name in _FILTERS if request.query.get("resource") in (None, name)]
+    return {"resource_filters": [{"resource": name, "filters": _FILTERS[name].split()} for name in wanted]}
 
 
 @route("GET", "/extensions", needs="any")

@@ -20,6 +20,7 @@ from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, volumes, work
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.types import qos
 from nova0.objects.errors import NoValidHost
 
 T = TypeVar("T")
@@ -171,6 +172,8 @@ def retype(request: Request, volume_id: str) -> None:
             raise BadRequest(f"Invalid input received: New volume type must be different from {wanted.name}.")
         if types.is_multiattach(wanted) != row.multiattach and attachments.of_volume(row.id):
             raise BadRequest("Invalid volume: multiattach changes only while a volume is available: detach it first.")
+        if qos.limits_of(wanted.id) != qos.limits_of(row.type_id) and attachments.of_volume(row.id):
+            raise BadRequest("Invalid volume: QoS limits change only while a volume is available: detach it first.")
         kept = snapshots.of_volume(row.id)
         gigabytes = row.size_gb + sum(one.size_gb for one in kept)
         quotas.check(row.project_id, wanted, volumes=1, snapshots=len(kept), gigabytes=gigabytes, type_only=True)

@@ -31,8 +31,7 @@ def choose(
     volume: VolumeRow, is_alive: Callable[[str], bool], hints: Mapping[str, Any] | None = None
 ) -> tuple[str, str]:
     """(host, backend). A copy stays in the pool of its source, and one that has a pool in that: so this also says
-    whether a volume may have a larger `size_gb` or another `type_id` than the store has. An empty `zone` is any.
-    Raises NoValidHost."""
+    whether a volume may have the `size_gb` or `type_id` just written. An empty `zone` is any. Raises NoValidHost."""
     type_, known = types.of(volume.type_id), pools.everything(is_alive)
     if not known:
         raise NoValidHost("No valid host was found. No host keeps volumes: an admin sets volume_backends on one.")
@@ -79,10 +78,10 @@ def _conditions(volume: VolumeRow, type_: VolumeTypeRow, hints: Mapping[str, Any
         f"none has what the extra specs of the type {type_.name} ask for: name another type",
     )
     yield from _hinted(volume.project_id, hints)
-    more_gb = volume.size_gb - (VolumeRow.known("id", volume.id).size_gb if volume.host else 0)
+    more_gb = 0 if volume.host else volume.size_gb  # one that has a pool is counted there
     yield (
         lambda view: view.room_gb >= more_gb,
-        f"none has room for {more_gb} GiB: ask for less, or delete volumes or snapshots",
+        f"none has room for {volume.size_gb} GiB: ask for less, or delete volumes or snapshots",
     )
 
 

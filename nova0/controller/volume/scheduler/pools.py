@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -65,10 +66,10 @@ class PoolView:
 
     @property
     def room_gb(self) -> int:
-        """What may still be promised: by the store's count, and by what its disk has left."""
+        """What may still be promised: by the store's count, and by what its disk has left. Below 0: too much is."""
         ratio, reserved = CONF.volume.max_over_subscription_ratio, self.pool.total_gb * CONF.volume.reserved_percentage
         total, free = self.pool.total_gb - reserved / 100, self.pool.free_gb - reserved / 100
-        return max(0, int(min(total * ratio - self.provisioned_gb, free * ratio)))
+        return math.floor(min(total * ratio - self.provisioned_gb, free * ratio))
 
     @property
     def capabilities(self) -> dict[str, Any]:

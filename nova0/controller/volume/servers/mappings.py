@@ -5,10 +5,11 @@ from __future__ import annotations
 import string
 from collections.abc import Sequence
 
-from nova0.controller.db.sql.connection import placeholders
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.errors import Forbidden, NotFound
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.controller.volume.types import qos
 from nova0.objects import fields
 from nova0.objects.volume import AttachedVolume
 
@@ -46,6 +47,7 @@ def for_host(rows: Sequence[VolumeAttachmentRow]) -> tuple[AttachedVolume, ...]:
             read_only=row.read_only,
             multiattach=bool((volume := VolumeRow.one("id", row.volume_id)) and volume.multiattach),
             tag=fields.name(row.tag or ""),
+            limits=qos.limits_of(volume.type_id if volume else ""),
         )
         for row in rows
         if row.status in ("attaching", "attached")

@@ -9,13 +9,12 @@ import msgspec
 from nova0.controller.errors import BadRequest
 from nova0.controller.numbers import whole
 from nova0.controller.volume import types
-from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeQosRow
 from nova0.objects.volume import IoLimits
 
 
-def limits_of(volume: VolumeRow) -> IoLimits:
-    qos_id = types.of(volume.type_id).qos_id
+def limits_of(type_id: str) -> IoLimits:
+    qos_id = types.of(type_id).qos_id
     return checked(VolumeQosRow.known("id", qos_id)) if qos_id else IoLimits()
 
 
