@@ -105,7 +105,7 @@ def _values(action: argparse.Action, begun: str) -> Iterable[str]:
 
 
 def _listed(service: str, path: str, key: str) -> Callable[[], list[str]]:
-    return lambda: [item["name"] for item in _cloud().get(service, path)[key]]
+    return lambda: [item["name"] for item in _cloud().get(service, path)[key] if item["name"]]
 
 
 def _cloud(name: str | None = None) -> Any:
@@ -133,6 +133,8 @@ KINDS: dict[str, Callable[[], list[str]]] = {
     "SERVER": _listed("compute", "/servers", "servers"),
     "FLAVOR": _listed("compute", "/flavors", "flavors"),
     "NETWORK": _listed("network", "/networks", "networks"),
+    "VOLUME": _listed("block-storage", "/volumes", "volumes"),
+    "SNAPSHOT": _listed("block-storage", "/snapshots", "snapshots"),
     "IMAGE": _images,
     "KEY": _keys,
     "HOST": _hosts,

@@ -21,6 +21,7 @@ from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.machine import kept_token
 
 COMPUTE_MICROVERSION = "2.37"
+VOLUME_MICROVERSION = "3.66"
 UPLOADED_WITHIN_S = 600.0  # the last byte may wait for a slow disk, and for a look into the image
 
 
@@ -164,6 +165,8 @@ class Cloud:
         headers = {"X-Auth-Token": self.token, "Accept": "application/json", **more.get("headers", {})}
         if service == "compute":
             headers.setdefault("OpenStack-API-Version", f"compute {COMPUTE_MICROVERSION}")
+        elif service == "block-storage":
+            headers.setdefault("OpenStack-API-Version", f"volume {VOLUME_MICROVERSION}")
         return self._send(method, self.endpoint(service) + path, **{**more, "headers": headers})
 
     def pages(self, service: str, path: str, key: str, **query: Any) -> Iterator[dict[str, Any]]:

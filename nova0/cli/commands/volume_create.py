@@ -1,0 +1,43 @@
+"""Make a volume: empty, or with the bytes of an image, a snapshot or another volume.
+
+Example:
+    $ nova0 volume create data 20
+    data has 20 GiB: openstack server add volume SERVER data
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="NAME", help="of the new volume")
+    parser.add_argument("size", nargs="?", type=int, metavar="GIB", help="its size (default, of a copy: its source's)")
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument("--image", metavar="IMAGE", help="with the bytes of this image")
+    source.add_argument("--snapshot", metavar="SNAPSHOT", help="with those of this snapshot of a volume")
+    source.add_argument("--volume", metavar="VOLUME", help="with those that this volume has now")
+    parser.add_argument("--type", metavar="TYPE", help="its volume type (default: the project's, or its source's)")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.servers import servers
+    from nova0.cli.volumes import volumes
+
+    if args.size is None and not (args.snapshot or args.volume):
+        raise Failure(f"say how many GiB it has: nova0 volume create {servers.typed(args.name)} 10", code=2)
+    cloud = Cloud.of(args)
+    if cloud.get(volumes.SERVICE, "/volumes", name=args.name)["volumes"]:
+        raise Failure(f"there is a volume {args.name!r} already: choose another name")
+    wanted = {"name": args.name, "size": args.size, "volume_type": args.type}
+    if args.image:
+        wanted["imageRef"] = servers.named_thing(cloud, "image", "/images", "images", args.image, "image")["id"]
+    elif args.snapshot:
+        wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot")["id"]
+    elif args.volume:
+        wanted["source_volid"] = volumes.find(cloud, args.volume)["id"]
+    made = volumes.follow(cloud, args, ("POST", "/volumes"), {"volume": wanted})
+    attach = f"openstack server add volume SERVER {servers.typed(args.name)}"
+    return volumes.tell(args, made, f"{args.name} has {made.get('size')} GiB: {attach}")

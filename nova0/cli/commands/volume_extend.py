@@ -1,0 +1,25 @@
+"""Make a volume larger. The file system on it is the guest's to grow.
+
+Example:
+    $ nova0 volume extend data 40
+    data has 40 GiB
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
+    parser.add_argument("size", type=int, metavar="GIB", help="its new size")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.volumes import volumes
+
+    cloud = Cloud.of(args)
+    id = volumes.find(cloud, args.volume)["id"]
+    now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), {"os-extend": {"new_size": args.size}}, id)
+    return volumes.tell(args, now, f"{args.volume} has {args.size} GiB")

@@ -1,0 +1,33 @@
+"""Give a volume that is not in use the bytes of its newest snapshot again. What was written since is lost.
+
+Example:
+    $ nova0 volume revert data
+    Lose what was written to data since before-upgrade? [y/N] y
+    data is as it was at before-upgrade
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.asking import confirm
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.volumes import volumes
+
+    cloud = Cloud.of(args)
+    id = volumes.find(cloud, args.volume)["id"]
+    newest = cloud.get(volumes.SERVICE, "/snapshots", volume_id=id, limit=1)["snapshots"]
+    if not newest:
+        raise Failure(f"{args.volume} has no snapshot: `nova0 volume snapshot` takes one")
+    name, body = volumes.name_of(newest[0]), {"revert": {"snapshot_id": newest[0]["id"]}}
+    confirm(f"Lose what was written to {args.volume} since {name}?", args.yes)
+    now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), body, id)
+    return volumes.tell(args, now, f"{args.volume} is as it was at {name}")

@@ -1,0 +1,28 @@
+"""Keep what a volume holds now; one that is in use stays so.
+
+Example:
+    $ nova0 volume snapshot data before-upgrade
+    data has the snapshot before-upgrade
+"""
+
+import argparse
+import time
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="of the snapshot (default: the volume's, and the time)")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.volumes import volumes
+
+    cloud = Cloud.of(args)
+    volume = volumes.find(cloud, args.volume)
+    name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
+    body = {"snapshot": {"volume_id": volume["id"], "name": name}}
+    made = volumes.follow(cloud, args, ("POST", "/snapshots"), body, kind="snapshot")
+    return volumes.tell(args, made, f"{args.volume} has the snapshot {name}")

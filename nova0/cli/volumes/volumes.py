@@ -1,0 +1,63 @@
+"""Finding a volume, and following what was asked of it to its end."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import Any
+
+from nova0.cli.cloud.cloud import Cloud, NotFound
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress, say, show_json
+from nova0.cli.servers import servers
+
+SERVICE = "block-storage"
+_AT_WORK = ("creating", "downloading", "extending", "reverting", "deleting")
+
+
+def find(cloud: Cloud, name: str, kind: str = "volume", **filters: str) -> dict[str, Any]:
+    """The volume, or snapshot, of that name or id."""
+    return servers.chosen(list(cloud.pages(SERVICE, f"/{kind}s/detail", f"{kind}s", **filters)), name, kind)
+
+
+def name_of(found: dict[str, Any]) -> str:
+    return str(found["name"] or found["id"])
+
+
+def follow(
+    cloud: Cloud, args: argparse.Namespace, call: tuple[str, str], body: Any, id: str = "", kind: str = "volume"
+) -> dict[str, Any]:
+    """Make a call (method, path) about the volume or snapshot `id`, or one that makes it. Returns it as it is when that
+    is over, `deleted` where it is gone. Raises Failure with the cloud's message, or when interrupted."""
+    progress = Progress(quiet=args.json)
+    try:
+        answer = cloud.ask(call[0], SERVICE, call[1], json=body)
+        id = id or answer.json()[kind]["id"]
+        while (now := _now(cloud, kind, id))["status"] in _AT_WORK:
+            progress.stage(now["status"])
+            time.sleep(servers.POLL_S)  # polling: as any client of the Block Storage API
+    except KeyboardInterrupt:
+        raise Failure("interrupted: what was begun goes on; `nova0 volume list` shows it", code=130) from None
+    finally:
+        progress.end()
+    told = cloud.get(SERVICE, "/messages", request_id=answer.headers["X-OpenStack-Request-Id"])["messages"]
+    if told or now["status"].startswith("error"):
+        why = told[0]["user_message"] if told else "somebody has set that status"
+        raise Failure(f"{kind} {name_of(now)} is {now['status']}: {why}")
+    return now
+
+
+def _now(cloud: Cloud, kind: str, id: str) -> dict[str, Any]:
+    try:
+        return dict(cloud.get(SERVICE, f"/{kind}s/{id}")[kind])
+    except NotFound:
+        return {"id": id, "name": None, "status": "deleted"}
+
+
+def tell(args: argparse.Namespace, found: Any, outcome: str) -> int:
+    """The exit code."""
+    if args.json:
+        show_json(found)
+    else:
+        say(outcome)
+    return 0
