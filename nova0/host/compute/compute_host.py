@@ -190,8 +190,8 @@ class ComputeHost:
         found = _installed()
         if missing := sorted(set(AGENTS) - set(found)):
             raise DriverError(
-                f"{self.host}: no {missing[0]} agent, since nova0 was installed as an earlier version: install it again "
-                "with pip (in a checkout: pip install --no-deps -e .)"
+                f"{self.host}: no {missing[0]} agent, since nova0 was installed as an earlier version: install it "
+                "again with pip (in a checkout: pip install --no-deps -e .)"
             )
         return [found[name](self) for name in AGENTS]
 
@@ -204,6 +204,7 @@ class ComputeHost:
         self.adoption.close()
         self.power.close()
         self.guests.close()
+        self.connectors.close()
         self.volumes.close()
         self.networks.close()
         self.driver.close()
@@ -253,10 +254,11 @@ class ComputeHost:
         records = volume_records.Records(s.state_dir, lasting=any(one.name != "fake" for one in drivers))
         self.volumes = Volumes(machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report))
         self.volumes.open()
-        self.connectors = Connectors(machine)
+        self.connectors = Connectors(machine, lambda: self.tell(self.resources.report))
+        self.connectors.open()
 
     def _troubles(self) -> list[Trouble]:
-        parts = (self.upkeep, self.self_fence, self.exposure, self.volumes)
+        parts = (self.upkeep, self.self_fence, self.exposure, self.volumes, self.connectors)
         return [trouble for part in parts for trouble in part.troubles()]
 
     def _network_driver(self) -> NetworkDriver:

@@ -26,7 +26,7 @@ def flatten(disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -
     """Write a disk that is not in use, with its base image, into `target`, which is there. What `check` raises ends
     it."""
     info = overlay.info(disk, "qcow2")
-    with _QemuImg(owner) as qemu_img:
+    with QemuImg(owner) as qemu_img:
         source: dict[str, Any] = {**qemu_img.node(disk, "qcow2"), "backing": None}
         if base := info.get("full-backing-filename"):
             source["backing"] = qemu_img.node(Path(base), info.get("backing-filename-format", "raw"))
@@ -35,7 +35,7 @@ def flatten(disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -
 
 def make_empty(target: Path, size_bytes: int, owner: Owner) -> None:
     """Make a disk of zeroes of `target`, which is there."""
-    with _QemuImg(owner) as qemu_img:
+    with QemuImg(owner) as qemu_img:
         qemu_img.run(["create", "-q", "-f", "qcow2", qemu_img.name(target), str(size_bytes)])
 
 
@@ -45,11 +45,13 @@ def grow(disk: Path, size_gb: int, owner: Owner) -> None:
     if 0 < wanted < size:
         raise DriverError(f"the disk has {size / overlay.GIB:.1f} GiB, the flavor {size_gb}: use a larger flavor")
     if wanted > size:
-        with _QemuImg(owner) as qemu_img:
+        with QemuImg(owner) as qemu_img:
             qemu_img.run(["resize", "-q", "-f", "qcow2", qemu_img.name(disk), str(wanted)])
 
 
-class _QemuImg(ExitStack):
+class QemuImg(ExitStack):
+    """Runs qemu-img as `owner`, on the files that were named to it."""
+
     def __init__(self, owner: Owner) -> None:
         super().__init__()
         self._owner, self._descriptors = owner, list[int]()

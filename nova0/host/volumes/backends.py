@@ -8,8 +8,9 @@ from dataclasses import dataclass
 import msgspec
 from oslo_config import cfg
 
-from nova0.config import declare
+from nova0.config import CONF, declare
 from nova0.drivers import loader
+from nova0.drivers.findings import Finding, Look, refusal
 from nova0.host.volumes.driver import Machine, VolumeDriver
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import PathPart
@@ -23,7 +24,8 @@ declare(
             "volume_backends",
             default=["auto"],
             help="The pools in which this host keeps volumes, each NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. "
-            "ssd:file:/mnt/ssd. auto: file:file, which is below state_path; with the fake driver fake:fake. Empty: none.",
+            "ssd:file:/mnt/ssd. auto: file:file, which is below state_path; with the fake driver fake:fake. "
+            "Empty: none.",
         ),
     ]
 )
@@ -63,3 +65,12 @@ def backends(host: str, entries: Sequence[str], simulated: bool) -> list[Backend
         except DriverError as error:
             raise DriverError(f"{host}: volume_backends: {entry}: {error.message}") from error
     return list(found.values())
+
+
+def findings(host: str, simulated: bool, look: Look) -> list[Finding]:
+    """For `nova0 doctor`: what this machine lacks for its pools."""
+    try:
+        found = backends(host, CONF.volume_backends, simulated)
+    except DriverError as error:
+        return [refusal("volumes", error.message)]
+    return list(dict.fromkeys(finding for one in found for finding in one.kind.findings(one.argument, look)))

@@ -1,4 +1,4 @@
-"""The contract of a volume driver, which keeps the volumes of one pool. tests/unit/volumes/driver_contract.py holds it."""
+"""The contract of a volume driver, which keeps the volumes of one pool: tests/unit/volumes/driver_contract.py."""
 
 from __future__ import annotations
 
@@ -46,17 +46,23 @@ class VolumeDriver(ABC):
     Every method may be called again, also after a crash in it, and comes to the same end; what it has done when it
     returns outlives a power cut. All raise VolumeError, NoSpace or OSError; the caller adds the host's name."""
 
-    name: ClassVar[str]
+    name: ClassVar[str]  # that of its entry point
     extends_online: ClassVar[bool] = False
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         """Touches nothing. `argument` is the end of its entry in `volume_backends`: raises ValueError for a bad one."""
         self.backend, self.argument, self.machine = backend, argument, machine
+        self.entry = f"{backend}:{self.name}:{argument}"
 
     @classmethod
     def findings(cls, argument: str, look: Look) -> list[Finding]:
         """What it needs of a machine, for `nova0 doctor`."""
         return []
+
+    @classmethod
+    @abstractmethod
+    def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
+        """Delete these volumes with no agent running: the machine leaves its cluster."""
 
     @abstractmethod
     def open(self, volume_ids: list[str]) -> None:

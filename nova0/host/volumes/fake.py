@@ -34,6 +34,11 @@ class FakeVolumeDriver(VolumeDriver):
         self._folder = machine.state_dir / "volumes" / backend
         self.volumes: dict[str, _Pretended] = {}
 
+    @classmethod
+    def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
+        for volume_id in volume_ids:
+            (state_dir / "volumes" / backend / volume_id).unlink(missing_ok=True)
+
     def open(self, volume_ids: list[str]) -> None:
         for volume_id in volume_ids:
             try:

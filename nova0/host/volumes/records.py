@@ -59,7 +59,9 @@ class Records:
         self.lock = RLock()
 
     def open(self) -> None:
-        for path in self._folder.glob("*.json"):
+        for path in self._folder.iterdir() if self._folder.exists() else ():
+            if path.suffix != ".json":
+                continue
             try:
                 record = msgspec.json.decode(path.read_bytes(), type=Record)
                 if record.state == "deleted" and time.time() - path.stat().st_mtime > TOMBSTONE_S:
@@ -77,6 +79,19 @@ class Records:
         if volume_id in self.damaged:
             raise VolumeError(f"{self.damaged[volume_id]} can't be read: put it back from a backup, and restart nova0")
         return self._known.get(volume_id)
+
+    def pools(self) -> dict[str, str]:
+        """Name -> entry of `volume_backends`, of each that volumes were made in: they are found without the option."""
+        return {path.stem: path.read_text() for path in self._folder.glob("*.pool")}
+
+    def note_pool(self, backend: str, entry: str) -> None:
+        path = self._folder / f"{backend}.pool"
+        if not path.exists() or path.read_text() != entry:
+            offload(atomic_file.write, path, entry, sync=self._lasting)
+
+    def forget(self, volume_id: str) -> None:
+        (self._folder / f"{volume_id}.json").unlink(missing_ok=True)
+        self._known.pop(volume_id, None)
 
     def put(self, record: Record) -> None:
         """Raises OSError."""

@@ -1,4 +1,4 @@
-"""The volumes that this host keeps: each order is held against the volume's generation, then given to its pool's driver."""
+"""The volumes that this host keeps: each order is held against its generation, then given to the pool's driver."""
 
 from __future__ import annotations
 
@@ -84,6 +84,7 @@ class Volumes:
                 raise VolumeError("it is made of an image or of another volume: name one")
             driver = self._driver(volume)
             self._used.set()
+            self.records.note_pool(driver.backend, driver.entry)
             with self.records.lock:
                 if self.records.get(volume.id) is None:
                     self.records.put(Record(volume=volume, state="creating"))
@@ -278,7 +279,10 @@ class Volumes:
 
     def _open(self, driver: VolumeDriver) -> None:
         try:
-            driver.open([volume.id for volume in self.held() if volume.backend == driver.backend])
+            ids = [volume.id for volume in self.held() if volume.backend == driver.backend]
+            driver.open(ids)
+            if ids:
+                self.records.note_pool(driver.backend, driver.entry)
             del self._unopened[driver.backend]
         except (VolumeError, NoSpace, OSError) as error:
             self._unopened[driver.backend] = _words(driver, error)
@@ -294,7 +298,7 @@ class Volumes:
                 else:
                     self._troubles[driver.backend] = driver.upkeep()
                 if before != (self._unopened.get(driver.backend), self._troubles.get(driver.backend, [])):
-                    self._changed()
+                    gevent.spawn(self._changed)
             except Exception:
                 LOG.exception("%s: pool %s", self.machine.host, driver.backend)
                 gevent.sleep(20 * UPKEEP_S)

@@ -159,6 +159,7 @@ def kill_host(machine: ComputeHost) -> None:
     machine.adoption.close()
     machine.exposure.close()
     machine.volumes.close()
+    machine.connectors.close()
     machine.upkeep.close()
     machine.self_fence.close()
     machine.power.close()

@@ -1,0 +1,1 @@
+"""The driver `file`: qcow2 files in a folder, served over NBD in TLS."""

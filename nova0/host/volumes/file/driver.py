@@ -1,0 +1,284 @@
+"""Volumes as qcow2 files. `NAME:file:FOLDER` keeps them in FOLDER/nova0-volumes, `NAME:file` below state_path.
+
+    <volume>/disk.qcow2                    the volume; its snapshots are qcow2's own, inside it
+    <volume>/<snapshot>.<bytes>.snapshot   another name of the file that holds this snapshot, which was that large
+
+So a snapshot outlives a new disk (`reimage`), and an earlier disk goes with the last of its snapshots.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from nova0 import atomic_file
+from nova0.drivers.findings import OK, WARNING, Finding, Look
+from nova0.host.disk import overlay, ownership
+from nova0.host.disk.copies import QemuImg
+from nova0.host.volumes import storage_daemon
+from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.file.serving import NODE, Serving
+from nova0.host.volumes.storage_daemon import Refused, Running
+from nova0.native import offload
+from nova0.objects.errors import DriverError, ImageUnusable, VolumeError, VolumeNotFound
+from nova0.objects.host import Trouble
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+
+PROGRAMS = {storage_daemon.PROGRAM: storage_daemon.PACKAGE, "qemu-img": "qemu-utils", "setpriv": "util-linux"}
+MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes
+SNAPSHOT_S = 600.0
+
+
+class FileVolumeDriver(VolumeDriver):
+    name = "file"
+
+    def __init__(self, backend: str, argument: str, machine: Machine) -> None:
+        super().__init__(backend, argument, machine)
+        if argument and not os.path.isabs(argument):
+            raise ValueError(f"{argument!r} is no absolute path: write {backend}:file:/FOLDER")
+        self.folder = _folder(backend, argument, machine.state_dir)
+        self._servings: dict[str, Serving] = {}
+
+    @classmethod
+    def findings(cls, argument: str, look: Look) -> list[Finding]:
+        found = [one for one in look.programs(PROGRAMS, "volumes", WARNING) if one.level != OK]
+        if argument and not os.path.isdir(argument):
+            found.append(Finding("volumes", WARNING, f"{argument} is no folder", "make or mount it"))
+        return found
+
+    @classmethod
+    def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
+        folder = _folder(backend, argument, state_dir)
+        if argument and volume_ids and not folder.is_dir():
+            raise VolumeError(f"{folder} is not there: mount it; if it is lost for good, make it anew")
+        for volume_id in volume_ids:
+            with contextlib.suppress(FileNotFoundError):
+                shutil.rmtree(folder / volume_id)
+        with contextlib.suppress(OSError):  # it has another host's, too
+            folder.rmdir()
+
+    def open(self, volume_ids: list[str]) -> None:
+        for program, package in PROGRAMS.items():
+            if shutil.which(program) is None:
+                raise VolumeError(f"there is no {program}: apt-get install --no-install-recommends {package}")
+        if self.argument and not os.path.isdir(self.argument):
+            raise VolumeError(f"{self.argument} is no folder: make or mount it")
+        if not volume_ids:
+            self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._refuse_missing()
+        running = storage_daemon.running() if volume_ids else {}
+        for volume_id in volume_ids:
+            self._serving(volume_id, running).upkeep()
+
+    def upkeep(self) -> list[Trouble]:
+        for serving in self._servings.values():
+            serving.upkeep()
+        failures = (serving.restarts.failure for serving in self._servings.values())
+        return [Trouble(what=what, remedy="mend that: its guests wait, and go on") for what in failures if what]
+
+    def close(self) -> None:
+        for serving in list(self._servings.values()):
+            serving.close()
+
+    def pool(self) -> Pool:
+        self._refuse_missing()
+        total, _, free = offload(shutil.disk_usage, self.folder)
+        return Pool(backend=self.backend, driver=self.name, total_gb=total // GIB, free_gb=free // GIB)
+
+    def create(self, volume: Volume, content: Source | Image | None, check: Check) -> None:
+        if self._disk(volume.id).exists():
+            return
+        self._refuse_missing()
+        (self.folder / volume.id).mkdir(mode=0o700, exist_ok=True)
+        with self._new_disk(volume) as new:
+            if isinstance(content, Image):
+                self._from_image(content, volume, new, check)
+            elif content is None:
+                with self._qemu_img() as qemu_img:
+                    qemu_img.run(["create", "-q", "-f", "qcow2", qemu_img.name(new), str(volume.size_gb * GIB)])
+            elif content.snapshot_id is None:
+                self.copy_out(content.volume_id, "qcow2", new, check)
+            else:
+                holder = self._holder(content.volume_id, content.snapshot_id)
+                if int(holder.suffixes[0][1:]) > volume.size_gb * GIB:
+                    raise VolumeError("its snapshot is larger: make it at least as large")
+                self._convert(holder, content.snapshot_id, "qcow2", new, check)
+        offload(atomic_file.sync_folder, self.folder)
+
+    def delete(self, volume_id: str) -> None:
+        self._refuse_missing()
+        serving = self._serving(volume_id, None if volume_id in self._servings else storage_daemon.running())
+        serving.set(())
+        serving.close()
+        del self._servings[volume_id]
+        with contextlib.suppress(FileNotFoundError):
+            offload(shutil.rmtree, self.folder / volume_id)
+        offload(atomic_file.sync_folder, self.folder)
+
+    def extend(self, volume: Volume) -> None:
+        with self._offline(volume.id) as disk:
+            if _size(disk) < volume.size_gb * GIB:
+                self._resize(disk, volume)
+
+    def snapshot(self, volume_id: str, snapshot_id: str) -> None:
+        if self._holders(volume_id, snapshot_id):
+            return
+        disk = self._disk(volume_id)
+        self._drop(volume_id, disk, snapshot_id)  # one that was cut short before it got its name
+        self._internal(volume_id, disk, snapshot_id, make=True)
+        os.link(disk, disk.with_name(f"{snapshot_id}.{_size(disk)}.snapshot"))
+        offload(atomic_file.sync_folder, disk.parent)
+
+    def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
+        holders = self._holders(volume_id, snapshot_id)
+        for holder in holders or [self._disk(volume_id)]:
+            self._drop(volume_id, holder, snapshot_id)
+        for holder in holders:
+            offload(holder.unlink)
+        offload(atomic_file.sync_folder, self.folder / volume_id)
+
+    def revert(self, volume: Volume, snapshot_id: str, check: Check) -> None:
+        holder = self._holder(volume.id, snapshot_id)
+        with self._offline(volume.id) as disk:
+            if holder.samefile(disk):
+                with self._qemu_img() as qemu_img:
+                    qemu_img.run(["snapshot", "-a", snapshot_id, _named(qemu_img, disk)], check)
+                self._resize(disk, volume)
+            else:
+                with self._new_disk(volume) as new:
+                    self._convert(holder, snapshot_id, "qcow2", new, check)
+
+    def reimage(self, volume: Volume, image: Image, check: Check) -> None:
+        with self._offline(volume.id), self._new_disk(volume) as new:
+            self._from_image(image, volume, new, check)
+
+    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
+        self.delete_snapshot(volume_id, MOMENT)  # of a copy that was cut short
+        self.snapshot(volume_id, MOMENT)
+        try:
+            self._convert(self._disk(volume_id), MOMENT, disk_format, target, check)
+        finally:
+            self.delete_snapshot(volume_id, MOMENT)
+
+    def exports(self, volume_id: str) -> tuple[Export, ...]:
+        wanted = self._serving(volume_id).wanted
+        return wanted.exports if wanted else ()
+
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> Target | None:
+        return self._serving(volume_id).set(exports)
+
+    def _disk(self, volume_id: str) -> Path:
+        return self.folder / volume_id / "disk.qcow2"
+
+    def _holders(self, volume_id: str, snapshot_id: str) -> list[Path]:
+        return list((self.folder / volume_id).glob(f"{snapshot_id}.*.snapshot"))
+
+    def _holder(self, volume_id: str, snapshot_id: str) -> Path:
+        for holder in self._holders(volume_id, snapshot_id):
+            return holder
+        raise VolumeNotFound(f"volume {volume_id} has no snapshot {snapshot_id}")
+
+    def _serving(self, volume_id: str, among: Running | None = None) -> Serving:
+        if volume_id not in self._servings:
+            self._servings[volume_id] = Serving(self.machine, volume_id, self._disk(volume_id), self._ports, among or {})
+        return self._servings[volume_id]
+
+    def _ports(self) -> set[int]:
+        return {serving.wanted.port for serving in self._servings.values() if serving.wanted}
+
+    def _refuse_missing(self) -> None:
+        if not self.folder.is_dir():
+            raise VolumeError(f"{self.folder} is not there: mount it")
+
+    @contextlib.contextmanager
+    def _offline(self, volume_id: str) -> Iterator[Path]:
+        """Of a volume without exports: the daemon of a close that was cut short is ended first."""
+        serving = self._serving(volume_id)
+        with serving.lock:
+            serving.set(self.exports(volume_id))
+            yield self._disk(volume_id)
+
+    @contextlib.contextmanager
+    def _new_disk(self, volume: Volume) -> Iterator[Path]:
+        """An empty file, which is the volume, at its size, when the body ends well."""
+        new = self._disk(volume.id).with_name("new.qcow2")
+        new.unlink(missing_ok=True)
+        self.machine.owner.file(new)
+        try:
+            yield new
+            self._resize(new, volume)
+            offload(atomic_file.move, new, self._disk(volume.id))
+        finally:
+            offload(new.unlink, missing_ok=True)
+
+    def _from_image(self, image: Image, volume: Volume, new: Path, check: Check) -> None:
+        disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)
+        if disk_format is None:
+            raise ImageUnusable(f"image {image.ref.name} is {image.ref.disk_format}: upload it as raw or qcow2")
+        base = image.fetch()
+        with self._qemu_img() as qemu_img:
+            size = overlay.stands_alone(base, disk_format)
+            if size > volume.size_gb * GIB:
+                raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
+            qemu_img.run(["convert", "-O", "qcow2", _named(qemu_img, base, disk_format), qemu_img.name(new)], check)
+
+    def _convert(self, holder: Path, snapshot_id: str, disk_format: str, target: Path, check: Check) -> None:
+        """Beside a daemon that writes to the file: nothing of a snapshot moves while no other is made or removed."""
+        with self._qemu_img() as qemu_img:
+            source = ["-U", "-l", f"snapshot.name={snapshot_id}", _named(qemu_img, holder)]
+            qemu_img.run(["convert", "-O", disk_format, *source, qemu_img.name(target)], check)
+
+    def _resize(self, disk: Path, volume: Volume) -> None:
+        """Also down: the copy of a snapshot is as large as its volume has become since."""
+        if _size(disk) != volume.size_gb * GIB:
+            with self._qemu_img() as qemu_img:
+                qemu_img.run(["resize", "-q", "--shrink", _named(qemu_img, disk), str(volume.size_gb * GIB)])
+
+    def _drop(self, volume_id: str, holder: Path, snapshot_id: str) -> None:
+        try:
+            self._internal(volume_id, holder, snapshot_id, make=False)
+        except VolumeError as error:
+            if not any(words in error.message for words in ("does not exist on device", "snapshot not found")):
+                raise
+
+    def _internal(self, volume_id: str, holder: Path, snapshot_id: str, *, make: bool) -> None:
+        """Make or remove a snapshot in that file: by its daemon, where one has it open."""
+        serving = self._serving(volume_id)
+        with serving.lock:
+            if serving.daemon.pid and holder.samefile(self._disk(volume_id)):
+                command = "blockdev-snapshot-internal-sync" if make else "blockdev-snapshot-delete-internal-sync"
+                try:
+                    serving.daemon.execute(command, {"device": NODE, "name": snapshot_id}, SNAPSHOT_S)
+                except Refused as error:
+                    raise VolumeError(f"snapshot {snapshot_id}: {error.message}") from None
+            else:
+                with self._qemu_img() as qemu_img:
+                    qemu_img.run(["snapshot", "-c" if make else "-d", snapshot_id, _named(qemu_img, holder)])
+
+    @contextlib.contextmanager
+    def _qemu_img(self) -> Iterator[QemuImg]:
+        try:
+            with QemuImg(storage_daemon.apart(self.machine.owner)) as qemu_img:
+                yield qemu_img
+        except DriverError as error:
+            raise VolumeError(error.message) from error
+
+
+def _folder(backend: str, argument: str, state_dir: Path) -> Path:
+    return Path(argument) / "nova0-volumes" if argument else state_dir / "volumes" / backend
+
+
+def _named(qemu_img: QemuImg, path: Path, disk_format: str = "qcow2") -> str:
+    """Its format is said, and no backing file that its header names is opened."""
+    node = qemu_img.node(path, disk_format)
+    return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)
+
+
+def _size(disk: Path) -> int:
+    """Bytes, as its header says."""
+    with ownership.opened(disk, 0) as descriptor:
+        return int.from_bytes(os.pread(descriptor, 8, 24), "big")

@@ -1,0 +1,250 @@
+"""The exports of one volume, and the storage daemon that serves them while it has any.
+
+A daemon never changes its exports: for other ones it is ended, and a new one gets the same listening socket. So no
+connection outlives a change, whatever it had opened, and connectors that still have an export are back at once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import hashlib
+import json
+import logging
+import os
+import posix
+import random
+import struct
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+from gevent import socket
+from gevent.lock import RLock
+from oslo_config import cfg, types
+
+from nova0 import atomic_file
+from nova0.config import CONF, declare
+from nova0.crashpoints import crash_point
+from nova0.host.disk import ownership
+from nova0.host.volumes import storage_daemon
+from nova0.host.volumes.driver import Machine
+from nova0.host.volumes.records import write_with_reserve
+from nova0.host.volumes.restarts import Restarts
+from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
+from nova0.native import offload
+from nova0.objects.errors import VolumeError
+from nova0.objects.fields import HostName, PortNumber, Word, one_machines
+from nova0.objects.volume import Export, NbdTarget
+
+LOG = logging.getLogger(__name__)
+FOLDER = "volume-exports"  # below state_path
+NODE = "volume"
+PATIENCE_S = 1.0  # for a daemon to end by itself
+WRITERS_BYTE = 101  # of an image's file: each QEMU that may write to it holds a lock there
+_LOCK = "hhqqi"  # struct flock
+
+declare(
+    [
+        cfg.Opt(
+            "volume_ports",
+            type=types.Range(min=1, max=65535),
+            default="10900-11899",
+            help="TCP ports on this host's address, of which each volume in use has one for NBD in TLS.",
+        ),
+    ]
+)
+
+
+class _Wanted(msgspec.Struct, frozen=True, kw_only=True):
+    """On disk before anything is done about it, so that no restart opens what a call has closed."""
+
+    exports: tuple[Export, ...]
+    tls_names: dict[HostName, Word]
+    port: PortNumber
+
+
+class Serving:
+    """Whoever works on the volume's file holds `lock`: no daemon starts or ends meanwhile. `taken`: the ports that
+    other volumes have."""
+
+    def __init__(self, machine: Machine, volume_id: str, disk: Path, taken: Callable[[], set[int]], among: Running) -> None:
+        self._machine, self._id, self._disk, self._taken = machine, volume_id, disk, taken
+        self._file = machine.state_dir / FOLDER / f"{volume_id}.json"
+        self.daemon, self.lock = StorageDaemon(self._file.with_suffix(".qmp"), among), RLock()
+        self.restarts = Restarts(f"{machine.host}: volume {volume_id} is not served", self._restart)
+        self._listener: socket.socket | None = None
+        self._address = machine.address or "127.0.0.1"
+        self.wanted = self._read()
+        self._settled = self.wanted is None and self.daemon.pid is None  # the daemon is known to be as wanted
+
+    def set(self, exports: tuple[Export, ...]) -> NbdTarget | None:
+        with self.lock:
+            before = self.wanted
+            kept = tuple(export for export in exports if before and export in before.exports)
+            try:
+                wanted = self._plan(exports, kept)
+            except (VolumeError, OSError):  # what goes is closed all the same
+                self._become(msgspec.structs.replace(before, exports=kept) if before and kept else None)
+                raise
+            self._become(wanted)
+            return NbdTarget(host=self._machine.host, address=self._address, port=wanted.port) if wanted else None
+
+    def upkeep(self) -> None:
+        if not self._settled or (self.wanted and self.daemon.pid is None):
+            self.restarts.begin()
+
+    def close(self) -> None:
+        """Its daemon runs on."""
+        self.restarts.close()
+        self.daemon.let_go()
+        self._unlisten()
+
+    def _plan(self, exports: tuple[Export, ...], kept: tuple[Export, ...]) -> _Wanted | None:
+        """Only the hosts of new exports are asked for their keys: another may be silent."""
+        if not exports:
+            return None
+        if not one_machines(self._address):
+            raise VolumeError(f"other hosts can't reach it at {self._address}: set my_ip")
+        before, credentials = self.wanted, self._machine.credentials
+        names = {export.host: before.tls_names[export.host] for export in kept if before}
+        for host in {export.host for export in exports if export not in kept}:
+            credentials.certify()
+            names[host] = credentials.name_of(host)
+        if before and (kept or self._listener):
+            port = before.port
+        else:
+            self._unlisten()
+            port = self._listen_anywhere()
+        return _Wanted(exports=tuple(sorted(exports, key=lambda export: export.name)), tls_names=names, port=port)
+
+    def _become(self, wanted: _Wanted | None) -> None:
+        if wanted != self.wanted:
+            if wanted is None:
+                self._file.unlink(missing_ok=True)
+                offload(atomic_file.sync_folder, self._file.parent)
+            else:
+                offload(write_with_reserve, self._file, msgspec.json.encode(wanted))
+            self.wanted, self._settled = wanted, False
+            crash_point("host.volume.exports_recorded")
+        self._settle()
+
+    def _restart(self) -> None:
+        with self.lock:
+            if self.wanted and self.daemon.pid is None:
+                LOG.warning("%s: volume %s: its storage daemon is started again", self._machine.host, self._id)
+            self._settle()
+
+    def _settle(self) -> None:
+        if not (self.wanted and self.daemon.pid and (self._settled or self._serves(self.wanted))):
+            self._settled = False
+            self.daemon.stop(PATIENCE_S)
+            self._refuse_other_writer()
+            if self.wanted:
+                self._start(self.wanted)
+            else:
+                self._unlisten()
+        self._settled = True
+
+    def _serves(self, wanted: _Wanted) -> bool:
+        try:
+            found = {one["id"] for one in self.daemon.execute("query-block-exports")}
+        except (VolumeError, OSError, TypeError, KeyError):
+            return False
+        return found == {arguments["id"] for _, arguments in self._commands(wanted)}
+
+    def _commands(self, wanted: _Wanted) -> list[Command]:
+        """An export's id stands for all that the daemon was started with. Every write goes through to the disk: a
+        connector hides from its guest that the daemon, or this machine, started again, and a flush after that would
+        vouch for writes that were lost."""
+        digest = hashlib.sha256(msgspec.json.encode([self._address, wanted], order="sorted")).hexdigest()[:24]
+        same = {"type": "nbd", "node-name": NODE, "writethrough": True}
+        return [
+            ("block-export-add", {**same, "id": f"e{number}-{digest}", "name": one.name, "writable": not one.read_only})
+            for number, one in enumerate(wanted.exports)
+        ]
+
+    def _start(self, wanted: _Wanted) -> None:
+        try:
+            listener = self._listener or self._listen(wanted.port)
+        except OSError as error:
+            raise VolumeError(f"its port {wanted.port} at {self._address}: {error.strerror}: free it") from error
+        hosts = sorted({wanted.tls_names[export.host] for export in wanted.exports})
+        rules = [{"match": f"CN={name}", "policy": "allow", "format": "exact"} for name in hosts]
+        with (
+            ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY) as tls,
+            ownership.opened(self._disk, 0) as disk,
+        ):
+            self._machine.owner.descriptor(disk)
+            volume = {
+                "driver": "qcow2",
+                "node-name": NODE,
+                "file": {"driver": "file", "filename": f"/proc/self/fd/{disk}", "locking": "on"},
+                "backing": None,
+                "discard": "unmap",
+                "cache": {"direct": _takes_direct(self._disk)},
+            }
+            arguments = [
+                *storage_daemon.tls_object(tls, "server"),
+                *("--object", json.dumps({"qom-type": "authz-list", "id": "hosts", "policy": "deny", "rules": rules})),
+                *("--blockdev", json.dumps(volume)),
+                *("--nbd-server", f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls,tls-authz=hosts"),
+            ]
+            self.daemon.start(self._machine.owner, arguments, [tls, disk, listener.fileno()], self._commands(wanted))
+
+    def _refuse_other_writer(self) -> None:
+        """The kernel's word that nothing is left, should there be a daemon that we do not know."""
+        with contextlib.suppress(FileNotFoundError), ownership.opened(self._disk, 0) as disk:
+            asked = struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, WRITERS_BYTE, 1, 0)
+            if struct.unpack(_LOCK, fcntl.fcntl(disk, fcntl.F_OFD_GETLK, asked))[0] != fcntl.F_UNLCK:
+                raise VolumeError(f"another program has it open for writing: end that (fuser -v {self._disk})")
+
+    def _listen_anywhere(self) -> int:
+        free = list(set(CONF.volume_ports) - self._taken())
+        for port in random.sample(free, len(free)):
+            try:
+                self._listen(port)
+                return port
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise VolumeError(f"it can't be served at {self._address}: {error.strerror}: see my_ip") from error
+        raise VolumeError("no port is free for it: widen volume_ports")
+
+    def _listen(self, port: int) -> socket.socket:
+        family = socket.AF_INET6 if ":" in self._address else socket.AF_INET
+        listener = socket.socket(family)
+        try:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            listener.bind((self._address, port))
+            listener.listen(64)
+        except OSError:
+            listener.close()
+            raise
+        self._listener = listener
+        return listener
+
+    def _unlisten(self) -> None:
+        if self._listener is not None:
+            self._listener.close()
+            self._listener = None
+
+    def _read(self) -> _Wanted | None:
+        try:
+            return msgspec.json.decode(self._file.read_bytes(), type=_Wanted)
+        except FileNotFoundError:
+            return None
+        except (OSError, msgspec.DecodeError):
+            LOG.error("%s: %s can't be read: reboot that volume's servers hard", self._machine.host, self._file)
+            return None
+
+
+def _takes_direct(disk: Path) -> bool:
+    try:
+        posix.close(os.open(disk, os.O_RDONLY | os.O_DIRECT))
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        return False
+    return True

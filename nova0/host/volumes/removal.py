@@ -1,0 +1,58 @@
+"""What `nova0 leave` and `nova0 destroy` do about volumes, with no agent running. All raise VolumeError."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+from nova0.host.volumes import connectors, storage_daemon
+from nova0.host.volumes.backends import backends
+from nova0.host.volumes.file import serving
+from nova0.host.volumes.records import Records
+from nova0.host.volumes.storage_daemon import StorageDaemon
+from nova0.objects.errors import DriverError, VolumeError
+
+
+def volumes_here(state_dir: Path) -> list[str]:
+    """The ids of those that this machine keeps, also where a record can't be read."""
+    with _errors():
+        records = Records(state_dir)
+        records.open()
+        return sorted([*(record.volume.id for record in records.all() if record.state == "whole"), *records.damaged])
+
+
+def stop_daemons(state_dir: Path) -> list[str]:
+    """Connectors and storage daemons; volumes stay. A line for what was ended."""
+    with _errors():
+        for kept in (state_dir / connectors.FOLDER).glob("*.json"):
+            kept.unlink()
+        monitors = [path for name in (connectors.FOLDER, serving.FOLDER) for path in (state_dir / name).glob("*.qmp")]
+        running, ended = storage_daemon.running() if monitors else {}, 0
+        for monitor in monitors:
+            daemon = StorageDaemon(monitor, running)
+            ended += daemon.pid is not None
+            daemon.stop(serving.PATIENCE_S)
+        return [f"{ended} storage daemon{'s' * (ended > 1)}"] if ended else []
+
+
+def remove_volumes(state_dir: Path) -> list[str]:
+    """All of them, wherever their pools are. A line for each pool that had some. Can be repeated."""
+    with _errors():
+        records, removed = Records(state_dir), []
+        records.open()
+        for pool in backends("this machine", list(records.pools().values()), simulated=False):
+            ids = [one.volume.id for one in records.all() if one.volume.backend == pool.name and one.state != "deleted"]
+            pool.kind.remove(pool.name, pool.argument, state_dir, [*ids, *records.damaged])
+            for volume_id in ids:
+                records.forget(volume_id)
+            removed += [f"{len(ids)} volume{'s' * (len(ids) > 1)} of the pool {pool.name}"] if ids else []
+        return removed
+
+
+@contextlib.contextmanager
+def _errors() -> Iterator[None]:
+    try:
+        yield
+    except (OSError, DriverError) as error:
+        raise VolumeError(f"its volumes: {getattr(error, 'message', error)}") from error

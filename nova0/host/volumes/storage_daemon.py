@@ -1,0 +1,211 @@
+"""One process of QEMU's storage daemon, which outlives ours: started, found again, given commands, ended.
+
+It parses a tenant's I/O, so it runs as the guests' user. Its group is another, which keeps a guest's QEMU from its memory
+and its descriptors; and it gets its files as descriptors, out of folders that this user can't pass. Secrets reach it by
+its monitor (QMP) alone.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import posix
+import re
+import shutil
+import signal
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import gevent
+from gevent import monkey, socket, subprocess
+
+from nova0.host.disk import ownership
+from nova0.host.disk.ownership import Owner
+from nova0.objects.errors import NoSpace, VolumeError
+
+PROGRAM, PACKAGE = "qemu-storage-daemon", "qemu-system-common"
+NO_GROUP = 65534
+ANSWER_S = 20.0
+ENDS_S = 20.0  # after SIGKILL: a disk that hangs holds it for longer
+MOST_LINE = 1 << 20
+_MARK = re.compile(rb"\0socket,id=(nova0-[0-9a-f]{32}),")
+_poll = monkey.get_original("select", "poll")
+
+Command = tuple[str, dict[str, Any]]
+Running = dict[str, list[int]]  # mark -> process ids
+
+
+class Refused(VolumeError):
+    """It answered a command with an error."""
+
+
+def apart(owner: Owner) -> Owner:
+    """As whom programs work on volumes where guests run as `owner`."""
+    return Owner(owner.uid, NO_GROUP)
+
+
+def running() -> Running:
+    """The daemons on this machine. Each bears a mark in its command line: a file with its id could not be written on a
+    full disk, nor in the same moment as it starts."""
+    found: Running = {}
+    for pid in filter(str.isdecimal, os.listdir("/proc")):
+        if mark := _mark_of(int(pid)):
+            found.setdefault(mark, []).append(int(pid))
+    return found
+
+
+def listen_at(path: Path, owner: Owner | None = None) -> socket.socket:
+    """A UNIX socket in a folder that is ours, for `owner` alone. Raises OSError."""
+    path.unlink(missing_ok=True)
+    listener = socket.socket(socket.AF_UNIX)
+    try:
+        with _short(path) as name:
+            listener.bind(name)
+        path.chmod(ownership.FILE)
+        if owner is not None and os.geteuid() == 0:
+            os.chown(path, owner.uid, owner.gid)
+        listener.listen(16)
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+def tls_object(descriptor: int, end: str) -> list[str]:
+    """Arguments for the credentials `tls`, of the folder that is open as `descriptor`."""
+    return ["--object", f"tls-creds-x509,id=tls,dir=/proc/self/fd/{descriptor},endpoint={end},verify-peer=on"]
+
+
+class StorageDaemon:
+    """`monitor`: its socket, in a folder that only we pass. One caller at a time. All raise VolumeError, OSError."""
+
+    def __init__(self, monitor: Path, among: Running | None = None) -> None:
+        self._monitor = monitor
+        self._mark = "nova0-" + hashlib.sha256(os.fsencode(monitor.resolve())).hexdigest()[:32]
+        self._processes: dict[int, int] = {}  # id -> pidfd
+        for pid in (among or {}).get(self._mark, ()):
+            self._hold(pid)
+            if pid in self._processes and _mark_of(pid) != self._mark:  # the id is another's by now
+                posix.close(self._processes.pop(pid))
+
+    @property
+    def pid(self) -> int | None:
+        """None where it does not run."""
+        return next((pid for pid, process in self._processes.items() if not _has_ended(process)), None)
+
+    def start(self, owner: Owner, arguments: list[str], descriptors: list[int], commands: Sequence[Command]) -> None:
+        """It runs and has done these commands, or it does not run. They wait for it, so that they are done before its
+        first client has come far."""
+        self.stop()
+        if shutil.which(PROGRAM) is None:
+            raise VolumeError(f"there is no {PROGRAM}: apt-get install --no-install-recommends {PACKAGE}")
+        user = [] if os.geteuid() else [f"--reuid={owner.uid}", f"--regid={apart(owner).gid}", "--clear-groups"]
+        with contextlib.ExitStack() as stack:
+            with listen_at(self._monitor) as listener:
+                connection = stack.enter_context(self._send(commands))
+                monitor = f"socket,id={self._mark},fd={listener.fileno()},server=on,wait=off"
+                command = [PROGRAM, "--chardev", monitor, "--monitor", f"chardev={self._mark}", *arguments]
+                process = subprocess.Popen(
+                    ["setpriv", *user, "--no-new-privs", "--", *command],
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.DEVNULL,
+                    stderr=subprocess.PIPE,  # closed once it runs: whoever reaches its port could fill a log
+                    pass_fds=[listener.fileno(), *descriptors],
+                    env={"PATH": os.environ.get("PATH", os.defpath)},
+                    cwd="/",
+                    start_new_session=True,
+                )
+            self._hold(process.pid)
+            stack.enter_context(process.stderr)
+            try:
+                _answers(connection, len(commands), ANSWER_S)
+            except BaseException as error:
+                self.stop()
+                if type(error) is VolumeError and (said := process.stderr.read(4096).decode(errors="replace").strip()):
+                    raise VolumeError(f"{PROGRAM} does not start: {said.splitlines()[-1].rpartition('}: ')[2]}") from None
+                raise
+
+    def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
+        """Raises also Refused, NoSpace."""
+        with self._send([(name, arguments or {})]) as connection:
+            return _answers(connection, 1, within_s)[0]
+
+    def stop(self, patience_s: float = 0) -> None:
+        """When this returns it is gone, with all its threads: nothing more is written by it."""
+        for pid, process in list(self._processes.items()):
+            if not (patience_s and _ends(process, signal.SIGTERM, patience_s)):
+                if not _ends(process, signal.SIGKILL, ENDS_S):
+                    raise VolumeError(f"its {PROGRAM} (process {pid}) does not end: see whether its disk hangs")
+            posix.close(self._processes.pop(pid))
+        self._monitor.unlink(missing_ok=True)
+
+    def let_go(self) -> None:
+        """It runs on."""
+        while self._processes:
+            posix.close(self._processes.popitem()[1])
+
+    def _hold(self, pid: int) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            self._processes[pid] = os.pidfd_open(pid)
+
+    @contextlib.contextmanager
+    def _send(self, commands: Sequence[Command]) -> Iterator[socket.socket]:
+        lines = [json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]]
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(ANSWER_S)
+            with _short(self._monitor) as name:
+                connection.connect(name)
+            connection.sendall("\n".join(lines).encode() + b"\n")
+            connection.settimeout(None)
+            yield connection
+
+
+def _answers(connection: socket.socket, count: int, within_s: float) -> list[Any]:
+    """To that many commands, after the one that opens a monitor."""
+    found: list[Any] = []
+    late = VolumeError(f"its {PROGRAM} does not answer within {within_s:g} s")
+    with gevent.Timeout(within_s, late), connection.makefile("rb") as lines:
+        while len(found) <= count:
+            try:
+                message = dict(json.loads(lines.readline(MOST_LINE)))
+                why = str(message["error"]["desc"]) if "error" in message else None
+            except (ValueError, TypeError, KeyError, ConnectionError):
+                raise VolumeError(f"its {PROGRAM} has ended: ask again") from None
+            if why is not None:
+                why = re.sub(r"[0-9a-f]{32}", "...", why[:500])  # the name of an export
+                raise NoSpace(f"{why}: free space there") if "No space left" in why else Refused(why)
+            if "return" in message:
+                found.append(message["return"])
+    return found[1:]
+
+
+def _mark_of(pid: int) -> str:
+    try:
+        found = _MARK.search(Path(f"/proc/{pid}/cmdline").read_bytes())
+    except OSError:
+        return ""
+    return found[1].decode() if found else ""
+
+
+def _has_ended(process: int) -> bool:
+    poll = _poll()
+    poll.register(process)
+    return bool(poll.poll(0))
+
+
+def _ends(process: int, by: signal.Signals, within_s: float) -> bool:
+    with contextlib.suppress(ProcessLookupError):
+        signal.pidfd_send_signal(process, by)
+    with contextlib.suppress(TimeoutError):
+        socket.wait_read(process, within_s)
+    return _has_ended(process)
+
+
+@contextlib.contextmanager
+def _short(path: Path) -> Iterator[str]:
+    """A name for it that fits into the address of a socket."""
+    with ownership.opened(path.parent.resolve(), os.O_DIRECTORY) as folder:
+        yield f"/proc/self/fd/{folder}/{path.name}"
