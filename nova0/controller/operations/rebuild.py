@@ -1,4 +1,6 @@
-"""Rebuild: a new root disk of an image. Id, ports and addresses stay; the old disk goes once the new guest is ready."""
+"""Rebuild: a new root disk of an image. Id, ports and addresses stay; the old disk goes once the new guest is ready.
+
+A root that is a volume is written over where it lies, after the point of no return."""
 
 from __future__ import annotations
 
@@ -7,6 +9,13 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from nova0.controller.compute import block_devices, server_actions
+from nova0.controller.conductor.operation import Failed, RetryAfter
+from nova0.controller.volume import attachments, volumes, work
+from nova0.controller.volume.servers import exports, life, mappings
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import RootVolume
+from nova0.controller.operations.boot import VOLUMES_LOOK_S
 from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
@@ -55,10 +64,27 @@ def _answer(request: Request, operation: OperationRow) -> Answer:
     return Answer({"server": server}, headers={"Location": server["links"][0]["href"]})
 
 
+def _normalised(request: Request) -> dict[str, Any]:
+    return request.body | {"reimages": request.at_least("2.93")}
+
+
+def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, reimages: bool) -> RootVolume | None:
+    """What it is to have. Below 2.93 its bytes stay. Raises BadRequest."""
+    if not reimages:
+        if image.id != row.spec.image_properties.get("image_id"):
+            raise BadRequest("Unable to rebuild with a different image for a volume-backed server: that needs 2.93.")
+        return row.spec.root_volume
+    volume = mappings.root_of(row.uuid)
+    work.require(volume, "be rebuilt", "in-use", "error")
+    if volume.read_only or len(attachments.of_volume(volume.id)) > 1:
+        raise BadRequest(f"Volume {volume.id} is read-only, or other servers have it too: it can't be written over.")
+    return life.root_with(volumes.image_properties(volumes.usable_image(image.id, volume.size_gb, context)), context)
+
+
 class Rebuild(Replacement):
     kind = "rebuild"
-    steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
-    actions = (ServerAction(name="rebuild", task=REBUILD, body=schemas.REBUILD, answer=_answer, awaited=IMAGE_PASSED),)
+    steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "await_volume", "start", "finish")
+    actions = (ServerAction(name="rebuild", task=REBUILD, body=schemas.REBUILD, normalised=_normalised, answer=_answer, awaited=IMAGE_PASSED),)
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
@@ -67,16 +93,19 @@ class Rebuild(Replacement):
         if body.get("trusted_image_certificates"):
             raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
         image, flavor = boot_image.ref(body["imageRef"].rsplit("/", 1)[-1], context), row.spec.flavor
-        create.check_fit(flavor, image)
+        if image.properties.get(block_devices.PROPERTY):
+            raise BadRequest("imageRef: that image stands for snapshots of volumes: make a new server of it.")
+        root = row.spec.root_volume and _root_volume(row, context, image, body.get("reimages", False))
+        reimages = bool(root and body.get("reimages"))
+        create.check_fit(flavor, root or image)
         if numa.wanted(flavor, image.properties) != numa.wanted(flavor, row.spec.image_properties):
             raise BadRequest("imageRef: that image asks for other NUMA cells or pinning than the server has.")
         expiry.check_of_server(body.get("metadata", {}), row.metadata)
         quota.metadata_items(row.project_id, len(body.get("metadata", ())))
         host = HostRow.one("host", row.host)
-        storage = host.state.get("shared_storage", "") if host else ""
+        storage = host.state.get("shared_storage", "") if host and not root else ""
         spec: dict[str, Any] = {
-            "image": image,
-            "cdrom": Cdrom.for_image(image),
+            **({"root_volume": root} if root else {"image": image, "cdrom": Cdrom.for_image(image)}),
             "disk": disk_on(storage, new_disk_id()),
         }
         spec |= {
@@ -93,7 +122,8 @@ class Rebuild(Replacement):
         columns |= {"metadata": body["metadata"]} if "metadata" in body else {}
         return {
             "disk": spec["disk"],
-            "images": cls.ids_of(image),
+            "images": [part.id for part in replace(row.spec, **spec).made_of],
+            **({"reimage": image.id} if reimages else {"skipped": ["await_volume"]}),
             "runs": row.vm_state != VmState.STOPPED,
             "spec": msgspec.to_builtins(spec),
             "columns": columns | {"encrypted_password": None},
@@ -115,10 +145,23 @@ class Rebuild(Replacement):
     def switched(self, old: InstanceRow) -> None:
         debts.owe(self.target, "drop_disk", self.uuid, old.generation, old.spec.disk)
         networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
+        if "reimage" in self.data:
+            exports.withdraw_of_server(self.uuid)
+            volumes.reimage(mappings.root_of(self.uuid), self.data["reimage"], server_actions.system_context(old))
+
+    def await_volume(self) -> Done | RetryAfter:
+        if "reimage" not in self.data:  # begun by an earlier version
+            return Done()
+        volume = self.context.store.read(lambda: mappings.root_of(self.uuid))
+        if volume.status in life.BEING_MADE:
+            return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
+        if volume.status != "in-use":
+            raise Failed(f"volume {volume.id} did not get the image: see `openstack volume message list`; rebuild again")
+        return Done()
 
     def gave_up(self, error: Exception) -> Commit:
         """ERROR, as in Nova: clients take ACTIVE for a rebuild that worked."""
-        if self.row.past_return or self.row.cancel or self.step == "check_image":
+        if (self.row.past_return and self.step != "await_volume") or self.row.cancel or self.step == "check_image":
             return super().gave_up(error)
 
         def commit() -> None:

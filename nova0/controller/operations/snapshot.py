@@ -1,9 +1,15 @@
-"""Snapshot: the root disk, as it is at one moment, becomes an image. The server stays as it is."""
+"""Snapshot: the root disk, as it is at one moment, becomes an image. The server stays as it is.
+
+Of a server whose root is a volume each volume gets a snapshot, and the image is empty and names them."""
 
 from __future__ import annotations
 
 from typing import Any, ClassVar
 
+from nova0.controller.volume.servers import snapshot_images
+from nova0.controller.operations.boot import VOLUMES_LOOK_S
+from nova0.controller.compute import block_devices, server_actions
+from nova0 import atomic_file
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.image import fields
@@ -51,7 +57,10 @@ class Snapshot(StagedOperation, ImageUpload):
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        return cls.queued(row, context, body, {})
+        if not row.spec.root_volume:
+            return cls.queued(row, context, body, {})
+        ids, marks = snapshot_images.take(row, context, body["name"].strip())
+        return cls.queued(row, context, body, marks) | {"snapshots": ids, "format": "raw"}
 
     @staticmethod
     def queued(
@@ -64,6 +73,10 @@ class Snapshot(StagedOperation, ImageUpload):
             if name in fields.READ_ONLY or name in fields.CHECKS or name.startswith(("os_glance", "locations")):
                 raise BadRequest(f"metadata: {name} is an attribute of every image, and can't be a property.")
         properties = {name: text for name, text in spec.image_properties.items() if not name.startswith(_NOT_INHERITED)}
+        if spec.root_volume:  # its image metadata has also what was an attribute of the image
+            own = (*fields.READ_ONLY, *fields.CHECKS, "image_id", "image_name", "locations")
+            properties = {name: text for name, text in properties.items() if name not in own and not name.startswith("os_glance")}
+        properties.pop(block_devices.PROPERTY, None)
         fields.check_protected(context, properties, properties | given)
         properties |= {"image_type": "snapshot"} | given
         properties |= {"instance_uuid": row.uuid, "user_id": row.user_id, "base_image_ref": row.image_id or ""}
@@ -78,7 +91,7 @@ class Snapshot(StagedOperation, ImageUpload):
             owner=owner,
             visibility="private",
             container_format="bare",
-            min_disk=spec.flavor.root_gb,
+            min_disk=0 if spec.root_volume else spec.flavor.root_gb,
             min_ram=spec.image.min_ram_mb if spec.image else 0,
             properties=properties | marks,
             **columns,
@@ -90,10 +103,22 @@ class Snapshot(StagedOperation, ImageUpload):
         """An image that is whole stays."""
         if not catalogue.ref(row.data.get("image_id", "")):
             catalogue.delete(row.data.get("image_id", ""))
+            if ids := row.data.get("snapshots"):
+                snapshot_images.drop(ids, server_actions.system_context(InstanceRow.known("uuid", row.subject)))
 
     @classmethod
     def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
         return "InstanceActionSnapshotPayload", "1.9", {"snapshot_image_id": data.get("image_id")}
+
+    def export(self) -> Done | RetryAfter:
+        if "snapshots" not in self.data:
+            return super().export()
+        statuses = self.context.store.read(lambda: snapshot_images.statuses(self.data["snapshots"]))
+        if statuses - {"creating", "available"}:
+            raise Failed("a snapshot of its volumes failed or was deleted: see `openstack volume message list`")
+        if "creating" in statuses:
+            return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
+        return Done(commit=self.exported)
 
     def exported(self) -> None:
         if self.data["format"] not in ("qcow2", "raw"):

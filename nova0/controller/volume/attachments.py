@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from nova0.controller.volume.servers import exports
@@ -11,21 +12,27 @@ from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow,
 
 # The status of a volume is that of the first of these which one of its attachments has.
 _STATUS = {"attached": "in-use", "attaching": "attaching", "detaching": "detaching", "reserved": "reserved"}
+MOST = 256  # of one volume
 _FOLLOWS = ("available", *_STATUS.values())  # any other status is an operation's, or an administrator's
 
 
 def of_volume(volume_id: str) -> list[VolumeAttachmentRow]:
-    return _oldest_first(VolumeAttachmentRow.volume_id == volume_id)
+    return _oldest_first("volume_id = ?", volume_id)
 
 
 def of_server(server_id: str) -> list[VolumeAttachmentRow]:
     """Its block device mappings: not what a client has noted of it through the Block Storage API."""
-    return _oldest_first((VolumeAttachmentRow.server_id == server_id) & VolumeAttachmentRow.device.is_null(False))
+    return _oldest_first("server_id = ? AND device IS NOT NULL", server_id)
 
 
 def is_a_guests(attachment: VolumeAttachmentRow) -> bool:
     """Whether the Compute API made it. Only such a one is ever given a way to the bytes."""
     return attachment.device is not None
+
+
+def noted(attachment: VolumeAttachmentRow) -> dict[str, Any]:
+    """What a client has said of one that is no guest's: its connector."""
+    return dict(json.loads(attachment.connector or "{}"))
 
 
 def reserve(volume: VolumeRow, server_id: str | None, **columns: Any) -> VolumeAttachmentRow:
@@ -36,6 +43,8 @@ def reserve(volume: VolumeRow, server_id: str | None, **columns: Any) -> VolumeA
             f"Invalid volume: Volume {volume.id} status must be available or downloading to reserve, "
             f"but the current status is {volume.status}."
         )
+    if len(others) >= MOST:
+        raise BadRequest(f"Invalid volume: volume {volume.id} has {MOST} attachments: detach one first.")
     if others and not volume.multiattach:  # its status was reset
         raise BadRequest(f"Invalid volume: volume {volume.id} is already attached: detach it first.")
     columns["read_only"] = volume.read_only or columns.get("read_only", False)
@@ -84,6 +93,5 @@ def settle(volume_id: str) -> None:
         VolumeRow.change({"id": volume_id}, status=status, updated_at=now())
 
 
-def _oldest_first(condition: Any) -> list[VolumeAttachmentRow]:
-    table = VolumeAttachmentRow
-    return list(table.select().where(condition).order_by(table.created_at, table.id))
+def _oldest_first(condition: str, value: str) -> list[VolumeAttachmentRow]:
+    return VolumeAttachmentRow.where(f"{condition} ORDER BY created_at, id", value)

@@ -145,6 +145,7 @@ class ComputeHost:
             images=self.images,
             records=self.records,
             conductor=self.conductor,
+            connectors=self.connectors,
             builds_at_once=CONF.max_concurrent_builds,
             store_mismatch=self.bus.store_mismatch,
         )

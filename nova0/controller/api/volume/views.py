@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from nova0.controller.volume import attachments
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import iso_micro_z
 from nova0.controller.db.compute_tables import InstanceRow
@@ -92,13 +93,14 @@ def _extended(request: Request, row: VolumeRow) -> dict[str, Any]:
 
 def _attachment(request: Request, row: VolumeAttachmentRow) -> dict[str, Any]:
     server = InstanceRow.one("uuid", row.server_id) if request.context.is_admin and row.device else None
+    noted = attachments.noted(row)
     return {
         "id": row.volume_id,
         "attachment_id": row.id,
         "volume_id": row.volume_id,
         "server_id": row.server_id,
-        "host_name": server.host if server else None,
-        "device": f"/dev/{row.device}" if row.device else None,
+        "host_name": server.host if server else noted.get("host"),
+        "device": f"/dev/{row.device}" if row.device else noted.get("mountpoint"),
         "attached_at": time_of(row.attached_at),
     }
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import string
 from collections.abc import Sequence
 
-from nova0.controller.db.sql.connection import placeholders
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.errors import Forbidden, NotFound
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
@@ -32,6 +32,11 @@ def get(uuid: str, volume_id: str) -> VolumeAttachmentRow:
         if row.volume_id == volume_id:
             return row
     raise NotFound(f"Instance {uuid} is not attached to volume {volume_id}.")
+
+
+def root_of(uuid: str) -> VolumeRow:
+    """Of a server whose root is a volume."""
+    return VolumeRow.known("id", next(one.volume_id for one in attachments.of_server(uuid) if one.boot_index == 0))
 
 
 def for_host(rows: Sequence[VolumeAttachmentRow]) -> tuple[AttachedVolume, ...]:

@@ -1,0 +1,49 @@
+"""The image of a server whose root is a volume: it has no bytes, and names a snapshot of each volume. Everything here
+runs inside a transaction."""
+
+from __future__ import annotations
+
+import json
+
+from nova0.controller.compute import block_devices
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.errors import Conflict
+from nova0.controller.volume import attachments, snapshots
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.objects.states import VmState
+
+
+def take(server: InstanceRow, context: RequestContext, name: str) -> tuple[list[str], dict[str, str]]:
+    """The ids of the new snapshots, and the properties that name them, as Nova writes those. Raises ApiError."""
+    if server.spec.image_says("os_require_quiesce") and server.vm_state != VmState.STOPPED:
+        raise Conflict("Its image says os_require_quiesce, and nova0 does not quiesce volumes: stop the server first.")
+    listed = []
+    for one in attachments.of_server(server.uuid):
+        volume = VolumeRow.known("id", one.volume_id)
+        snapshot = snapshots.create(volume, context, name=f"snapshot for {name}"[:255], force=True)
+        listed.append(
+            {
+                "source_type": "snapshot",
+                "destination_type": "volume",
+                "snapshot_id": snapshot.id,
+                "volume_id": None,
+                "volume_size": snapshot.size_gb,
+                "boot_index": one.boot_index,
+                "device_name": f"/dev/{one.device}",
+                "delete_on_termination": one.delete_on_termination,
+                "tag": one.tag,
+            }
+        )
+    marks = {block_devices.PROPERTY: json.dumps(listed), "bdm_v2": "True", "root_device_name": "/dev/vda"}
+    return [str(one["snapshot_id"]) for one in listed], marks
+
+
+def statuses(ids: list[str]) -> set[str]:
+    return {row.status if (row := VolumeSnapshotRow.one("id", id)) else "deleted" for id in ids}
+
+
+def drop(ids: list[str], context: RequestContext) -> None:
+    for id in ids:
+        if (row := VolumeSnapshotRow.one("id", id)) and row.status != "deleting":
+            snapshots.delete(row, context, force=True)
