@@ -35,6 +35,11 @@ def get(uuid: str, volume_id: str) -> VolumeAttachmentRow:
     raise NotFound(f"Instance {uuid} is not attached to volume {volume_id}.")
 
 
+def root_of(uuid: str) -> VolumeRow:
+    """Of a server whose root is a volume."""
+    return VolumeRow.known("id", next(one.volume_id for one in attachments.of_server(uuid) if one.boot_index == 0))
+
+
 def for_host(rows: Sequence[VolumeAttachmentRow]) -> tuple[AttachedVolume, ...]:
     """Those that the guest is to have: none that only waits for its turn, or is going."""
     return tuple(
