@@ -17,6 +17,7 @@ from nova0.objects.host import Hardware
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, GuestCpu, Instance, Rescue
 from nova0.objects.network import FixedIpv4, Port
+from nova0.objects.volume import AttachedVolume, IoLimits
 
 GOLDEN = Path(__file__).parent / "golden"
 UUID = "6f1d2a3b-0c4d-4e5f-8a9b-0c1d2e3f4a5b"
@@ -197,3 +198,11 @@ def test_its_processor_is_the_recorded_baseline_or_what_its_hosts_options_say(ho
     machine = dataclasses.replace(MACHINE, hardware=msgspec.structs.replace(BOX, **host))
     found = ET.fromstring(guest_xml(msgspec.structs.replace(INSTANCE, cpu=recorded), FROM_DISK, machine)).find("cpu")
     assert [found.get("mode"), *(part.text or part.get("name") for part in found)] == cpu
+
+
+def test_a_volume_has_its_limits_and_no_others():
+    limits = IoLimits(total_iops_sec=200, read_bytes_sec=10**6)
+    volume = AttachedVolume(attachment_id=UUID, volume_id=UUID, device="vdb", limits=limits)
+    disks = dataclasses.replace(FROM_DISK, volumes={UUID: DIRECTORY / "nbd"})
+    [iotune] = ET.fromstring(guest_xml(msgspec.structs.replace(INSTANCE, volumes=(volume,)), disks, MACHINE)).iter("iotune")
+    assert {one.tag: one.text for one in iotune} == {"total_iops_sec": "200", "read_bytes_sec": "1000000"}
