@@ -13,11 +13,13 @@ from served import Clients, client_env, clients_bin
 from nova0.controller.volume import messages
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeMessageRow, VolumeTransferRow
+from nova0.objects.volume import IoLimits
+from tests.unit.host.lab import eventually
 
 
 @pytest.fixture(scope="module")
 def admin(cloud):
-    PoolHost(cloud.net, "lab1", slow=9000, fast=100).join()
+    PoolHost(cloud.net, "box1", slow=10**6, fast=100).join()
     return Storage(cloud.admin)
 
 
@@ -34,7 +36,7 @@ def test_a_type_chooses_the_pool_and_stays_as_it_is_while_volumes_have_it(admin,
     one("GET", f"/types/{type_id}/extra_specs/volume_backend_name", status=404)
     one("DELETE", f"/types/{type_id}", status=403)
     made = one.volume(volume_type="fast")
-    assert made["multiattach"] and admin.place_of(admin.settled("volume", made["id"])) == "lab1@fast"
+    assert made["multiattach"] and admin.place_of(admin.settled("volume", made["id"])) == "box1@fast"
     assert "in use" in admin("DELETE", f"/types/{type_id}/extra_specs/multiattach", status=400)
     assert "in use" in admin("DELETE", f"/types/{type_id}", status=400)
     admin("POST", "/types", {"volume_type": {"name": "m", "extra_specs": {"multiattach": "yes"}}}, 400)
@@ -87,6 +89,19 @@ def test_a_type_gets_no_qos_specs_that_would_not_be_kept(admin, specs, said):
     admin("DELETE", good, status=400)
     admin("DELETE", f"{good}?force=true")
     assert admin("GET", f"/types/{type_id}")["volume_type"]["qos_specs_id"] is None
+
+
+def test_a_guests_host_is_told_the_limits_of_its_volume(cloud, admin, compute):
+    specs = {"name": "kept", "consumer": "front-end", "write_bytes_sec": "1000", "total_iops_sec": 20}
+    qos_id = admin("POST", "/qos-specs", {"qos_specs": specs})["qos_specs"]["id"]
+    admin("GET", f"/qos-specs/{qos_id}/associate?vol_type_id={admin.type('limited', volume_backend_name='fake')}")
+    demo, server = Storage(cloud.demo), compute.boot("limited")
+    volume = demo.volume(volume_type="limited")["id"]
+    attachment = {"volumeAttachment": {"volumeId": volume}}
+    assert cloud.demo.post(f"/v2.1/servers/{server}/os-volume_attachments", attachment).ok
+    eventually(lambda: demo.settled("volume", volume)["status"] == "in-use")
+    assert compute.told(server).volumes[0].limits == IoLimits(write_bytes_sec=1000, total_iops_sec=20)
+    assert "QoS" in demo("POST", f"/volumes/{volume}/action", {"os-retype": {"new_type": "__DEFAULT__"}}, 400)
 
 
 def test_quotas_hold_in_all_and_by_type_also_for_requests_at_once(admin, member):
@@ -163,7 +178,7 @@ def test_messages_are_a_projects_own_name_no_host_and_are_bounded(cloud, admin, 
     cloud.store.write(lambda: VolumeMessageRow.change({"id": message["id"]}, created_at=1.0))
     assert one("GET", "/messages")["messages"] == []
     monkeypatch.setattr(messages, "MOST", 2)
-    for text in ("first", "second", "lab1: full"):
+    for text in ("first", "second", "box1: full"):
         cloud.store.write(lambda text=text: messages.record(VolumeRow.known("id", volume), "extend", text))
     shown = one("GET", "/messages")["messages"]
     assert [each["user_message"] for each in shown] == ["extend: (a host): full", "extend: second"]
@@ -207,12 +222,12 @@ def test_the_stock_client(cloud, admin, clients):
     run(root, "quota set --volume-type gold --volumes 1 demo")
     volume = Storage(cloud.demo).volume(3, volume_type="gold")["id"]
     quota = {one["Resource"]: one for one in json.loads(run(clients, "quota show --usage -f json"))}
-    assert (quota["gigabytes"]["Limit"], quota["gigabytes"]["In Use"], quota["volumes_gold"]["Limit"]) == (70, 3, 1)
+    assert (quota["gigabytes"]["Limit"], quota["gigabytes_gold"]["In Use"], quota["volumes_gold"]["Limit"]) == (70, 3, 1)
     assert "max_total_volumes 7" in run(clients, "limits show --absolute -f value")
     offer = json.loads(run(clients, f"volume transfer request create -f json {volume}"))
     assert offer["id"] in run(clients, "volume transfer request list")
     run(root, f"volume transfer request accept --auth-key {offer['auth_key']} {offer['id']}")
-    run(root, "volume service set --disable --disable-reason old lab1@fast cinder-volume")
+    run(root, "volume service set --disable --disable-reason old box1@fast cinder-volume")
     assert "old" in run(root, "volume service list --long")
-    run(root, "volume service set --enable lab1@fast cinder-volume")
-    assert "lab1@fast#fast" in run(root, "volume backend pool list --long")
+    run(root, "volume service set --enable box1@fast cinder-volume")
+    assert "box1@fast#fast" in run(root, "volume backend pool list --long")
