@@ -5,6 +5,7 @@ from __future__ import annotations
 import gevent
 from scheduler_cloud import ComputeHost
 
+from nova0.objects.host import SERVICE_VERSION
 from nova0.objects.volume import Pool
 from nova0.rpcapi.volume import VolumeAPI
 
@@ -22,7 +23,7 @@ class PoolHost(ComputeHost):
     """`sizes`: GiB by the name of a pool."""
 
     def __init__(self, net, name, **sizes):
-        super().__init__(_WithAgent(net), name, pools=pools(**sizes))
+        super().__init__(_WithAgent(net), name, pools=pools(**sizes), service_version=SERVICE_VERSION)
 
 
 class _WithAgent:
