@@ -35,6 +35,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "operator": "People who may act on every host",
     "schedule": "Why servers go where they go",
     "store": "The controller's store",
+    "volume": "Disks that outlive a server",
 }
 RENAMED = {"adopt": "store accept"}  # commands by their names in earlier versions -> what they are called now
 COMPLETION = (

@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import quote, quote_from_bytes
 
 from nova0.controller import api
-from nova0.controller.api import compute, identity, image, mesh, network, placement
+from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.microversion import MAXIMUM, MINIMUM
 from nova0.controller.api.network import quotas, resources
@@ -32,6 +32,7 @@ MOUNTS = {
     "/mesh/v1": mesh,
     "/nova0/v1": own,
     "/placement": placement,
+    "/volume/v3": volume,
 }
 
 
@@ -346,6 +347,8 @@ def body_schema(mount: str, route: Route) -> dict[str, Any] | None:
 
 def version_of(route: Route) -> str:
     """The latest version the route is offered at."""
+    if route.since.major == 3:
+        return "latest"
     return str(route.until if route.until < MINIMUM else min(route.until, MAXIMUM))
 
 
@@ -353,7 +356,7 @@ def of_route(mount: str, route: Route, ids: dict[str, str]) -> Iterator[Asked]:
     """All hostile requests of one route; `ids`: what stands for `<name>` in paths."""
     parts = [ids.get(part.strip("<>"), "name") if part.startswith("<") else part for part in route.path.split("/")]
     path = mount + "/".join(parts)
-    service, first = ("placement", route.since) if mount == "/placement" else ("compute", MINIMUM)
+    service, first = (mount.split("/")[1], route.since) if mount in ("/placement", "/volume/v3") else ("compute", MINIMUM)
     headers = {"HTTP_OPENSTACK_API_VERSION": f"{service} {version_of(route)}"}
     kind = route.content_types[0]
 

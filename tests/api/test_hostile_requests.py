@@ -11,6 +11,7 @@ import zlib
 import pytest
 from hostile import CPU_MOST_S, Client, of_route, routes
 from network_requests import make_network
+from volume_requests import make
 
 from nova0.controller.api.application import make_app
 from nova0.controller.api.compute import server_actions
@@ -22,6 +23,7 @@ pytestmark = pytest.mark.slow
 ROUTES = list(routes())
 QUICK, WHOLE = 3, 120  # requests of each route; there are 130,000 in all
 FAULTS = {500, 502, 504, 507}
+ALIKE = ("/placement", "/volume/v3")  # whose routes are much alike
 
 
 @pytest.fixture(scope="module")
@@ -33,11 +35,13 @@ def target(cloud, compute):
     cloud.admin.post("/v2.1/os-aggregates", {"aggregate": {"name": "target"}})
     cloud.admin.post("/image/v2/metadefs/namespaces", {"namespace": "name"})  # what stands for any other id
     host = cloud.admin.get("/placement/resource_providers").json()["resource_providers"][0]["uuid"]
+    volume = make(cloud.admin, size=1)
+    snapshot = make(cloud.admin, "snapshot", volume_id=volume)
     ids = {
         "server_id": server, "image_id": compute.image_id, "network_id": made, "id": made, "kind": "networks",
         "flavor_id": compute.flavor_id, "aggregate_id": "1", "project_id": victim.project_id,
         "user_id": victim.user_id, "target_id": victim.project_id, "port": "22", "provider_id": host,
-        "consumer_id": host,
+        "consumer_id": host, "volume_id": volume, "owner_id": volume, "snapshot_id": snapshot,
     }  # fmt: skip
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(engine, "AT_ONCE", 0)  # what they begin is not done: its time is not theirs
@@ -76,4 +80,4 @@ def test_no_hostile_request_of_any_route_is_a_fault_or_slow(target):
 def test_many_hostile_requests_of_every_route(target, mount):
     for where, route in ROUTES:
         if where == mount:
-            _try(target, mount, route, WHOLE // 4 if mount == "/placement" else WHOLE)  # its routes are much alike
+            _try(target, mount, route, WHOLE // 4 if mount in ALIKE else WHOLE)

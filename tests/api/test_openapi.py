@@ -18,7 +18,7 @@ from nova0.controller.api.openapi.returned import returned
 from nova0.controller.api.request import Answer
 
 pytestmark = pytest.mark.once
-DOCUMENT, LOWEST = "/nova0/v1/openapi.json", "?compute=2.1&placement=1.0"
+DOCUMENT, LOWEST = "/nova0/v1/openapi.json", "?compute=2.1&placement=1.0&volume=3.0"
 
 
 @pytest.fixture(scope="module")
@@ -108,7 +108,8 @@ def test_a_status_or_a_body_that_a_routes_function_names_is_described(paths, low
     """Else its route lacks `also` or `takes`."""
     for mount, route in routes():
         path = (mount + re.sub("<([a-z_]+)[^>]*>", r"{\1}", route.path)).rstrip("/")
-        ends = (Version(1, 39), Version(1, 0)) if mount == "/placement" else (MAXIMUM, MINIMUM)
+        others = {"/placement": (Version(1, 39), Version(1, 0)), "/volume/v3": (Version(3, 71), Version(3, 0))}
+        ends = others.get(mount, (MAXIMUM, MINIMUM))
         offering = [some for some, end in zip((paths, lowest["paths"]), ends, strict=True) if route.offered_at(end)]
         for described in [some[path][route.method.lower()] for some in offering if mount != "/v2"]:
             text = inspect.getsource(route.function)

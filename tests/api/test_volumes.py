@@ -16,7 +16,7 @@ from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.errors import NoSpace, VolumeError
 from tests.unit.host.lab import eventually
 
-pytestmark = pytest.mark.covers("S004")
+pytestmark = pytest.mark.covers("S034")
 
 
 @pytest.fixture

@@ -26,6 +26,7 @@ from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume import volumes
 from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
@@ -148,6 +149,7 @@ def _forget(host: str) -> None:
     networks.forget_host(host)
     allocations.forget_host(host)
     vpns.forget_host(host)
+    volumes.forget_host(host)
     exposed_ports.remove_all("host", host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()

@@ -1,6 +1,6 @@
 """Deleting users, groups, roles and projects with all that hangs on them. Inside a store closure.
 
-What costs something (servers, images, networks) is never left without an owner, nor destroyed unsaid: a project that
+What costs something (servers, volumes, images, networks) is never left without an owner, nor destroyed unsaid: a project that
 still has any stays.
 """
 
@@ -41,6 +41,7 @@ from nova0.controller.db.network_tables import (
 )
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.image import catalogue
+from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeMessageRow
 
 _GO_ALONG = {  # rows of a project that nobody has to delete first
@@ -118,6 +119,7 @@ def holds(project_id: str, tables: dict[str, Any]) -> dict[str, int]:
         "servers": InstanceRow.select()
         .where(InstanceRow.project_id == project_id, InstanceRow.deleted_at.is_null())
         .count(),
+        "volumes": VolumeRow.select().where(VolumeRow.project_id == project_id).count(),
         "images": ImageRow.select().where(ImageRow.owner == project_id, ImageRow.deleted_at.is_null()).count(),
     }
     for what, table in tables.items():

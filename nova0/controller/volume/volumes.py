@@ -9,9 +9,9 @@ from nova0.controller.compute import boot_image
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import zones
-from nova0.controller.volume import attachments, quotas, snapshots, types, work
+from nova0.controller.volume import attachments, messages, quotas, snapshots, types, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
 DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing")
@@ -140,7 +140,8 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
         work.begin("volume.delete", row, context, supersedes=True)
 
 
-def refuse_project_with_volumes(project_id: str) -> None:
-    """Raises Conflict: nobody could reach them afterwards."""
-    if count := VolumeRow.select().where(VolumeRow.project_id == project_id).count():
-        raise Conflict(f"Project {project_id} still has {count} volumes: delete them first.")
+def forget_host(host: str) -> None:
+    """It has left the cluster. Its volumes stay known, so that their users see what they have lost."""
+    for row in VolumeRow.where("host = ? AND status <> 'deleting'", host):
+        work.change(row, status="error")
+        messages.record(row, "keep volume", "The host that kept it has left the cloud: ask an administrator for it.")

@@ -33,6 +33,17 @@ def test_a_server_is_changed_and_each_command_says_what_comes_next(lab):
     assert statuses == ["RESCUE", "ACTIVE", "SHELVED_OFFLOADED", "ACTIVE"]
 
 
+def test_a_volume_is_made_changed_and_deleted(lab):
+    assert "data has 2 GiB" in lab.run("volume", "create", "data", "2", "--image", "tiny").stdout
+    assert lab.json("volume", "snapshot", "data", "good")["status"] == "available"
+    assert lab.json("volume", "extend", "data", "3")["size"] == 3
+    assert lab.run("volume", "revert", "data", "--yes").stdout == "data is as it was at good\n"
+    assert re.search(r"good +available +2 GiB +data", lab.run("volume", "list", "--snapshots").stdout)
+    assert "has 1 snapshots" in lab.run("volume", "rm", "data", "--yes", code=1).stderr
+    assert lab.run("volume", "rm", "data", "--cascade", "--yes").stdout == "data is gone\n"
+    assert "no volumes" in lab.run("volume", "list").stdout
+
+
 def test_a_step_is_shown_while_it_lasts_and_its_failure_with_the_hosts_words(box):
     one = box("lab8")
     one.up(NOVA0_FAKE__DELAYS="export_disk:5", NOVA0_FAKE__FAIL="export_disk:*")

@@ -31,6 +31,7 @@ from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.identity import assignments
 from nova0.controller.network.extensions import dns
+from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.states import TaskState
 
 SERVERS_GONE_S = 10.0
@@ -234,13 +235,14 @@ def delete(request: Request, project_id: str) -> None:
             domains.remove_project(row)
 
     request.store.read(reached)
-    # Clients delete a project right after its servers.
+    # Clients delete a project right after its servers and volumes.
     going = InstanceRow.select().where(
         InstanceRow.project_id == project_id, InstanceRow.task_state == TaskState.DELETING
     )
+    volumes = VolumeRow.select().where(VolumeRow.project_id == project_id, VolumeRow.status == "deleting")
     until = time.monotonic() + SERVERS_GONE_S
     with suppress(connections.GaveWay):
-        while request.store.read(going.exists) and time.monotonic() < until:
+        while request.store.read(lambda: going.exists() or volumes.exists()) and time.monotonic() < until:
             connections.of(request.environ).wait(None, 0.2)
     request.store.write(closure)
 

@@ -14,6 +14,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
 from nova0.objects.volume import Volume
 from nova0.rpcapi.volume import VolumeAPI
@@ -82,9 +83,8 @@ class VolumeOperation(Operation):
                 self.next_round()
 
     def _catch_up(self, error: Stale, generation: int) -> None:
-        """A store that was restored is behind the host."""
-        known = error.data.get("known")
-        if not isinstance(known, int) or not generation < known < HIGHEST_ADOPTED or self.data.get("caught_up"):
+        known = newer(error, generation)
+        if not known or self.data.get("caught_up"):
             raise error
         self.data["caught_up"] = True
         self.write(lambda: self.raise_generation(known))
@@ -128,6 +128,12 @@ class VolumeOperation(Operation):
                 messages.record(about, self.action, _for_its_user(error, self.row.request_id), self.row.request_id)
 
         return commit
+
+
+def newer(error: MeshError, generation: int) -> int:
+    """The later generation that a host says it knows, or 0: a store that was restored is behind it."""
+    known = error.data.get("known") if isinstance(error, Stale) else None
+    return known if isinstance(known, int) and generation < known < HIGHEST_ADOPTED else 0
 
 
 def told(row: VolumeRow) -> Volume:

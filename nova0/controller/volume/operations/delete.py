@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, work
-from nova0.controller.volume.operations.base import VolumeOperation, told
+from nova0.controller.volume.operations.base import VolumeOperation, newer, told
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.volume import Volume
@@ -51,6 +51,8 @@ class Delete(VolumeOperation):
         except MeshError as error:
             log.warning("%s keeps the deleted volume %s, and is asked again: %s", host, self.uuid, error.message)
             self.next_round()
+            if known := newer(error, self.data["volume"]["generation"]):
+                self.data["volume"]["generation"] = known + 1
             return RetryAfter(seconds=LOOK_S * 20)
         return Done()
 
