@@ -110,7 +110,8 @@ class Service:
         """No slash at the end; a project id before the collection is taken out and kept."""
         path = "/" + environ["PATH_INFO"].strip("/")
         environ["nova0.path"] = (self.mount + path).rstrip("/")
-        in_place_of_id = path.endswith("/os-simple-tenant-usage") or (self.name == "image" and path != "/")
+        in_place_of_id = path.endswith(("/os-simple-tenant-usage", "/os-volumes"))
+        in_place_of_id |= self.name == "image" and path != "/"
         in_place_of_id |= path.endswith(("/images", "/os-security-groups")) and environ["REQUEST_METHOD"] == "DELETE"
         in_place_of_id |= self.name == "volume" and path == "/volumes" and environ["REQUEST_METHOD"] != "POST"
         if in_place_of_id and environ["PATH_INFO"].endswith("/"):
