@@ -11,8 +11,6 @@ from typing import TypeVar
 
 import msgspec
 
-from nova0.controller.volume.servers import exports
-from nova0.objects.volume import Connection
 from nova0.config import CONF
 from nova0.controller import backup_plans, timeouts
 from nova0.controller.assembly import Controller
@@ -35,6 +33,7 @@ from nova0.controller.routing import tending
 from nova0.controller.routing import views as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import authority
+from nova0.controller.volume.servers import exports
 from nova0.controller.wireguard import underlay, vpns
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
@@ -57,7 +56,7 @@ from nova0.objects.network import NetworkPiece, NetworkPieces
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.states import PowerState, VmState
-from nova0.objects.volume import HostCertificate
+from nova0.objects.volume import Connection, HostCertificate
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
 from nova0.rpcapi.network import NetworkAPI

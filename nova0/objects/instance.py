@@ -6,7 +6,6 @@ from typing import Any
 
 import msgspec
 
-from nova0.objects.volume import AttachedVolume
 from nova0.objects.fields import (
     AddressOrNone,
     Base64,
@@ -24,6 +23,7 @@ from nova0.objects.fields import (
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
+from nova0.objects.volume import AttachedVolume
 
 _TRUE = ("yes", "true", "1", "on")  # in properties of servers and images
 

@@ -6,7 +6,6 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from nova0.objects.volume import Connection
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
 from nova0.objects.diagnostics import Nics
 from nova0.objects.fields import Base64, Count, Generation, HostName, Ipv4, Line, PageMark, Uuid
@@ -28,7 +27,7 @@ from nova0.objects.network import NetworkPieces
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.states import PowerState
-from nova0.objects.volume import HostCertificate, PublicKey
+from nova0.objects.volume import Connection, HostCertificate, PublicKey
 
 MOST_PASSWORD = 2048  # characters of an encrypted password in base64: enough for RSA of 8192 bits
 MOST_GUESTS = 20_000  # of one host; ten thousand are tried (tests/unit/host/test_scale.py)

@@ -46,7 +46,9 @@ class Storage:
         self.http, self.project_id = http, http.project_id
 
     def __call__(self, method, path, body=None, status=None, version="3.71"):
-        answer = self.http(method, f"/volume/v3{path}", json=body, headers={"OpenStack-API-Version": f"volume {version}"})
+        answer = self.http(
+            method, f"/volume/v3{path}", json=body, headers={"OpenStack-API-Version": f"volume {version}"}
+        )
         assert answer.status_code == status if status else answer.ok, (answer.status_code, answer.text)
         return answer.text if not answer.ok else answer.json() if answer.content else None
 

@@ -49,7 +49,9 @@ def test_simple_takes_the_host_with_fewest_gigabytes(cloud):
 
 
 def test_chance_takes_any_that_is_up_and_has_room(cloud):
-    lab, admin = cloud("scheduler_driver = chance" + TIGHT, lab1={"a": 900}, lab2={"a": 99}, lab3={"a": 1}, lab4={"a": 99})
+    lab, admin = cloud(
+        "scheduler_driver = chance" + TIGHT, lab1={"a": 900}, lab2={"a": 99}, lab3={"a": 1}, lab4={"a": 99}
+    )
     lab.kill("lab4")
     assert {admin.where(2) for _ in range(20)} == {"lab1@a", "lab2@a"}
 

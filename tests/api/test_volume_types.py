@@ -47,7 +47,9 @@ def test_a_private_type_is_for_the_projects_given_access_and_may_be_their_defaul
     default = (f"/default-types/{one.project_id}", {"default_type": {"volume_type": "private"}})
     one.ask(volume_type="private", status=404)
     admin("PUT", *default, 400)
-    assert "private" not in json.dumps([one("GET", "/types?is_public=None"), one("GET", f"/os-quota-sets/{one.project_id}")])
+    assert "private" not in json.dumps(
+        [one("GET", "/types?is_public=None"), one("GET", f"/os-quota-sets/{one.project_id}")]
+    )
     admin("POST", f"/types/{type_id}/action", {"addProjectAccess": {"project": one.project_id}})
     assert "private" in [found["name"] for found in one("GET", "/types")["volume_types"]]
     admin("PUT", *default)

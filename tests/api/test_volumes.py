@@ -121,7 +121,9 @@ def test_bad_input_changes_nothing(compute, me):
     assert [act(me, id, "os-extend", new_size=size).status_code for size in (1, 2, 1001)] == [400, 400, 413]
     older, _ = make(me, "snapshot", volume_id=id), make(me, "snapshot", volume_id=id)
     assert "not the latest" in act(me, id, "revert", snapshot_id=older).text
-    assert [(one["size"], one["status"]) for one in me.get(f"{V}/volumes/detail").json()["volumes"]] == [(2, "available")]
+    assert [(one["size"], one["status"]) for one in me.get(f"{V}/volumes/detail").json()["volumes"]] == [
+        (2, "available")
+    ]
 
 
 def test_lists_are_filtered_sorted_paged_and_counted(me):

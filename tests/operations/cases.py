@@ -50,11 +50,22 @@ def _detach(cloud: Client, server: str) -> Asked:
     return cloud.ask(server, "detach", "DELETE", f"/os-interface/{ports[-1][0]}")
 
 
+def _attach_volume(cloud: Client, server: str) -> Asked:
+    free = cloud.sql("SELECT id FROM volume WHERE status = 'available'") or [(NO_VOLUME,)]
+    return cloud.attach_volume(server, free[0][0])
+
+
+def _detach_volume(cloud: Client, server: str) -> Asked:
+    its = cloud.sql("SELECT volume_id FROM volume_attachment WHERE server_id = ?", server) or [(NO_VOLUME,)]
+    return cloud.detach_volume(server, its[0][0])
+
+
 def _evacuate(cloud: Client, server: str) -> Asked:
     cloud.fence(cloud.show(server)[HOST])
     return cloud.ask(server, "evacuate", "POST", "/action", {"evacuate": {}}, version="2.94")
 
 
+NO_VOLUME = "00000000-0000-4000-8000-000000000000"
 LIVE = {"host": None, "block_migration": "auto"}
 CASES = {
     "boot": Case("boot", lambda cloud, server: cloud.create(), fails_at="prepare"),
@@ -75,6 +86,10 @@ CASES = {
     "restore": Case("restore", action("restore"), after=("soft-delete",)),
     "attach": Case("attach_interface", _attach, fails_at="attach_interface"),
     "detach": Case("detach_interface", _detach, fails_at="detach_interface"),
+    "attach-volume": Case("attach_volume", _attach_volume, fails_at="change_volumes", drawn=False),
+    "detach-volume": Case(
+        "detach_volume", _detach_volume, after=("attach-volume",), fails_at="change_volumes", drawn=False
+    ),
     "eject": Case(
         "change_cdrom", lambda cloud, server: cloud.change_cdrom(server, image_id=None), fails_at="change_cdrom"
     ),
@@ -105,6 +120,8 @@ def ready_for(cloud: Client, case: Case) -> str:
     if case.kind == "boot":
         return ""
     server = cloud.create(imageRef=cloud.iso if case.kind == "change_cdrom" else cloud.image).server
+    if "attach-volume" in case.after or case.kind == "attach_volume":
+        cloud.new_volume()
     for name in case.after:
         cloud.wait_idle()
         asked = CASES[name].ask(cloud, server)

@@ -43,6 +43,7 @@ def complaints(cloud: Client) -> list[str]:
     open_moves = "SELECT instance_uuid, source_compute, old_disk, old_flavor FROM migration WHERE status = 'finished'"
     moves = {uuid: (source, disk, json.loads(flavor)) for uuid, source, disk, flavor in cloud.sql(open_moves)}
     found = [*cloud.violations, *_history(cloud, servers), *_store(cloud, servers, moves), *_images(cloud, servers)]
+    found += _volumes(cloud, servers)
     for host in cloud.host_dirs:
         found += (f"{host}: {one}" for one in _host(cloud, host, servers, moves))
     return found
@@ -114,7 +115,8 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
     }
     yield from _differ("bindings", cloud.sql("SELECT port_id, host, active FROM port_binding"), bound)
     for uuid, one in servers.items():
-        has = {"resized": uuid in moves, "rescued": one.get("rescue"), "shelved": one["shelved_image_id"]}
+        shelved = one["shelved_image_id"] or one.get("shelved")
+        has = {"resized": uuid in moves, "rescued": one.get("rescue"), "shelved": shelved}
         for state, held in has.items():
             if (
                 one["vm_state"] != "soft-delete"
@@ -122,13 +124,39 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
                 and one["vm_state"] != "error"
             ):
                 yield f"{uuid} is {one['vm_state']}, and has {has}"
-        if one["launched_at"] and not (one["host"] or one["shelved_image_id"]):
+        if one["launched_at"] and not (one["host"] or shelved):
             yield f"{uuid} is nowhere"
     counted = [one["flavor"]["memory_mb"] for one in servers.values() if one["vm_state"] != "soft-delete"]
     answer = cloud.request("GET", "/v2.1/limits")
     assert answer.ok, answer.text
     used = answer.json()["limits"]["absolute"]
     yield from _differ("quota", [(used["totalInstancesUsed"], used["totalRAMUsed"])], [(len(counted), sum(counted))])
+
+
+def _volumes(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
+    """Only the host of a server has a way to its volumes, and a guest that runs has all of them."""
+    rows = cloud.sql("SELECT id, volume_id, server_id, status FROM volume_attachment WHERE device IS NOT NULL")
+    yield from _differ("attachments of no server", {server for _, _, server, _ in rows} - servers.keys(), [])
+    rows = [(id, volume, servers[server], status) for id, volume, server, status in rows if server in servers]
+    begun = [(volume, status) for _, volume, server, status in rows if status != "attached" and server["launched_at"]]
+    yield from _differ("attachments in mid-change", begun, [])
+    yield from _differ("exports that are owed", cloud.sql("SELECT volume_id FROM volume_export_debt"), [])
+    held = cloud.sql("SELECT id FROM volume WHERE status IN ('in-use', 'reserved', 'attaching', 'detaching')")
+    had = cloud.sql("SELECT volume_id FROM volume_attachment")
+    yield from _differ("volumes that nobody holds", set(held) - set(had), [])
+    exports = cloud.sql("SELECT attachment_id, host, volume_id FROM volume_export")
+    placed = {(id, server["host"]) for id, _, server, _ in rows}
+    yield from _differ("exports of other hosts", {export[:2] for export in exports} - placed, [])
+    if (opened := cloud.exports()) is not None:
+        yield from _differ("open exports", opened, [(volume, host) for _, host, volume in exports])
+    for host in cloud.host_dirs:
+        connectors = cloud.connectors(host)
+        yield from _differ(f"connectors on {host}", {(id, host) for id in connectors or ()} - placed, [])
+        for uuid, guest in cloud.guests(host).items():
+            if guest["power"] == 1 and "volumes" in guest:
+                its = {id for id, _, server, _ in rows if server["uuid"] == uuid}
+                yield from _differ(f"volumes of {uuid}", list(guest["volumes"]), its)
+                yield from _differ(f"{uuid} lacks exports", its - {id for id, to, _ in exports if to == host}, [])
 
 
 def _images(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
@@ -178,9 +206,8 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
         if power != (POWER.get(server["vm_state"], power) if server["host"] == host else 4):
             yield f"{uuid} is {server['vm_state']} on {server['host']}, and here in power state {guest['power']}"
         if guest["power"] == 1:
-            yield from _differ(
-                f"what {uuid} runs as", [(guest["disk"], guest["memory_mb"])], [(boots, server["flavor"]["memory_mb"])]
-            )
+            runs_as = (boots if server.get("root_volume") else guest["disk"], guest["memory_mb"])
+            yield from _differ(f"what {uuid} runs as", [runs_as], [(boots, server["flavor"]["memory_mb"])])
             if "cdrom" in guest and not server.get("rescue"):
                 medium = (server.get("cdrom") or {}).get("image") or {"id": ""}
                 yield from _differ(f"the CD of {uuid}", [guest["cdrom"]], [medium["id"]])
@@ -188,5 +215,7 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
 
 
 def _data(cloud: Client, file: Path, server: dict[str, Any]) -> Iterator[str]:
-    if cloud.marks_disks and (not file.exists() or file.read_text() != f"{server['uuid']} {server['name']}"):
+    if server.get("root_volume"):
+        yield from _differ("root disks beside a volume", [file] * file.exists(), [])
+    elif cloud.marks_disks and (not file.exists() or file.read_text() != f"{server['uuid']} {server['name']}"):
         yield f"the data of {server['uuid']} is not in {file}"

@@ -106,6 +106,25 @@ class Client:
     def iso(self) -> str:
         return self.new_iso()
 
+    def new_volume(self, **more: Any) -> str:
+        """Its id, once it is available."""
+        answer = self.request("POST", "/volume/v3/volumes", {"volume": {"size": 1} | more})
+        assert answer.status_code == 202, answer.text
+        self.wait_idle()
+        made = self.volume(answer.json()["volume"]["id"])
+        assert made["status"] == "available", made
+        return made["id"]
+
+    def volume(self, id: str) -> dict[str, Any]:
+        return self.request("GET", f"/volume/v3/volumes/{id}").json().get("volume", {"status": "gone"})
+
+    def attach_volume(self, server: str, volume: str, version: str = "2.100", **more: Any) -> Asked:
+        body = {"volumeAttachment": {"volumeId": volume} | more}
+        return self.ask(server, "attach_volume", "POST", "/os-volume_attachments", body, version)
+
+    def detach_volume(self, server: str, volume: str) -> Asked:
+        return self.ask(server, "detach_volume", "DELETE", f"/os-volume_attachments/{volume}")
+
     def create(self, **more: Any) -> Asked:
         body = {
             "name": next(self.names),
@@ -155,12 +174,15 @@ class Client:
         assert self.request("PUT", "/v2.1/os-services/force-down", body, "2.11").ok
 
     def clear(self) -> None:
-        """Delete all servers and snapshots, and let fenced hosts back in."""
+        """Delete all servers, volumes and snapshots, and let fenced hosts back in."""
         for host in self.fenced:
             self.fence(host, False)
         for (uuid,) in self.sql("SELECT uuid FROM instance WHERE deleted_at IS NULL"):
             assert self.act(uuid, "forceDelete").status in (202, 404)
         self.wait_idle()
+        for (volume,) in self.sql("SELECT id FROM volume"):
+            assert self.request("DELETE", f"/volume/v3/volumes/{volume}?cascade=true").status_code == 202
+            self.wait_idle()
         for (image,) in self.sql("SELECT owner FROM image_properties WHERE key = 'instance_uuid'"):
             assert self.request("DELETE", f"/image/v2/images/{image}").status_code == 204
 
@@ -181,6 +203,14 @@ class Client:
 
     def taps(self, host: str) -> set[str] | None:
         """None where they can't be seen."""
+        return None
+
+    def connectors(self, host: str) -> set[str] | None:
+        """Ids of attachments; None where they can't be seen."""
+        return None
+
+    def exports(self) -> list[tuple[str, str]] | None:
+        """Volume and host of those that are open; None where they can't be seen."""
         return None
 
     def heal(self) -> None:

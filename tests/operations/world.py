@@ -32,10 +32,11 @@ from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.flavors import flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.image import catalogue
-from nova0.controller.operations import boot, delete, live_migrate, staged
+from nova0.controller.operations import boot, delete, live_migrate, rebuild, snapshot, staged
+from nova0.controller.volume.servers import exports
 from nova0.host.disk import shared_storage
 from nova0.host.guests import lease, records
-from nova0.host.operations import adopt, disks, incoming, interfaces, outgoing, prepare, start
+from nova0.host.operations import adopt, disks, incoming, interfaces, outgoing, prepare, start, volumes
 from nova0.host.operations import delete as host_delete
 from nova0.host.virt.fake import FakeDriver
 from nova0.mesh.errors import CallTimeout, MeshError, StreamBroken, Unreachable
@@ -54,6 +55,8 @@ SHORTER = (
     (staged, "TRANSFER_PAUSE_S", 0.01), (staged, "TRANSFER_TRIES", 3),
     (live_migrate, "QUEUED_S", 0.02), (live_migrate, "UNSETTLED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),
     (live_migrate, "RESTART_S", 0.1), (outgoing, "WATCH_S", 0.05),
+    (boot, "VOLUMES_LOOK_S", 0.02), (rebuild, "VOLUMES_LOOK_S", 0.02), (snapshot, "VOLUMES_LOOK_S", 0.02),
+    (exports, "PAUSE_S", 0.01),
 )  # fmt: skip
 
 
@@ -207,12 +210,20 @@ class World(Client):
     def compare(self) -> None:
         for name in HOSTS:
             self.machines[name].tell(partial(adopt.reconcile, self.machines[name].guests))
+        self.conductor.close_volume_exports()
 
     def sql(self, statement: str, *values: Any) -> list[Any]:
         return self.store.read(lambda: DATABASE.rows(statement, values))
 
     def taps(self, host: str) -> set[str]:
         return set(self.machines[host].guests.inventory()["taps"])
+
+    def connectors(self, host: str) -> set[str]:
+        return set(self.machines[host].connectors.connected())
+
+    def exports(self) -> list[tuple[str, str]]:
+        pools = [self.machines[name].volumes.drivers["fake"] for name in HOSTS if name in self.machines]
+        return [(id, export.host) for pool in pools for id, one in pool.volumes.items() for export in one.exports]
 
     def _instrument(self, patch: pytest.MonkeyPatch) -> None:
         for module, name, value in SHORTER:
@@ -225,7 +236,7 @@ class World(Client):
             lease,
         ):  # a thread would write on after its host was killed
             patch.setattr(module, "offload", lambda function, *args, **named: function(*args, **named))
-        for module in (prepare, start, disks, interfaces, incoming, outgoing, host_delete):
+        for module in (prepare, start, disks, interfaces, incoming, outgoing, host_delete, volumes):
             patch.setattr(module, "crash_point", self._within)
 
         def around(owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
@@ -310,10 +321,13 @@ class World(Client):
         running = [host for host, one in guests.items() if one.get("power") in (1, 3) and one["migration"] != "held"]
         if len(running) > 1:
             self.violations.append(f"{uuid} runs on {running}")
+        if not set(driver.volumes().attached(uuid)) <= self.connectors(driver.host):
+            self.violations.append(f"{uuid} runs on {driver.host} without a way to its volumes")
 
     def _prepared(self, make: Callable[..., Any], guests: Any, instance: Instance, *more: Any) -> Any:
         found = make(guests, instance, *more)
-        guests.disk(instance.uuid, instance.disk).write_text(f"{instance.uuid} {instance.name}")
+        if not instance.root_volume:
+            guests.disk(instance.uuid, instance.disk).write_text(f"{instance.uuid} {instance.name}")
         return found
 
     def _written(self, write: Callable[..., Any], path: Path, *args: Any, **named: Any) -> Any:

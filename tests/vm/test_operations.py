@@ -16,6 +16,7 @@ import libvirt
 import pytest
 import requests
 
+from nova0.host.virt.libvirt import guest_xml
 from tests.api.served import login
 from tests.operations import checker
 from tests.operations.client import HOST, Client, until
@@ -68,11 +69,15 @@ class RealCloud(Client):
                 boots = (tree.findall("devices/disk[boot]/source") or tree.findall("devices/disk/source"))[0]
                 found[domain.UUIDString()] = {
                     "power": 7 if domain.hasManagedSaveImage() else {1: 1, 3: 3}.get(domain.state()[0], 4),
-                    "disk": Path(boots.get("file")).stem.partition("-")[2],
+                    "disk": Path(boots.get("file", "")).stem.partition("-")[2],
+                    "volumes": list(guest_xml.volumes(domain.XMLDesc())),
                     "memory_mb": domain.maxMemory() // 1024,
                     "macs": [target.get("dev") for target in tree.iterfind("devices/interface/target")],
                 }
         return found
+
+    def connectors(self, host: str) -> set[str]:
+        return {path.name for path in self.host_dirs[host].glob("nbd/*")}
 
     def taps(self, host: str) -> set[str]:
         return set(re.findall(r"n0t[0-9a-f]{11}", self.lab.hosts[host].run("ip", "-br", "link")))

@@ -22,9 +22,15 @@ def run(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], action: 
 
 
 def follow(
-    cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], call: tuple[str, str, str], body: Any
+    cloud: Cloud,
+    args: argparse.Namespace,
+    server: dict[str, Any],
+    call: tuple[str, str, str],
+    body: Any,
+    last_step: str = "",
 ) -> Any:
-    """As `run`, for any call (method, service, path) that begins an operation."""
+    """As `run`, for any call (method, service, path) that begins an operation. One that shows no task on its server is
+    over with its `last_step`."""
     path, progress = f"/servers/{server['id']}", Progress(quiet=args.json)
     try:
         with servers.with_way_out(server):
@@ -37,7 +43,8 @@ def follow(
                 if asked["message"] == "Error":
                     why = next((one["details"] for one in asked["events"] if one["details"]), "something else ended it")
                     raise Failure(f"{server['name']} is {now['status']}: {why}")
-                break
+                if not last_step or any(one["event"] == last_step and one["finish_time"] for one in asked["events"]):
+                    break
             if now["status"] == "ERROR" and now["OS-EXT-STS:task_state"] == "migrating":
                 raise Failure(f"{server['name']} is ERROR: {servers.reason(cloud, now)}")
             for step in [one["event"] for one in asked["events"] if not one["finish_time"]][:1]:

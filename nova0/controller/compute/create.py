@@ -17,11 +17,8 @@ from typing import Any
 import msgspec
 from oslo_config import cfg
 
-from nova0.controller.compute import block_devices
-from nova0.controller.volume.servers import life as volumes
-from nova0.objects.instance import RootVolume
 from nova0.config import declare
-from nova0.controller.compute import boot_image, server_groups
+from nova0.controller.compute import block_devices, boot_image, server_groups
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
@@ -33,10 +30,11 @@ from nova0.controller.flavors import flavors
 from nova0.controller.hosts import zones
 from nova0.controller.network import groups, requested
 from nova0.controller.quota import check
+from nova0.controller.volume.servers import life as volumes
 from nova0.objects import fields, numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import Cdrom, Keypair
+from nova0.objects.instance import Cdrom, Keypair, RootVolume
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 
@@ -141,7 +139,9 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     return rows
 
 
-def _disks(context: RequestContext, wanted: Wanted, flavor: Flavor) -> tuple[ImageRef | RootVolume, list[dict[str, Any]]]:
+def _disks(
+    context: RequestContext, wanted: Wanted, flavor: Flavor
+) -> tuple[ImageRef | RootVolume, list[dict[str, Any]]]:
     """What its root is made of, and all its devices: also those that its image or flavor ask for."""
     devices = wanted.devices
     if wanted.image_id:

@@ -6,19 +6,24 @@ from collections.abc import Callable
 
 import msgspec
 
-from nova0.controller.volume.servers import mappings
-from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import fitting
 from nova0.controller.network import facade as networks
 from nova0.controller.routing import floating
+from nova0.controller.volume.servers import mappings
+from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects import fields
 from nova0.objects.fields import checked, guest_name
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port, in_piece
 
 
-def instance_of(row: InstanceRow, cluster_id: str, ports: tuple[Port, ...] | None = None, volumes: list[VolumeAttachmentRow] | None = None) -> Instance:
+def instance_of(
+    row: InstanceRow,
+    cluster_id: str,
+    ports: tuple[Port, ...] | None = None,
+    volumes: list[VolumeAttachmentRow] | None = None,
+) -> Instance:
     """The server as its host must know it, with its ports and compiled rules (`ports` and `volumes`, where they
     are known already); without its password, which only the making of its guest needs (`plan`)."""
     return Instance(

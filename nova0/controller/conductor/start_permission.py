@@ -9,12 +9,12 @@ has said that the server is off there. The source may say so to the target direc
 
 from __future__ import annotations
 
-from nova0.controller.volume.servers import exports
 from nova0.controller.conductor import kinds
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, StartPermissionRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
+from nova0.controller.volume.servers import exports
 from nova0.objects.errors import Stale, StartRefused
 from nova0.objects.states import VmState
 

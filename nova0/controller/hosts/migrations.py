@@ -12,7 +12,6 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from nova0.controller.volume.servers import exports
 from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ClaimRow, FlavorRow, HostRow, InstanceRow, MigrationRow
@@ -22,6 +21,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.quota import check as quota
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
+from nova0.controller.volume.servers import exports
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.errors import BadRequest
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.conductor.kinds import ServerAction, Task
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.errors import BadRequest
 from nova0.controller.image import catalogue
 from nova0.controller.operations.snapshot import HAS_A_DISK, Snapshot, image_answer
 from nova0.objects.states import TaskState

@@ -14,8 +14,6 @@ from typing import Any, ClassVar
 import msgspec
 from gevent.event import Event
 
-from nova0.controller.volume import attachments
-from nova0.controller.volume.servers import life, mappings
 from nova0.config import CONF
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.cancellation import supersede
@@ -46,6 +44,8 @@ from nova0.controller.network import facade as networks
 from nova0.controller.notifications import payloads
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
+from nova0.controller.volume import attachments
+from nova0.controller.volume.servers import life, mappings
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost, VolumeError
 from nova0.objects.instance import Instance, disk_on
@@ -306,7 +306,9 @@ class Boot(Operation):
         tried = [*self.data.get("tried", []), row.host]
         self.data |= {"reasons": reasons, "tried": tried}
         log.warning("%s of %s on %s: %s", self.kind, self.uuid, row.host, error.message)
-        if not isinstance(error, ImageUnusable | VolumeError) and not is_own_fault(self.step, error):  # `ask` has counted those
+        if not isinstance(error, ImageUnusable | VolumeError) and not is_own_fault(
+            self.step, error
+        ):  # `ask` has counted those
             self.context.scheduler.failed(str(row.host))
         if len(tried) >= CONF.scheduler.max_attempts or row.spec.forced_host:
             raise Failed("; ".join(reasons))

@@ -10,9 +10,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from nova0.controller.compute.server_actions import system_context
-from nova0.controller.operations.staged import close_exports
-from nova0.controller.volume import attachments
-from nova0.controller.volume.servers import exports, life
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import (
@@ -33,7 +30,10 @@ from nova0.controller.exposure import exposed_ports
 from nova0.controller.hosts import migrations
 from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
+from nova0.controller.operations.staged import close_exports
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume import attachments
+from nova0.controller.volume.servers import exports, life
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import PowerState, TaskState, VmState
 

@@ -6,11 +6,11 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.conductor.kinds import Rule, Task
 from nova0.controller.conductor.operation import Done, HostSilent
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.operations.attach_volume import TAKES_VOLUMES, ChangeVolume
 from nova0.controller.operations.staged import close_exports

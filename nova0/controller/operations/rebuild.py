@@ -9,21 +9,14 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from nova0.controller.compute import block_devices, server_actions
-from nova0.controller.conductor.operation import Failed, RetryAfter
-from nova0.controller.volume import attachments, volumes, work
-from nova0.controller.volume.servers import exports, life, mappings
-from nova0.objects.image import ImageRef
-from nova0.objects.instance import RootVolume
-from nova0.controller.operations.boot import VOLUMES_LOOK_S
 from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import server as views
 from nova0.controller.api.request import Answer, Request
-from nova0.controller.compute import boot_image, create
+from nova0.controller.compute import block_devices, boot_image, create, server_actions
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
-from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault
+from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfter, message_of, record_fault
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
@@ -31,11 +24,15 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.expiry import times as expiry
 from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
+from nova0.controller.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.operations.replacement import IMAGE_PASSED, Replacement
 from nova0.controller.operations.staged import new_disk_id
 from nova0.controller.quota import check as quota
+from nova0.controller.volume import attachments, volumes, work
+from nova0.controller.volume.servers import exports, life, mappings
 from nova0.objects import numa
-from nova0.objects.instance import Cdrom, disk_on
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import Cdrom, RootVolume, disk_on
 from nova0.objects.states import TaskState, VmState
 
 REBUILD = Task(
@@ -84,7 +81,16 @@ def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, rei
 class Rebuild(Replacement):
     kind = "rebuild"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "await_volume", "start", "finish")
-    actions = (ServerAction(name="rebuild", task=REBUILD, body=schemas.REBUILD, normalised=_normalised, answer=_answer, awaited=IMAGE_PASSED),)
+    actions = (
+        ServerAction(
+            name="rebuild",
+            task=REBUILD,
+            body=schemas.REBUILD,
+            normalised=_normalised,
+            answer=_answer,
+            awaited=IMAGE_PASSED,
+        ),
+    )
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
@@ -156,7 +162,9 @@ class Rebuild(Replacement):
         if volume.status in life.BEING_MADE:
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
         if volume.status != "in-use":
-            raise Failed(f"volume {volume.id} did not get the image: see `openstack volume message list`; rebuild again")
+            raise Failed(
+                f"volume {volume.id} did not get the image: see `openstack volume message list`; rebuild again"
+            )
         return Done()
 
     def gave_up(self, error: Exception) -> Commit:

@@ -41,7 +41,17 @@ def _answer(request: Request, operation: OperationRow) -> dict[str, Any]:
 class Rescue(Replacement):
     kind = "rescue"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
-    actions = (ServerAction(name="rescue", task=RESCUE, body=_BODY, normalised=_normalised, success=200, answer=_answer, awaited=IMAGE_PASSED),)
+    actions = (
+        ServerAction(
+            name="rescue",
+            task=RESCUE,
+            body=_BODY,
+            normalised=_normalised,
+            success=200,
+            answer=_answer,
+            awaited=IMAGE_PASSED,
+        ),
+    )
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:

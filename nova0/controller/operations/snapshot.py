@@ -4,16 +4,15 @@ Of a server whose root is a volume each volume gets a snapshot, and the image is
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any, ClassVar
 
-from nova0.controller.volume.servers import snapshot_images
-from nova0.controller.operations.boot import VOLUMES_LOOK_S
-from nova0.controller.compute import block_devices, server_actions
 from nova0 import atomic_file
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.image import fields
 from nova0.controller.api.request import Answer, Request
+from nova0.controller.compute import block_devices, server_actions
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation, set_instance
 from nova0.controller.context import RequestContext
@@ -22,10 +21,12 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.image import catalogue, storage
+from nova0.controller.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.operations.image_upload import ImageUpload
 from nova0.controller.operations.staged import StagedOperation, new_disk_id
 from nova0.controller.quota import check as quota
 from nova0.controller.quota import images as image_quota
+from nova0.controller.volume.servers import snapshot_images
 from nova0.mesh.errors import FileIncomplete
 from nova0.native import offload
 from nova0.objects.states import TaskState, VmState
@@ -75,7 +76,9 @@ class Snapshot(StagedOperation, ImageUpload):
         properties = {name: text for name, text in spec.image_properties.items() if not name.startswith(_NOT_INHERITED)}
         if spec.root_volume:  # its image metadata has also what was an attribute of the image
             own = (*fields.READ_ONLY, *fields.CHECKS, "image_id", "image_name", "locations")
-            properties = {name: text for name, text in properties.items() if name not in own and not name.startswith("os_glance")}
+            properties = {
+                name: text for name, text in properties.items() if name not in own and not name.startswith("os_glance")
+            }
         properties.pop(block_devices.PROPERTY, None)
         fields.check_protected(context, properties, properties | given)
         properties |= {"image_type": "snapshot"} | given
@@ -119,6 +122,12 @@ class Snapshot(StagedOperation, ImageUpload):
         if "creating" in statuses:
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
         return Done(commit=self.exported)
+
+    def _fetch(self, path: Path) -> None:
+        if "snapshots" in self.data:
+            offload(atomic_file.write, path, b"")
+        else:
+            super()._fetch(path)
 
     def exported(self) -> None:
         if self.data["format"] not in ("qcow2", "raw"):

@@ -7,7 +7,6 @@ import secrets
 from contextlib import suppress
 from typing import Any, ClassVar
 
-from nova0.controller.volume.servers import exports
 from nova0.controller.compute import server_actions
 from nova0.controller.conductor import reports
 from nova0.controller.conductor.operation import (
@@ -28,6 +27,7 @@ from nova0.controller.errors import ApiError
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.operations.stop import SHUTDOWN_TIMEOUT_S
+from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.files import FileOffer
 from nova0.objects.states import PowerState, VmState
@@ -67,7 +67,7 @@ class StagedOperation(Operation):
 
     def following(self, step: str) -> str | None:
         following = super().following(step)
-        return self.following(following) if following in self.data.get("skipped", ()) else following
+        return self.following(following) if following and following in self.data.get("skipped", ()) else following
 
     def begin(self) -> Done:
         """What is owed from before comes first; then calls of earlier operations are fenced off."""

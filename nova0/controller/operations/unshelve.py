@@ -62,7 +62,11 @@ class Unshelve(Move):
         return {
             "host": host,
             "disk": disk,
-            **({"image_id": image.id, "format": image.disk_format} if image else {"image_id": "", "skipped": ["transfer"]}),
+            **(
+                {"image_id": image.id, "format": image.disk_format}
+                if image
+                else {"image_id": "", "skipped": ["transfer"]}
+            ),
             "images": cls.images_of(row),
             "spec": {"disk": disk, "zone": zone, "shelved": False} | cls.cdrom_of(row),
         }

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from nova0.controller.volume.servers import exports
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, Conflict
+from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 
 # The status of a volume is that of the first of these which one of its attachments has.

@@ -8,11 +8,11 @@ from collections.abc import Callable
 
 import gevent
 
-from nova0.mesh.errors import MeshError
 from nova0.clock import until_next
 from nova0.host.compute.addresses import Addresses
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import Record
+from nova0.mesh.errors import MeshError
 from nova0.native import let_others
 from nova0.objects.errors import DriverError, NetworkError
 from nova0.objects.fields import one_line

@@ -16,8 +16,6 @@ import gevent
 from gevent.event import Event
 from gevent.lock import BoundedSemaphore
 
-from nova0.host.guests.volumes import Volumes
-from nova0.host.volumes.connectors import Connectors
 from nova0.config import CONF
 from nova0.host.disk.shared_storage import SharedStorage
 from nova0.host.guests.lease import Lease
@@ -26,8 +24,10 @@ from nova0.host.guests.locks import Locks
 from nova0.host.guests.networks import Networks
 from nova0.host.guests.records import Record, Records, checked_uuid
 from nova0.host.guests.unassigned_guests import UnassignedGuests
+from nova0.host.guests.volumes import Volumes
 from nova0.host.image.cache import ImageCache
 from nova0.host.virt.driver import Driver, Found, disk_name
+from nova0.host.volumes.connectors import Connectors
 from nova0.native import let_others
 from nova0.objects.errors import InstanceNotFound, Stale
 from nova0.objects.fields import one_line

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
-from nova0.host.virt.volumes import GuestVolumes
 from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.live_migration import LiveMigration
+from nova0.host.virt.volumes import GuestVolumes
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble

@@ -18,11 +18,11 @@ import gevent
 import msgspec
 from oslo_config import cfg
 
-from nova0.host.virt.fake_guest import FakeGuest, FakeVolumes
 from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
 from nova0.host.virt.fake_consoles import FakeConsoles
+from nova0.host.virt.fake_guest import FakeGuest, FakeVolumes
 from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound

@@ -97,6 +97,10 @@ class Connectors:
             connector.restarts.close()
             connector.daemon.let_go()
 
+    def socket(self, attachment_id: str) -> Path:
+        """What `connect` returns: a guest is defined before that."""
+        return self._sockets / attachment_id
+
     def connect(self, attachment_id: str, connection: Connection) -> Path | None:
         """The UNIX socket at which the guest's QEMU finds the volume: NBD, raw, the export without a name. It is the
         same for an attachment each time. None for a pretended volume. May be repeated; another connection replaces the

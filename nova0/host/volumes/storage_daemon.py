@@ -125,7 +125,9 @@ class StorageDaemon:
             except BaseException as error:
                 self.stop()
                 if type(error) is VolumeError and (said := process.stderr.read(4096).decode(errors="replace").strip()):
-                    raise VolumeError(f"{PROGRAM} does not start: {said.splitlines()[-1].rpartition('}: ')[2]}") from None
+                    raise VolumeError(
+                        f"{PROGRAM} does not start: {said.splitlines()[-1].rpartition('}: ')[2]}"
+                    ) from None
                 raise
 
     def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
@@ -153,7 +155,9 @@ class StorageDaemon:
 
     @contextlib.contextmanager
     def _send(self, commands: Sequence[Command]) -> Iterator[socket.socket]:
-        lines = [json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]]
+        lines = [
+            json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]
+        ]
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(ANSWER_S)
             with _short(self._monitor) as name:

@@ -8,6 +8,7 @@ and where needed override `instance` and `disks`; name the test class Test…
 
 from __future__ import annotations
 
+import dataclasses
 import uuid as uuids
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +16,7 @@ from pathlib import Path
 import gevent
 import pytest
 from gevent.event import Event
+from msgspec.structs import replace
 
 from nova0.drivers.findings import OK, Look
 from nova0.host.virt.driver import Driver, GuestDisks, GuestEvent
@@ -22,6 +24,7 @@ from nova0.objects.errors import DriverError, InstanceNotFound, NotSupported
 from nova0.objects.flavor import Flavor
 from nova0.objects.instance import Instance
 from nova0.objects.states import PowerState
+from nova0.objects.volume import AttachedVolume
 
 RUNNING, PAUSED, SHUTDOWN = PowerState.RUNNING, PowerState.PAUSED, PowerState.SHUTDOWN
 
@@ -181,6 +184,25 @@ class DriverContract:
         except NotSupported:
             return
         assert isinstance(log, bytes) and len(log) <= 16
+
+    def test_volumes_are_in_its_definition_and_come_and_go_or_are_refused_as_not_supported(self, driver, tmp_path):
+        try:
+            volumes = driver.volumes()
+        except NotSupported:
+            return
+        first, second = (
+            AttachedVolume(attachment_id=str(uuids.uuid4()), volume_id=str(uuids.uuid4()), device=device)
+            for device in ("vdb", "vdc")
+        )
+        instance = replace(self.defined(driver, tmp_path), volumes=(first,))
+        sockets = {first.attachment_id: tmp_path / "first"}
+        driver.define(instance, dataclasses.replace(self.disks(instance, tmp_path), volumes=sockets))
+        for _ in range(2):
+            volumes.attach(instance.uuid, second, tmp_path / "second")
+        assert volumes.attached(instance.uuid) == {first.attachment_id, second.attachment_id}
+        for _ in range(2):
+            volumes.detach(instance.uuid, first.attachment_id, lambda: None)
+        assert volumes.attached(instance.uuid) == {second.attachment_id}
 
     def test_remove_takes_guest_and_disks_and_may_be_repeated(self, driver, tmp_path):
         instance = self.defined(driver, tmp_path)

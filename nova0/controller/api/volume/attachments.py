@@ -245,7 +245,9 @@ def _listed(request: Request, view: Callable[[Row], dict[str, Any]]) -> dict[str
         for name, column in _FILTERS.items():
             if name in query:
                 selected = selected.where(getattr(Row, column) == query.get(name))
-        page, more = paging.cut(paging.after_marker(list(selected), query.get("marker"), lambda row: row.id)[offset:], limit)
+        page, more = paging.cut(
+            paging.after_marker(list(selected), query.get("marker"), lambda row: row.id)[offset:], limit
+        )
         query.values.pop("offset", None)  # the next page begins at its marker
         links = paging.compute_links(request, "attachments", page, limit, more, page[-1].id if page else "")
         return {"attachments": [view(row) for row in page]} | links

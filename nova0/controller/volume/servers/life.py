@@ -66,7 +66,9 @@ def reserve_all(uuid: str, devices: list[Device], context: RequestContext, *, mu
     wanted = [device for device in devices if device["destination_type"] == "volume"]
     if wanted:
         preconditions.all_hosts_have(mappings.SERVICE_VERSION, "A server with volumes")
-    for device in sorted(wanted, key=lambda one: (one["boot_index"] < 0, one["boot_index"], one.get("device_name", ""))):
+    for device in sorted(
+        wanted, key=lambda one: (one["boot_index"] < 0, one["boot_index"], one.get("device_name", ""))
+    ):
         columns = {
             "device": mappings.ROOT if device["boot_index"] == 0 else mappings.free_device(uuid),
             "boot_index": device["boot_index"] if device["boot_index"] >= 0 else None,

@@ -16,7 +16,6 @@ from typing import Any, ClassVar, TypeVar
 from gevent.lock import BoundedSemaphore, RLock
 from oslo_config import cfg
 
-from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0 import native
 from nova0.config import CONF, declare
 from nova0.drivers.findings import Finding, Look
@@ -49,6 +48,7 @@ from nova0.host.virt.libvirt.domain import (
     power,
 )
 from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
+from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from collections.abc import Callable
-from nova0.host.virt.libvirt import guest_xml, libvirt
 from nova0.host.disk import ownership
+from nova0.host.virt.libvirt import guest_xml, libvirt
 from nova0.objects.errors import DriverError
 
 

@@ -184,7 +184,9 @@ class FileVolumeDriver(VolumeDriver):
 
     def _serving(self, volume_id: str, among: Running | None = None) -> Serving:
         if volume_id not in self._servings:
-            self._servings[volume_id] = Serving(self.machine, volume_id, self._disk(volume_id), self._ports, among or {})
+            self._servings[volume_id] = Serving(
+                self.machine, volume_id, self._disk(volume_id), self._ports, among or {}
+            )
         return self._servings[volume_id]
 
     def _ports(self) -> set[int]:

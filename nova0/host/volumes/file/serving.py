@@ -69,7 +69,9 @@ class Serving:
     """Whoever works on the volume's file holds `lock`: no daemon starts or ends meanwhile. `taken`: the ports that
     other volumes have."""
 
-    def __init__(self, machine: Machine, volume_id: str, disk: Path, taken: Callable[[], set[int]], among: Running) -> None:
+    def __init__(
+        self, machine: Machine, volume_id: str, disk: Path, taken: Callable[[], set[int]], among: Running
+    ) -> None:
         self._machine, self._id, self._disk, self._taken = machine, volume_id, disk, taken
         self._file = machine.state_dir / FOLDER / f"{volume_id}.json"
         self.daemon, self.lock = StorageDaemon(self._file.with_suffix(".qmp"), among), RLock()

@@ -15,7 +15,6 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.volume.servers import mappings
 from nova0.controller.api.compute.views.links import bookmark, pair
 from nova0.controller.api.compute.views.times import micro, seconds_z
 from nova0.controller.api.request import Request
@@ -25,6 +24,7 @@ from nova0.controller.db.base_table import Unreadable, placeholders
 from nova0.controller.db.compute_tables import UNREADABLE, FaultRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import zones
+from nova0.controller.volume.servers import mappings
 from nova0.objects import states
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef

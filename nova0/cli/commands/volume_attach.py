@@ -1,0 +1,35 @@
+"""Give a server a volume, also while it runs. In the guest it is /dev/disk/by-id/virtio-, and the first twenty
+characters of the volume's id.
+
+Example:
+    $ nova0 volume attach data web1
+    web1 has data as /dev/vdb
+"""
+
+import argparse
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
+    server_names.configure_one(parser)
+    parser.add_argument("--delete-with-server", action="store_true", help="delete it when the server is deleted")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.operations import following
+    from nova0.cli.servers import servers
+    from nova0.cli.volumes import volumes
+
+    cloud = Cloud.of(args)
+    volume, server = volumes.find(cloud, args.volume), servers.find(cloud, args.server)
+    call = ("POST", "compute", f"/servers/{server['id']}/os-volume_attachments")
+    wanted = {"volumeId": volume["id"], "delete_on_termination": args.delete_with_server}
+    made = following.follow(cloud, args, server, call, {"volumeAttachment": wanted}, last_step="finish")
+    device = made["volumeAttachment"]["device"]
+    outcome = f"has {volumes.name_of(volume)} as {device}"
+    return following.tell(cloud, args, server, outcome, volume_id=volume["id"], device=device)

@@ -1,0 +1,34 @@
+"""Take a volume from its server. Unmount it in the guest first: what that has not written yet is lost.
+
+Example:
+    $ nova0 volume detach data
+    web1 has data no more
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
+    parser.add_argument("server", nargs="?", metavar="SERVER", help="name or id; needed where several have it")
+    parser.add_argument("--no-wait", action="store_true", help="return when the API has taken the request")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import following
+    from nova0.cli.servers import servers
+    from nova0.cli.volumes import volumes
+
+    cloud = Cloud.of(args)
+    volume = volumes.find(cloud, args.volume)
+    name, ids = volumes.name_of(volume), [one["server_id"] for one in volume["attachments"] if one["server_id"]]
+    if not args.server and len(ids) != 1:
+        raise Failure(f"{name} is attached to {', '.join(ids)}: name one" if ids else f"no server has {name}")
+    server = servers.find(cloud, args.server or ids[0])
+    call = ("DELETE", "compute", f"/servers/{server['id']}/os-volume_attachments/{volume['id']}")
+    following.follow(cloud, args, server, call, None, last_step="finish")
+    return following.tell(cloud, args, server, f"has {name} no more", volume_id=volume["id"])

@@ -1,0 +1,128 @@
+"""Servers that get volumes when they are made, and those whose root is one."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.operations import checker
+from tests.operations.cases import CASES, OPTIONS
+from tests.operations.client import HOST
+
+
+def mapping(source, uuid=None, **more):
+    return {"source_type": source, "destination_type": "volume"} | ({"uuid": uuid} if uuid else {}) | more
+
+
+def backed(world, *more, image=None):
+    root = mapping("image", image or world.image, boot_index=0, volume_size=1, delete_on_termination=True)
+    return world.boot(imageRef="", block_device_mapping_v2=[root, *more])
+
+
+def volumes_of(world, server):
+    return [one["id"] for one in world.show(server)["os-extended-volumes:volumes_attached"]]
+
+
+@pytest.mark.covers("S376", "S392")
+def test_its_root_is_made_of_an_image_and_takes_no_disk_of_its_host(world):
+    kept = world.new_volume()
+    blank = mapping("blank", volume_size=2, boot_index=1, tag="scratch", delete_on_termination=True)
+    server = backed(world, mapping("volume", kept), blank, image=world.new_image(hw_vif_model="e1000"))
+    root, made, _ = volumes_of(world, server)
+    told = world.record(server)
+    assert [(one.device, one.boot_index) for one in told.volumes] == [("vda", 0), ("vdb", 1), ("vdc", None)]
+    assert (world.show(server)["image"], told.image_properties["hw_vif_model"]) == ("", "e1000")
+    assert world.sql("SELECT disk_gb FROM claim") == [(0,)]
+    assert [world.volume(one)["status"] for one in (root, made, kept)] == ["in-use"] * 3
+    assert world.detach_volume(server, root).status == 400
+    world.refused(server, "createBackup", {"name": "b", "backup_type": "d", "rotation": 1}, 400, "volume-backed")
+    world.do(server, "forceDelete")
+    assert [world.volume(one)["status"] for one in (root, made, kept)] == ["gone", "gone", "available"]
+
+
+def test_it_boots_from_a_volume_by_the_first_syntax_and_a_flavor_can_ask_for_one(world):
+    volume = world.new_volume(imageRef=world.image)
+    server = world.boot(imageRef="", block_device_mapping=[{"device_name": "vda", "volume_id": volume}])
+    assert volumes_of(world, server) == [volume]
+    flavor = {"id": "kept", "name": "kept", "vcpus": 1, "ram": 64, "disk": 3}
+    assert world.request("POST", "/v2.1/flavors", {"flavor": flavor}).ok
+    specs = {"extra_specs": {"nova0:root_on_volume": "true"}}
+    assert world.request("POST", "/v2.1/flavors/kept/os-extra_specs", specs).ok
+    [root] = volumes_of(world, world.boot(flavorRef="kept"))
+    assert world.volume(root)["size"] == 3
+
+
+def test_a_bad_mapping_leaves_nothing(world):
+    plain, first = world.new_volume(), mapping("blank", volume_size=1)
+    for devices, more, words in (
+        ([mapping("volume", plain, boot_index=0)], {}, "not bootable"),
+        ([first, mapping("volume", world.image)], {}, "could not be found"),
+        ([first, mapping("volume", plain)], {"min_count": 2}, "status must be available"),
+        ([mapping("image", world.image, boot_index=0)], {}, "volume_size"),
+        ([first | {"boot_index": 2}], {}, "Boot sequence"),
+        ([first], {"imageRef": ""}, "Boot sequence"),
+        ([first | {"disk_bus": "scsi"}], {}, "disk_bus"),
+        ([{"source_type": "blank", "destination_type": "local", "guest_format": "swap"}], {}, "swap"),
+    ):
+        asked = world.create(block_device_mapping_v2=devices, **more)
+        assert asked.status == 400 and words in json.dumps(asked.body), asked
+    assert world.sql("SELECT id, status FROM volume") == [(plain, "available")]
+
+
+def test_a_boot_that_fails_holds_its_volumes_until_it_is_deleted(world):
+    volume = world.new_volume()
+    server = world.create(metadata={"nova0:fail": "start"}, block_device_mapping_v2=[mapping("volume", volume)]).server
+    assert (world.rested(server)["status"], world.volume(volume)["status"]) == ("ERROR", "reserved")
+    checker.settle(world)
+    world.do(server, "forceDelete")
+    assert world.volume(volume)["status"] == "available"
+
+
+def test_it_moves_without_a_copy_and_is_shelved_without_an_image(world, option):
+    for setting in OPTIONS.items():
+        option(*setting)
+    server, calls = backed(world), set()
+    [root], images = volumes_of(world, server), world.sql("SELECT id FROM image")
+    world.on_point = lambda moment, what, host: calls.add(what)
+    for name in ("resize", "confirm", "migrate", "revert", "live", "shelve", "unshelve-in-place", "shelve", "offload",
+                 "unshelve", "evacuate"):  # fmt: skip
+        asked = CASES[name].ask(world, server)
+        shown = world.rested(server)
+        assert (name, world.outcome(asked), shown["status"]) == (name, ("done", None), CASES[name].ends)
+        assert world.exports() == ([(root, shown[HOST])] if shown[HOST] else []), name
+        checker.settle(world)
+    assert not calls & {"export_disk", "receive_disk", "link_disk"} and world.sql("SELECT id FROM image") == images
+
+
+def test_its_image_names_snapshots_of_its_volumes_and_boots_with_copies_of_them(world):
+    server = backed(world, mapping("blank", volume_size=2))
+    image = world.act(server, "createImage", {"name": "both"}).body["image_id"]
+    world.wait_idle()
+    shown = world.request("GET", f"/image/v2/images/{image}").json()
+    assert (shown["status"], shown["size"]) == ("active", 0), world.sql("SELECT error FROM operation")
+    copies = [world.volume(one) for one in volumes_of(world, world.boot(imageRef=image))]
+    listed = json.loads(shown["block_device_mapping"])
+    assert [(one["snapshot_id"], one["size"]) for one in copies] == [
+        (listed[0]["snapshot_id"], 1),
+        (listed[1]["snapshot_id"], 2),
+    ]
+    world.refused(server, "rebuild", {"imageRef": image}, 400, "snapshots of volumes")
+
+
+def test_it_is_rebuilt_and_rescued_from_the_microversions_that_know_how(world):
+    server, other = backed(world), world.new_image(os_distro="other")
+    [root] = volumes_of(world, server)
+
+    def older(action, body):
+        status = world.ask(server, action, "POST", "/action", {action: body}, "2.86").status
+        return status, world.rested(server)["status"]
+
+    assert older("rescue", {}) == older("rebuild", {"imageRef": other}) == (400, "ACTIVE")
+    assert older("rebuild", {"imageRef": world.image}) == (202, "ACTIVE")
+    assert not world.sql("SELECT 1 FROM operation WHERE kind = 'volume.reimage'")
+    assert world.do(server, "rescue")["status"] == "RESCUE"
+    world.do(server, "unrescue")
+    assert world.do(server, "rebuild", {"imageRef": other})["status"] == "ACTIVE"
+    assert (world.volume(root)["status"], world.volume(root)["volume_image_metadata"]["image_id"]) == ("in-use", other)
+    assert world.record(server).image_properties["os_distro"] == "other"

@@ -1,0 +1,258 @@
+"""Volumes on servers: attached, detached, taken along, and never within reach of a host that is not to run them."""
+
+from __future__ import annotations
+
+import pytest
+
+from nova0.objects.errors import InstanceNotFound, VolumeError
+from nova0.objects.metadata import meta_data
+from tests.operations import checker
+from tests.operations.cases import CASES, LIVE, OPTIONS
+from tests.operations.client import HOST, until
+from tests.operations.world import HOSTS
+
+
+def apart(world, **more):
+    """A volume, its host, and a server with it on the first of the two others."""
+    volume = world.new_volume(**more)
+    [(keeper,)] = world.sql("SELECT host FROM volume WHERE id = ?", volume)
+    others = [host for host in HOSTS if host != keeper]
+    server = world.boot(host=others[0])
+    attach(world, server, volume)
+    return volume, keeper, server, others
+
+
+def attach(world, server, volume, **more):
+    asked = world.attach_volume(server, volume, **more)
+    world.wait_idle()
+    assert (asked.status, world.outcome(asked), world.volume(volume)["status"]) == (200, ("done", None), "in-use")
+    return asked.body["volumeAttachment"]
+
+
+def detach(world, server, volume):
+    asked = world.detach_volume(server, volume)
+    assert asked.status == 202, asked
+    until(lambda: world.outcome(asked)[0] in ("done", "failed"))
+    return world.outcome(asked)
+
+
+def in_guest(world, server):
+    return sorted(world.guests(world.show(server)[HOST])[server]["volumes"].values())
+
+
+def cinder(world, method, path, body=None, version="3.71"):
+    headers = {"OpenStack-API-Version": f"volume {version}"}
+    return world.session.request(method, f"{world.url}/volume/v3{path}", json=body, headers=headers)
+
+
+def test_it_is_attached_shown_as_each_microversion_says_and_detached(world):
+    server, volume = world.boot(), world.new_volume()
+    path = f"/v2.1/servers/{server}/os-volume_attachments"
+    first = {"id": volume, "volumeId": volume, "serverId": server, "device": "/dev/vdb"}
+    assert attach(world, server, volume, tag="data", device="/dev/sdx") == first | {
+        "tag": "data",
+        "delete_on_termination": False,
+    }
+    assert world.request("GET", path, version="2.1").json() == {"volumeAttachments": [first]}
+    shown = world.request("GET", f"{path}/{volume}", version="2.89").json()["volumeAttachment"]
+    [seen] = world.volume(volume)["attachments"]
+    assert "id" not in shown and (seen["attachment_id"], seen["server_id"]) == (shown["attachment_id"], server)
+    assert (in_guest(world, server), world.exports()) == ([volume], [(volume, world.show(server)[HOST])])
+    [device] = meta_data(world.record(server), "latest")["devices"]
+    assert (device["type"], device["serial"], device["tags"]) == ("disk", volume, ["data"])
+
+    def put(version="2.85", **given):
+        return world.request("PUT", f"{path}/{volume}", {"volumeAttachment": {"volumeId": volume} | given}, version)
+
+    assert put(delete_on_termination=True).status_code == 202
+    assert world.show(server)["os-extended-volumes:volumes_attached"] == [{"id": volume, "delete_on_termination": True}]
+    assert put(device="/dev/vdc").status_code == 400
+    assert "swap" in put(volumeId=server).text
+    assert detach(world, server, volume) == ("done", None)
+    assert (world.volume(volume)["status"], in_guest(world, server), world.exports()) == ("available", [], [])
+    assert world.request("GET", f"{path}/{volume}").status_code == world.detach_volume(server, volume).status == 404
+    assert world.attach_volume(server, volume, "2.101").status == 202
+
+
+def test_what_cannot_be_attached_or_detached_is_refused(world):
+    volume, _, server, _ = apart(world)
+    other = world.boot()
+    assert world.attach_volume(other, volume).status == world.attach_volume(server, volume).status == 400
+    assert world.attach_volume(other, server).status == 404
+    stranger = world.users.as_user("demo", "demo")
+    world.store.write(lambda: world.sql("UPDATE volume SET project_id = 'theirs' RETURNING id"))
+    body = {"volumeAttachment": {"volumeId": volume}}
+    assert stranger.post(f"/v2.1/servers/{other}/os-volume_attachments", body).status_code == 404
+    world.do(server, "pause")
+    assert "unpause" in str(world.detach_volume(server, volume).body)
+    world.do(other, "suspend")
+    spare = world.new_volume()
+    assert (world.attach_volume(other, spare).status, world.volume(spare)["status"]) == (409, "available")
+
+
+def test_a_guest_that_does_not_let_go_keeps_it_and_one_that_does_not_take_it_leaves_it_free(world, option):
+    volume, _, server, _ = apart(world)
+    option("fail", {"detach_volume": "*", "attach_volume": "*"}, "fake")
+    assert detach(world, server, volume)[0] == "failed"
+    spare = world.new_volume()
+    world.attach_volume(server, spare)
+    world.wait_idle()
+    assert [world.volume(one)["status"] for one in (volume, spare)] == ["in-use", "available"]
+    assert in_guest(world, server) == [volume] == [one for one, _ in world.exports()]
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ("hard-reboot", "stop", "start", "suspend", "resume", "rescue", "unrescue", "rebuild", "snapshot"),
+        ("resize", "confirm", "migrate", "revert", "live", "shelve", "offload", "unshelve", "evacuate"),
+    ],
+)
+def test_it_goes_with_its_server_through_every_operation(world, option, names):
+    for setting in OPTIONS.items():
+        option(*setting)
+    volume, _, server, _ = apart(world)
+    for name in names:
+        asked = CASES[name].ask(world, server)
+        shown = world.rested(server)
+        assert (name, world.outcome(asked), shown["status"]) == (name, ("done", None), CASES[name].ends)
+        assert world.exports() == ([(volume, shown[HOST])] if shown[HOST] else []), name
+        assert world.volume(volume)["status"] == "in-use"
+        checker.settle(world)
+
+
+def test_stopped_and_shelved_servers_take_and_give_volumes(world):
+    volume, _, server, _ = apart(world)
+    second = world.new_volume()
+    world.do(server, "os-stop")
+    assert attach(world, server, second)["device"] == "/dev/vdc"
+    assert world.do(server, "shelve")["status"] == "SHELVED_OFFLOADED"
+    assert world.attach_volume(server, second, "2.19").status == 409
+    assert detach(world, server, volume) == ("done", None)
+    third = world.new_volume()
+    assert (attach(world, server, third)["device"], world.exports()) == ("/dev/vdb", [])
+    world.do(server, "unshelve")
+    assert in_guest(world, server) == sorted([second, third])
+
+
+def test_only_the_two_ends_of_a_live_migration_have_it_at_once(world):
+    volume, keeper, server, (source, target) = apart(world)
+    [(attachment,)] = world.sql("SELECT id FROM volume_attachment")
+    for host in (keeper, target):
+        with pytest.raises(InstanceNotFound):
+            world.machines[host].conductor().volume_connection(server, attachment)
+    with pytest.raises(VolumeError):  # by way of a server that it has
+        world.machines[target].conductor().volume_connection(world.boot(host=target), attachment)
+    with world.held("begin_outgoing") as reached:
+        world.act(server, "os-migrateLive", LIVE | {"host": target})
+        reached()
+        assert sorted(world.exports()) == [(volume, source), (volume, target)]
+        world.apart.add(target)
+    assert (world.rested(server)[HOST], world.exports()) == (source, [(volume, source)])
+
+
+@pytest.mark.parametrize("how", ["detach", "delete", "evacuate"])
+def test_a_host_that_is_cut_off_loses_its_export(world, how):
+    volume, _, server, (source, target) = apart(world)
+    world.crash(source, returns=False)
+    if how == "evacuate":
+        world.fence(source)
+        world.do(server, "evacuate", {"host": target})
+        assert world.exports() == []  # it stays stopped
+        world.do(server, "os-start")
+    else:
+        if how == "detach":
+            assert detach(world, server, volume) == ("done", None)
+        else:
+            world.act(server, "forceDelete")
+        until(lambda: world.volume(volume)["status"] == "available")
+        assert world.exports() == []
+        other = world.create(host=target).server
+        until(lambda: world.show(other)["status"] == "ACTIVE")
+        world.attach_volume(other, volume)
+        until(lambda: world.volume(volume)["status"] == "in-use")
+    assert world.exports() == [(volume, target)]
+
+
+def test_a_silent_keeper_owes_the_close_and_nobody_gets_the_volume_before_it(world):
+    volume, keeper, server, (_, target) = apart(world)
+    other = world.boot(host=target)
+    world.crash(keeper, returns=False)
+    assert detach(world, server, volume) == ("done", None)
+    asked = world.attach_volume(other, volume)
+    world.wait_idle()
+    state, error = world.outcome(asked)
+    assert state == "failed" and "does not answer" in error and keeper not in error
+    assert (world.volume(volume)["status"], in_guest(world, other)) == ("available", [])
+    world.heal()
+    world.compare()
+    assert world.exports() == []
+
+
+def test_a_connector_that_is_gone_is_made_again_and_its_guest_goes_on(world):
+    _, _, server, (host, _) = apart(world)
+    machine = world.machines[host]
+    [attachment] = machine.connectors.connected()
+    machine.connectors.disconnect(attachment)
+    machine.driver.starve(server)
+    machine.upkeep.look()
+    assert (machine.connectors.connected(), world.guests(host)[server]["power"]) == ([attachment], 1)
+
+
+def test_a_multiattach_volume_has_an_export_for_each_server_and_goes_with_the_last(world):
+    kind = {"name": "shared", "extra_specs": {"multiattach": "<is> True"}}
+    assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
+    volume, one, two = world.new_volume(volume_type="shared"), world.boot(host="lab1"), world.boot(host="lab2")
+    assert world.attach_volume(one, volume, "2.59").status == 400
+    for server in (one, two):
+        attach(world, server, volume, delete_on_termination=True)
+    assert sorted(world.exports()) == [(volume, "lab1"), (volume, "lab2")] and world.record(one).volumes[0].multiattach
+    world.do(one, "forceDelete")
+    assert (world.volume(volume)["status"], world.exports()) == ("in-use", [(volume, "lab2")])
+    world.do(two, "forceDelete")
+    assert world.volume(volume)["status"] == "gone"
+
+
+def test_the_block_storage_api_takes_nothing_from_a_guest(world):
+    volume, _, server, _ = apart(world)
+    [shown] = cinder(world, "GET", f"/attachments/detail?instance_id={server}").json()["attachments"]
+    [(name,)] = world.sql("SELECT name FROM volume_export")
+    assert shown["status"] == "attached" and name not in str(shown) and "lab" not in str(shown)
+    path = f"/attachments/{shown['id']}"
+    answers = [cinder(world, "DELETE", path), cinder(world, "PUT", path, {"attachment": {"connector": {}}})]
+    for action in ("os-detach", "os-force_detach", "os-begin_detaching"):
+        answers.append(cinder(world, "POST", f"/volumes/{volume}/action", {action: {}}))
+    assert {answer.status_code for answer in answers} == {409}
+    assert cinder(world, "POST", "/attachments", {"attachment": {"volume_uuid": volume}}).status_code == 400
+
+
+def test_what_clients_note_in_the_block_storage_api_holds_a_volume_and_opens_nothing(world):
+    volume, server = world.new_volume(), world.boot()
+
+    def after(answer):
+        assert answer.ok, answer.text
+        return world.volume(volume)["status"]
+
+    def act(name, body=None):
+        return after(cinder(world, "POST", f"/volumes/{volume}/action", {name: body or {}}))
+
+    made = cinder(world, "POST", "/attachments", {"attachment": {"volume_uuid": volume, "instance_uuid": server}})
+    id = made.json()["attachment"]["id"]
+    assert after(made) == "reserved" and world.attach_volume(server, volume).status == 400
+    assert (
+        after(cinder(world, "PUT", f"/attachments/{id}", {"attachment": {"connector": {"host": "h"}}})) == "attaching"
+    )
+    assert after(cinder(world, "POST", f"/attachments/{id}/action", {"os-complete": None})) == "in-use"
+    with pytest.raises(VolumeError):
+        world.machines[world.show(server)[HOST]].conductor().volume_connection(server, id)
+    assert world.do(server, "reboot", {"type": "HARD"})["os-extended-volumes:volumes_attached"] == []
+    assert after(cinder(world, "DELETE", f"/attachments/{id}")) == "available"
+    assert [act(name) for name in ("os-reserve", "os-unreserve", "os-reserve")] == [
+        "attaching",
+        "available",
+        "attaching",
+    ]
+    assert act("os-attach", {"instance_uuid": server, "mountpoint": "/dev/vdc"}) == "in-use"
+    assert [one["device"] for one in world.volume(volume)["attachments"]] == ["/dev/vdc"]
+    steps = ("os-begin_detaching", "os-roll_detaching", "os-detach")
+    assert [act(name) for name in steps] == ["detaching", "in-use", "available"]

@@ -1,0 +1,96 @@
+"""Real guests on two hosts with volumes of the `file` back end: what they wrote is there after each step. The tests go
+on with one server and one volume, in this order."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+
+from tests.operations import checker
+from tests.operations.cases import LIVE
+from tests.operations.client import HOST
+from tests.vm.test_operations import real  # noqa: F401 - a fixture
+
+pytestmark = [pytest.mark.root, pytest.mark.slow]
+SUM = "echo 3 > /proc/sys/vm/drop_caches; head -c 4194304 /dev/vdb | md5sum"
+WRITE = "head -c 4194304 /dev/urandom > /dev/shm/noise; dd if=/dev/shm/noise of=/dev/vdb bs=1M conv=fsync 2> /dev/null"
+
+
+@pytest.fixture(scope="module")
+def cloud(real):  # noqa: F811
+    real.server = json.loads(real.nova0("launch", "tiny", "one", "--flavor", "small", "--json"))["id"]
+    real.data = real.new_volume(name="data")
+    real.ssh("true")
+    return real
+
+
+def written(cloud, server="one"):
+    """The checksum of what it has just written, from its memory."""
+    return cloud.ssh(f"while [ ! -b /dev/vdb ]; do usleep 100000; done; {WRITE}; md5sum < /dev/shm/noise", server)
+
+
+def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it(cloud):
+    assert cloud.nova0("volume", "attach", "data", "one") == "one has data as /dev/vdb\n"
+    before, source = written(cloud), cloud.show(cloud.server)[HOST]
+    assert cloud.ssh("cat /sys/block/vdb/serial") == cloud.data[:20]
+    assert cloud.do(cloud.server, "os-migrateLive", LIVE)[HOST] != source
+    assert cloud.ssh(SUM) == before
+    after = written(cloud)
+    assert cloud.nova0("volume", "detach", "data") == "one has data no more\n"
+    assert (cloud.ssh("ls /sys/block | grep vd"), cloud.volume(cloud.data)["status"]) == ("vda", "available")
+    checker.settle(cloud)
+    cloud.nova0("volume", "attach", "data", "one")
+    assert cloud.ssh(SUM) == after != before
+
+
+@pytest.mark.long
+def test_it_has_its_volume_after_each_operation_and_after_its_connector_was_killed(cloud):
+    before = written(cloud)
+    for actions in (["suspend", "resume"], ["createImage"], ["migrate", "confirmResize"], ["rescue", "unrescue"]):
+        for action in actions:
+            cloud.do(cloud.server, action, {"name": "copy"} if action == "createImage" else None)
+        assert cloud.ssh(SUM) == before, actions
+    [attachment] = cloud.connectors(host := cloud.show(cloud.server)[HOST])
+    pids = subprocess.check_output(["ip", "netns", "pids", cloud.lab.hosts[host].namespace], text=True).split()
+    for pid in filter(lambda pid: _is_connector(pid, attachment), pids):
+        os.kill(int(pid), signal.SIGKILL)
+        break
+    else:
+        pytest.fail("no connector runs")
+    assert cloud.ssh(SUM) == before
+    checker.settle(cloud)
+
+
+def _is_connector(pid, attachment):
+    try:
+        with open(f"/proc/{pid}/cmdline") as file:
+            words = file.read()
+    except OSError:
+        return False
+    return "qemu-storage-daemon" in words and attachment in words
+
+
+@pytest.mark.long
+def test_a_guest_boots_from_a_volume_and_keeps_it_through_moves_and_in_a_copy(cloud):
+    root = {"source_type": "image", "destination_type": "volume", "uuid": cloud.image, "boot_index": 0}
+    key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
+    cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
+    two = cloud.boot(name="two", imageRef="", key_name="mine", block_device_mapping_v2=[root | {"volume_size": 1}])
+    cloud.ssh("echo precious > /root/data; sync", "two")
+    assert not list(cloud.host_dirs[cloud.show(two)[HOST]].glob(f"instances/{two}/*.qcow2"))
+    read = "echo 3 > /proc/sys/vm/drop_caches; cat /root/data"
+    for actions in ([("os-migrateLive", LIVE)], [("shelve",), ("unshelve",)], [("rescue",), ("unrescue",)]):
+        for action in actions:
+            cloud.do(two, *action)
+        assert cloud.ssh(read, "two") == "precious", actions
+    image = cloud.act(two, "createImage", {"name": "backed"}).body["image_id"]
+    cloud.wait_idle()
+    cloud.boot(name="three", imageRef=image, key_name="mine")
+    assert cloud.ssh(read, "three") == "precious"
+    cloud.do(two, "rebuild", {"imageRef": cloud.image})
+    assert cloud.ssh("ls /root", "two") == ""
+    checker.settle(cloud)
