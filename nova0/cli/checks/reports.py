@@ -35,6 +35,11 @@ def check(look: Look) -> list[Finding]:
             ]
             if more := host_state.troubles[MOST:]:
                 found.append(Finding("guests", WARNING, f"{host}: {len(more)} more like these", "see its log"))
+            found += [
+                Finding("volumes", WARNING, f"{host}: {pool.trouble}", "it takes no volumes until that is mended")
+                for pool in host_state.pools
+                if pool.trouble
+            ]
         except (msgspec.MsgspecError, ValueError, TypeError) as error:
             remedy = f"mend what {host} reports (see its log), and it comes back; gone for good: nova0 evict {host}"
             what = f"{host}: its report cannot be read ({error}): no server goes there"

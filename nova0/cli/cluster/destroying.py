@@ -72,7 +72,7 @@ def destroy(args: argparse.Namespace) -> int:
     stopped = processes.stop(state_path)
     if stopped:
         print(f"stopped: {', '.join(stopped)}")
-    removed = take_down.remove_guests_and_networks()
+    removed = take_down.remove_guests_and_networks(state_path, volumes=args.purge)
     crash_point("destroy.guests_removed")
     removed += take_down.remove_clouds(state_path)
     if args.purge:
@@ -81,6 +81,8 @@ def destroy(args: argparse.Namespace) -> int:
         print(f"removed: {line}")
     if not args.purge:
         print(f"kept: store, images and keys in {state_path}; `nova0 up` begins with them, --purge removes them")
+        if volumes := take_down.volumes_here(state_path):
+            print(f"kept: {volumes} on this machine")
         return 0
     line = take_down.remove_unit()
     if line:
@@ -107,6 +109,8 @@ def _question(args: argparse.Namespace, state_path: Path, there: Counted) -> str
     if args.purge:
         what += f"; all of {state_path}: the store with {there.networks} networks, {there.images} images, all users"
         what += " and the cluster's keys"
+        if volumes := take_down.volumes_here(state_path):
+            what += f"; {volumes} on this machine"
     return f"destroy this whole cloud: {what}?"
 
 

@@ -54,10 +54,19 @@ def leave(args: argparse.Namespace) -> int:
         role.apply()
         settings.load(args)
     noted = _noted(state_path)
+    _refuse_to_lose_volumes(args, state_path)
     if not noted.get("told") and (state_path / "mesh/node.cert").exists():
         _begin(args, state_path, noted)
     _remove(args, state_path)
     return 0
+
+
+def _refuse_to_lose_volumes(args: argparse.Namespace, state_path: Path) -> None:
+    if not args.delete_volumes and (volumes := take_down.volumes_here(state_path)):
+        raise Failure(
+            f"this machine keeps the only copy of {volumes}; nothing was removed. Save and delete first "
+            "(`openstack image create --volume`, `openstack volume delete`), or give --delete-volumes"
+        )
 
 
 def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) -> None:
@@ -79,6 +88,8 @@ def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) ->
     guests = take_down.guests_here(args)
     what = f"{held_guests.count(guests)} and their disks are" if guests != 1 else "1 guest and its disk are"
     more = f"; so is all of {state_path}, with the unit and ssh key that nova0 made" if args.purge else ""
+    if volumes := take_down.volumes_here(state_path):
+        more += f"; {volumes} kept here, whoever uses them, will be DELETED"
     settled = "the controller is NOT notified" if args.without_controller else "its servers show ERROR in the cloud"
     confirm(f"{host} leaves its cluster: {what} removed from this machine, {settled}{more}. Go on?", args.yes)
     if not args.without_controller:
@@ -86,6 +97,12 @@ def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) ->
     crash_point("leave.begun")
     _note(state_path, told=False)
     processes.stop(state_path)
+    try:
+        _refuse_to_lose_volumes(args, state_path)  # one may have come meanwhile
+    except Failure:
+        if not noted:
+            (state_path / "leaving.json").unlink()
+        raise
     if args.without_controller:
         print(
             f"the cloud still counts {host}, and its servers: on the controller, `nova0 evict {host}`, "
@@ -153,7 +170,7 @@ def _notify_controller(state_path: Path, me: Identity, before: bool) -> list[str
 
 def _remove(args: argparse.Namespace, state_path: Path) -> None:
     processes.stop(state_path)
-    removed = take_down.remove_guests_and_networks()
+    removed = take_down.remove_guests_and_networks(state_path, volumes=True)
     crash_point("leave.guests_removed")
     if args.purge:
         removed += take_down.remove_key(state_path)

@@ -12,7 +12,7 @@ from nova0.cli.machine import mesh_door, outside, processes, settings, state, un
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import caller
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import DriverError, NetworkError
+from nova0.objects.errors import DriverError, NetworkError, VolumeError
 
 
 def down(args: argparse.Namespace) -> int:
@@ -30,6 +30,8 @@ def down(args: argparse.Namespace) -> int:
     if stopped:
         stay = "stays as it is" if guests == 1 else "stay as they are"
         on = f"; {held_guests.count(guests)} {stay}" if guests else ""
+        if any(state_path.glob("volume-exports/*.qmp")):
+            on += "; volumes in use are still served"
         print(f"stopped: {', '.join(stopped)}{on}. `nova0 up` goes on with everything")
     elif not args.quiet:
         print("nothing of nova0 runs here")
@@ -45,14 +47,28 @@ def running_guests(args: argparse.Namespace) -> int:
         return 0
 
 
-def remove_guests_and_networks() -> list[str]:
-    """Raises Failure where something could not be removed; the state that tells of it must stay then."""
+def remove_guests_and_networks(state_path: Path, *, volumes: bool) -> list[str]:
+    """With the daemons that serve volumes; `volumes`: those too. Raises Failure where something could not be removed;
+    the state that tells of it must stay then."""
+    from nova0.host.volumes import removal
     from nova0.processes import host_process
 
     try:
-        return host_process.remove_everything()
-    except (DriverError, NetworkError) as error:
+        removed = host_process.remove_everything() + removal.stop_daemons(state_path)
+        return removed + (removal.remove_volumes(state_path) if volumes else [])
+    except (DriverError, NetworkError, VolumeError) as error:
         raise Failure(f"{error.message}. The state is kept: mend that, and give the same command again") from error
+
+
+def volumes_here(state_path: Path) -> str:
+    """Those that this machine keeps, for people: "2 volumes", or "". Raises Failure."""
+    from nova0.host.volumes import removal
+
+    try:
+        count = len(removal.volumes_here(state_path))
+    except VolumeError as error:
+        raise Failure(f"{error.message}. Nothing was removed") from error
+    return f"{count} volume{'s' * (count > 1)}" if count else ""
 
 
 def guests_here(args: argparse.Namespace) -> int:

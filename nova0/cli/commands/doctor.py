@@ -1,8 +1,9 @@
 """Look whether this machine can do its part, and say what to do where it can't.
 
 KVM, rights on libvirt, bridges and br_netfilter, multicast, free ports, disk, memory, clock, packages, keys, a host's
-records of its servers, guests that are kept though the cloud does not place them here; on a controller also its store,
-and what hosts said of themselves. Changes nothing. Exit code 1 when something keeps servers from running here.
+records of its servers, its pools of volumes, guests that are kept though the cloud does not place them here; on a
+controller also its store, and what hosts said of themselves. Changes nothing. Exit code 1 when something keeps servers
+from running here.
 
 Example:
     $ nova0 doctor
@@ -43,6 +44,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.output import show_json, show_table
     from nova0.drivers.findings import BLOCKS, Look, refusal
     from nova0.host.virt import driver_loader
+    from nova0.host.volumes import backends
     from nova0.objects.errors import DriverError
     from nova0.processes import node_options
 
@@ -61,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         driver = driver_loader.find(name, host)(host, "", state_path)
         look.networks = driver.network_driver == "linux"
-        findings = driver.diagnose(look)
+        findings = driver.diagnose(look) + backends.findings(host, driver.simulated, look)
     except DriverError as error:
         findings = [refusal("driver", error.message)]
     subjects = (packages, tunnels, links, room, proxies, membership, guests, store, images, records, reports)

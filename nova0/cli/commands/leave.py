@@ -4,7 +4,7 @@ The controller is notified first: servers of this machine show ERROR there, with
 like any other; the machine's key is evicted, and its name is free again. Then guests, links, rules, membership and
 state go, and the unit that nova0 made. Logs and fetched images stay unless --purge, which removes these and the ssh
 key too. Cut short, the same command goes on. The controller's own machine does not leave: `nova0 destroy` ends its
-cloud.
+cloud. A machine that keeps volumes leaves only with --delete-volumes; they show `error` in the cloud then.
 
 Example:
     $ sudo nova0 leave
@@ -23,6 +23,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="notify nobody: the controller is gone, or evicted this machine",
     )
+    parser.add_argument("--delete-volumes", action="store_true", help="although it keeps volumes: they are lost")
     parser.add_argument("--quiet", action="store_true", help="print nothing when there was nothing to do")
 
 

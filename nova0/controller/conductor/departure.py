@@ -26,6 +26,8 @@ from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume import messages, work
+from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
@@ -45,6 +47,7 @@ def leave(context: OperationContext, host: str) -> list[str]:
                 settled.append(uuid)
                 context.scheduler.release(uuid)
             context.networks_changed(network_ids)
+    context.store.write(lambda: _lose_volumes(host))
     context.store.write(lambda: _forget(host))
     return settled
 
@@ -134,6 +137,17 @@ def _revert(row: InstanceRow, host: str) -> bool:
         **spec_columns(replace(row.spec, flavor=migration.old_flavor, disk=migration.old_disk)),
     )
     return True
+
+
+def _lose_volumes(host: str) -> None:
+    """In a transaction: those that it kept go with it. They are in no pool, and can only be deleted."""
+    kept = VolumeRow.select(VolumeRow.id).where(VolumeRow.host == host)
+    VolumeExportRow.delete().where(VolumeExportRow.volume_id.in_(kept)).execute()
+    for snapshot in list(VolumeSnapshotRow.select().where(VolumeSnapshotRow.volume_id.in_(kept))):
+        work.change(snapshot, status="error")
+    for volume in VolumeRow.where("host = ?", host):
+        work.change(volume, status="error", host=None, backend=None)
+        messages.record(volume, "keep volume", "The host that kept it has left the cluster, and its data is lost.")
 
 
 def _forget(host: str) -> None:

@@ -254,11 +254,11 @@ class ComputeHost:
         records = volume_records.Records(s.state_dir, lasting=any(one.name != "fake" for one in drivers))
         self.volumes = Volumes(machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report))
         self.volumes.open()
-        self.connectors = Connectors(machine, lambda: self.tell(self.resources.report))
+        self.connectors = Connectors(machine)
         self.connectors.open()
 
     def _troubles(self) -> list[Trouble]:
-        parts = (self.upkeep, self.self_fence, self.exposure, self.volumes, self.connectors)
+        parts = (self.upkeep, self.self_fence, self.exposure, self.volumes)
         return [trouble for part in parts for trouble in part.troubles()]
 
     def _network_driver(self) -> NetworkDriver:

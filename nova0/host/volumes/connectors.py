@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import logging
 import os
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Iterator
 from pathlib import Path
 
 import gevent
 import msgspec
-from gevent.event import Event
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -19,19 +18,15 @@ from nova0.host.disk import ownership
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
-from nova0.host.volumes.records import write_with_reserve
-from nova0.host.volumes.restarts import Restarts
 from nova0.host.volumes.storage_daemon import StorageDaemon
-from nova0.native import offload
 from nova0.objects.errors import NoSpace, VolumeError
-from nova0.objects.fields import Uuid, Word
-from nova0.objects.host import Trouble
-from nova0.objects.volume import Connection, FakeTarget, NbdTarget
+from nova0.objects.fields import Uuid
+from nova0.objects.volume import Connection, Export, FakeTarget, NbdTarget
 
 LOG = logging.getLogger(__name__)
 SOCKETS, FOLDER = "nbd", "volume-connectors"  # below state_path: for guests, and for us alone
 MOST_SOCKET_PATH = 107
-UPKEEP_S = 0.5
+FOUND_ANSWERS_S = 2.0
 
 declare(
     [
@@ -47,163 +42,112 @@ declare(
 )
 
 
-class _Kept(msgspec.Struct, frozen=True, kw_only=True):
-    """Of a connector that was started whole: enough to start it again, in that boot of the machine."""
-
-    connection: Connection
-    tls_name: Word
-    boot: Word
-
-
-class _Connector:
-    def __init__(self, daemon: StorageDaemon, restarts: Restarts) -> None:
-        self.daemon, self.restarts = daemon, restarts
-        self.kept: _Kept | None = None
-
-
 class Connectors:
-    """One for each attachment. All raise VolumeError, which names this host. `changed`: called when its troubles are
-    others."""
+    """One for each attachment. Nothing of them is on disk but their sockets: one that has ended comes back only by the
+    conductor's word. All raise VolumeError, which names this host."""
 
-    def __init__(self, machine: Machine, changed: Callable[[], None] = lambda: None) -> None:
-        self._machine, self._changed = machine, changed
-        self._sockets, self._folder = machine.state_dir / SOCKETS, machine.state_dir / FOLDER
+    def __init__(self, machine: Machine) -> None:
+        self._machine, self._folder = machine, machine.state_dir / FOLDER
         self._pretended: set[str] = set()
-        self._connectors: dict[str, _Connector] = {}
-        self._locks, self._used = Locks(), Event()
-        self._keeper: gevent.Greenlet | None = None
+        self._daemons: dict[str, StorageDaemon] = {}
+        self._locks = Locks()
 
     def open(self) -> None:
-        """Take up those that run. None is started again after a reboot: no guest runs without asking for its own."""
-        ids = {path.stem for pattern in ("*.qmp", "*.json") for path in self._folder.glob(pattern)}
-        running = storage_daemon.running() if ids else {}
-        for attachment_id in ids:
-            connector = self._add(attachment_id, running)
-            with contextlib.suppress(OSError, msgspec.DecodeError):
-                kept = msgspec.json.decode((self._folder / f"{attachment_id}.json").read_bytes(), type=_Kept)
-                connector.kept = kept if kept.boot == _boot() else None
-            if connector.kept is None and connector.daemon.pid is None:
-                try:
-                    self.disconnect(attachment_id)
-                except VolumeError as error:
-                    LOG.warning("%s", error.message)
-        self._keeper = gevent.spawn(self._keep)
+        """Take up those that run."""
+        monitors = list(self._folder.glob("*.qmp"))
+        running = storage_daemon.running() if monitors else {}
+        self._daemons = {monitor.stem: StorageDaemon(monitor, running) for monitor in monitors}
+        gevent.joinall([gevent.spawn(self._drop_unless_whole, attachment_id) for attachment_id in self._daemons])
 
     def close(self) -> None:
         """They run on."""
-        if self._keeper is not None:
-            self._keeper.kill()
-        for connector in list(self._connectors.values()):
-            connector.restarts.close()
-            connector.daemon.let_go()
+        for daemon in self._daemons.values():
+            daemon.let_go()
+
+    def socket(self, attachment_id: str) -> Path:
+        """Where the guest's QEMU finds the volume once it is connected: NBD, raw, the export without a name."""
+        return self._machine.state_dir / SOCKETS / attachment_id
 
     def connect(self, attachment_id: str, connection: Connection) -> Path | None:
-        """The UNIX socket at which the guest's QEMU finds the volume: NBD, raw, the export without a name. It is the
-        same for an attachment each time. None for a pretended volume. May be repeated; another connection replaces the
-        one before."""
+        """Its `socket`; None for a pretended volume. May be repeated; another connection replaces the one before."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
             if isinstance(connection.target, FakeTarget):
                 self._pretended.add(attachment_id)
                 return None
-            path = self._sockets / attachment_id
+            path = self.socket(attachment_id)
             if len(os.fsencode(path)) > MOST_SOCKET_PATH:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")
-            known = self._connectors.get(attachment_id)
-            if known and known.kept and known.kept.connection == connection and known.daemon.pid:
-                return path
-            self._machine.credentials.certify()
-            name = self._machine.credentials.name_of(connection.target.host)
-            self.disconnect(attachment_id)
-            kept, connector = _Kept(connection=connection, tls_name=name, boot=_boot()), self._add(attachment_id)
-            try:
-                self._start(attachment_id, kept)
-                offload(write_with_reserve, self._folder / f"{attachment_id}.json", msgspec.json.encode(kept))
-            except Exception:
+            digest = "c" + hashlib.sha256(msgspec.json.encode(connection)).hexdigest()[:24]
+            if digest not in self._serves(attachment_id):
                 self.disconnect(attachment_id)
-                raise
-            connector.kept = kept
+                try:
+                    self._start(attachment_id, connection.export, connection.target, digest)
+                except Exception:
+                    self.disconnect(attachment_id)
+                    raise
             return path
 
     def disconnect(self, attachment_id: str) -> None:
         """One that is not there is no error. A connector holds no bytes: what it has acknowledged is on the volume."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
             self._pretended.discard(attachment_id)
-            if connector := self._connectors.get(attachment_id):
-                connector.kept = None
-                connector.restarts.close()
-                (self._folder / f"{attachment_id}.json").unlink(missing_ok=True)
-                (self._sockets / attachment_id).unlink(missing_ok=True)
-                connector.daemon.stop()
-                del self._connectors[attachment_id]
+            if attachment_id in self._daemons:
+                self.socket(attachment_id).unlink(missing_ok=True)
+                self._daemons[attachment_id].stop()
+                del self._daemons[attachment_id]
 
     def connected(self) -> list[str]:
-        """The ids of the attachments."""
-        return sorted({*self._pretended, *self._connectors})
+        """The ids of the attachments whose connectors run."""
+        return sorted({*self._pretended, *(one for one, daemon in self._daemons.items() if daemon.pid)})
 
-    def troubles(self) -> list[Trouble]:
-        remedy = "see that the volume's host runs; then reboot the server hard"
-        failures = (connector.restarts.failure for connector in self._connectors.values())
-        return [Trouble(what=failure, remedy=remedy) for failure in failures if failure]
+    def _serves(self, attachment_id: str, within_s: float = storage_daemon.ANSWER_S) -> set[str]:
+        daemon = self._daemons.get(attachment_id)
+        return daemon.export_ids(within_s) if daemon and daemon.pid else set()
 
-    def _add(self, attachment_id: str, running: storage_daemon.Running | None = None) -> _Connector:
-        what = f"{self._machine.host}: the connector of attachment {attachment_id} has ended"
-        daemon = StorageDaemon(self._folder / f"{attachment_id}.qmp", running)
-        self._connectors[attachment_id] = _Connector(daemon, Restarts(what, partial(self._restart, attachment_id)))
-        self._used.set()
-        return self._connectors[attachment_id]
+    def _drop_unless_whole(self, attachment_id: str) -> None:
+        try:
+            if not self._serves(attachment_id, FOUND_ANSWERS_S):
+                self.disconnect(attachment_id)
+        except (VolumeError, OSError) as error:
+            LOG.warning("%s: the connector of attachment %s: %s", self._machine.host, attachment_id, error)
 
-    def _start(self, attachment_id: str, kept: _Kept) -> None:
-        export, target = kept.connection.export, kept.connection.target
-        assert isinstance(target, NbdTarget)
+    def _start(self, attachment_id: str, export: Export, target: NbdTarget, digest: str) -> None:
+        credentials, owner = self._machine.credentials, self._machine.owner
+        credentials.certify()
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        ownership.passage(self.socket(attachment_id).parent)
+        daemon = self._daemons[attachment_id] = StorageDaemon(self._folder / f"{attachment_id}.qmp")
         volume = {
             "driver": "nbd",
             "node-name": "volume",
             "server": {"type": "inet", "host": target.address, "port": str(target.port), "keep-alive": True},
             "export": export.name,
             "tls-creds": "tls",
-            "tls-hostname": kept.tls_name,
             "reconnect-delay": CONF.volume_reconnect_delay_s,
             "read-only": export.read_only,
             "discard": "unmap",
         }
-        served = {"type": "nbd", "id": "guest", "node-name": "volume", "name": "", "writable": not export.read_only}
-        self._folder.mkdir(mode=0o700, exist_ok=True)
-        ownership.passage(self._sockets)
+        served = {"type": "nbd", "id": digest, "node-name": "volume", "name": "", "writable": not export.read_only}
         with (
-            ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY) as tls,
-            storage_daemon.listen_at(self._sockets / attachment_id, self._machine.owner) as listener,
+            ownership.opened(credentials.folder, os.O_DIRECTORY) as tls,
+            storage_daemon.listen_at(self.socket(attachment_id), owner) as listener,
         ):
-            server = ["--nbd-server", f"addr.type=fd,addr.str={listener.fileno()}"]
+            server = f"addr.type=fd,addr.str={listener.fileno()}"
             try:
-                self._connectors[attachment_id].daemon.start(
-                    self._machine.owner,
-                    [*storage_daemon.tls_object(tls, "client"), *server],
+                volume["tls-hostname"] = credentials.name_of(target.host)
+                daemon.start(
+                    owner,
+                    [*storage_daemon.tls_object(tls, "client"), "--nbd-server", server],
                     [tls, listener.fileno()],
                     [("blockdev-add", volume), ("block-export-add", served)],
                 )
             except VolumeError as error:
-                raise VolumeError(
-                    f"its volume on {target.host} is not reached ({error.message}): see that {target.host} runs, and "
-                    f"lets TCP to {target.address} port {target.port} in"
-                ) from None
-
-    def _restart(self, attachment_id: str) -> None:
-        with self._locks.hold(attachment_id):
-            connector = self._connectors.get(attachment_id)
-            if connector and connector.kept and connector.daemon.pid is None:
-                LOG.warning("%s: attachment %s: its connector is started again", self._machine.host, attachment_id)
-                self._start(attachment_id, connector.kept)
-
-    def _keep(self) -> None:
-        self._used.wait()
-        told: list[Trouble] = []
-        while True:
-            for connector in self._connectors.values():
-                if connector.kept and connector.daemon.pid is None:
-                    connector.restarts.begin()
-            if told != (told := self.troubles()):
-                gevent.spawn(self._changed)
-            gevent.sleep(UPKEEP_S)
+                where = (self._machine.host, attachment_id, target.host, target.address, target.port, error.message)
+                LOG.warning("%s: attachment %s: no connection to %s at %s port %s: %s", *where)
+                raise VolumeError(  # a member may read this, who is not to learn the other host's name
+                    "the host that keeps its volume is not reached: try again; an administrator sees that it runs and "
+                    "lets its volume_ports in, and finds more in this host's log"
+                ) from error
 
     @contextlib.contextmanager
     def _errors(self, attachment_id: str) -> Iterator[None]:
@@ -215,7 +159,3 @@ class Connectors:
             raise VolumeError(where + error.message.removeprefix(where)) from error
         except (OSError, msgspec.ValidationError) as error:
             raise VolumeError(f"{where}{error}: see to {self._machine.state_dir}") from error
-
-
-def _boot() -> str:
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()

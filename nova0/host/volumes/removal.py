@@ -25,14 +25,12 @@ def volumes_here(state_dir: Path) -> list[str]:
 def stop_daemons(state_dir: Path) -> list[str]:
     """Connectors and storage daemons; volumes stay. A line for what was ended."""
     with _errors():
-        for kept in (state_dir / connectors.FOLDER).glob("*.json"):
-            kept.unlink()
         monitors = [path for name in (connectors.FOLDER, serving.FOLDER) for path in (state_dir / name).glob("*.qmp")]
         running, ended = storage_daemon.running() if monitors else {}, 0
         for monitor in monitors:
             daemon = StorageDaemon(monitor, running)
             ended += daemon.pid is not None
-            daemon.stop(serving.PATIENCE_S)
+            daemon.stop(serving.GRACEFUL_S)
         return [f"{ended} storage daemon{'s' * (ended > 1)}"] if ended else []
 
 

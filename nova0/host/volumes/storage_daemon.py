@@ -124,8 +124,8 @@ class StorageDaemon:
                 _answers(connection, len(commands), ANSWER_S)
             except BaseException as error:
                 self.stop()
-                if type(error) is VolumeError and (said := process.stderr.read(4096).decode(errors="replace").strip()):
-                    raise VolumeError(f"{PROGRAM} does not start: {said.splitlines()[-1].rpartition('}: ')[2]}") from None
+                if type(error) is VolumeError and (output := process.stderr.read(4096).decode(errors="replace").strip()):
+                    raise VolumeError(f"{PROGRAM} does not start: {output.splitlines()[-1].rpartition('}: ')[2]}") from None
                 raise
 
     def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
@@ -133,10 +133,16 @@ class StorageDaemon:
         with self._send([(name, arguments or {})]) as connection:
             return _answers(connection, 1, within_s)[0]
 
-    def stop(self, patience_s: float = 0) -> None:
+    def export_ids(self, within_s: float = ANSWER_S) -> set[str]:
+        try:
+            return {one["id"] for one in self.execute("query-block-exports", within_s=within_s)}
+        except (TypeError, KeyError):
+            raise VolumeError(f"its {PROGRAM} answers nonsense") from None
+
+    def stop(self, graceful_s: float = 0) -> None:
         """When this returns it is gone, with all its threads: nothing more is written by it."""
         for pid, process in list(self._processes.items()):
-            if not (patience_s and _ends(process, signal.SIGTERM, patience_s)):
+            if not (graceful_s and _ends(process, signal.SIGTERM, graceful_s)):
                 if not _ends(process, signal.SIGKILL, ENDS_S):
                     raise VolumeError(f"its {PROGRAM} (process {pid}) does not end: see whether its disk hangs")
             posix.close(self._processes.pop(pid))

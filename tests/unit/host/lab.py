@@ -22,6 +22,10 @@ from nova0.objects.instance import Instance, Keypair
 from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
+from functools import cached_property
+from nova0.controller.volume import authority
+from nova0.mesh.calls.dispatcher import current_call
+from nova0.objects.volume import HostCertificate
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
@@ -54,6 +58,13 @@ class FakeConductor(ConductorAPI):
         if self.refuse:
             raise StartRefused(f"{uuid}: placed elsewhere")
         return self.lease_ms
+
+    def certify(self, public_key: bytes) -> HostCertificate:
+        return self._authority.certify(current_call().caller.host, public_key)
+
+    @cached_property
+    def _authority(self) -> authority.Authority:
+        return authority.Authority(authority.new())
 
     def report(self, state: HostState) -> None:
         self.reports.append(state)

@@ -54,7 +54,7 @@ class FileVolumeDriver(VolumeDriver):
     def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
         folder = _folder(backend, argument, state_dir)
         if argument and volume_ids and not folder.is_dir():
-            raise VolumeError(f"{folder} is not there: mount it; if it is lost for good, make it anew")
+            raise VolumeError(f"{folder} is not there: mount it; if it is lost for good, make it again, empty")
         for volume_id in volume_ids:
             with contextlib.suppress(FileNotFoundError):
                 shutil.rmtree(folder / volume_id)
@@ -273,7 +273,7 @@ def _folder(backend: str, argument: str, state_dir: Path) -> Path:
 
 
 def _named(qemu_img: QemuImg, path: Path, disk_format: str = "qcow2") -> str:
-    """Its format is said, and no backing file that its header names is opened."""
+    """Its format is given, and no backing file that its header names is opened."""
     node = qemu_img.node(path, disk_format)
     return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)
 

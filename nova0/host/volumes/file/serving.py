@@ -31,7 +31,7 @@ from nova0.host.disk import ownership
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.records import write_with_reserve
-from nova0.host.volumes.restarts import Restarts
+from nova0.host.volumes.file.restarts import Restarts
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
 from nova0.native import offload
 from nova0.objects.errors import VolumeError
@@ -41,7 +41,7 @@ from nova0.objects.volume import Export, NbdTarget
 LOG = logging.getLogger(__name__)
 FOLDER = "volume-exports"  # below state_path
 NODE = "volume"
-PATIENCE_S = 1.0  # for a daemon to end by itself
+GRACEFUL_S = 1.0  # for a daemon to end by itself
 WRITERS_BYTE = 101  # of an image's file: each QEMU that may write to it holds a lock there
 _LOCK = "hhqqi"  # struct flock
 
@@ -139,7 +139,7 @@ class Serving:
     def _settle(self) -> None:
         if not (self.wanted and self.daemon.pid and (self._settled or self._serves(self.wanted))):
             self._settled = False
-            self.daemon.stop(PATIENCE_S)
+            self.daemon.stop(GRACEFUL_S)
             self._refuse_other_writer()
             if self.wanted:
                 self._start(self.wanted)
@@ -149,15 +149,15 @@ class Serving:
 
     def _serves(self, wanted: _Wanted) -> bool:
         try:
-            found = {one["id"] for one in self.daemon.execute("query-block-exports")}
-        except (VolumeError, OSError, TypeError, KeyError):
+            found = self.daemon.export_ids()
+        except (VolumeError, OSError):
             return False
         return found == {arguments["id"] for _, arguments in self._commands(wanted)}
 
     def _commands(self, wanted: _Wanted) -> list[Command]:
         """An export's id stands for all that the daemon was started with. Every write goes through to the disk: a
         connector hides from its guest that the daemon, or this machine, started again, and a flush after that would
-        vouch for writes that were lost."""
+        pass over writes that were lost."""
         digest = hashlib.sha256(msgspec.json.encode([self._address, wanted], order="sorted")).hexdigest()[:24]
         same = {"type": "nbd", "node-name": NODE, "writethrough": True}
         return [

@@ -1,0 +1,127 @@
+"""Hosts with pools on a mesh without sockets, a store that only counts generations, and qemu-io in place of guests."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import signal
+import subprocess
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import gevent
+from msgspec.structs import replace
+
+from nova0.host.volumes import removal
+from nova0.objects.volume import Connection, Export, Volume
+from nova0.rpcapi.volume import VolumeAPI
+from tests.slowness import slowness
+from tests.unit.host.lab import Lab
+
+GIB = 1024**3
+
+
+def new_id() -> str:
+    return str(uuid.uuid4())
+
+
+def an_export(host: str, read_only: bool = False) -> Export:
+    return Export(name=secrets.token_hex(16), host=host, read_only=read_only)
+
+
+def until(condition: Callable[[], Any], within_s: float = 10) -> Any:
+    """Polling: other processes tell nobody."""
+    deadline = time.monotonic() + within_s * slowness()
+    while not (found := condition()):
+        assert time.monotonic() < deadline, "it did not come to that"
+        gevent.sleep(0.01)
+    return found
+
+
+def qemu_io(socket: Path, *commands: str, read_only: bool = False) -> subprocess.CompletedProcess[str]:
+    words = [word for command in commands for word in ("-c", command)]
+    command = ["qemu-io", "-f", "raw", *(["-r"] if read_only else []), *words, f"nbd+unix://?socket={socket}"]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60)
+
+
+def does(socket: Path, *commands: str) -> None:
+    done = qemu_io(socket, *commands)
+    assert done.returncode == 0, done.stdout[-1000:] + done.stderr
+
+
+class StorageLab(Lab):
+    """`store` keeps the volumes, in the pool `pool`."""
+
+    def __init__(self, directory: Path, entry: str) -> None:
+        super().__init__(directory)
+        self.entry, self._generations = entry, dict[str, int]()
+        self.addresses: dict[str, str] = {}
+
+    def host(self, name: str = "store", **settings: Any) -> Any:
+        entries = (self.entry,) if name == "store" else ()
+        return super().host(name, **{"volume_backends": entries, "address": self.addresses.get(name, ""), **settings})
+
+    def restart(self, name: str = "store") -> None:
+        self.kill(name)
+        self.host(name)
+
+    @property
+    def api(self) -> VolumeAPI:
+        return self.controller.stub(VolumeAPI, "store")
+
+    def next(self, volume: Volume, **changes: Any) -> Volume:
+        self._generations[volume.id] = self._generations.get(volume.id, volume.generation) + 1
+        return replace(volume, generation=self._generations[volume.id], **changes)
+
+    def create(self, size_gb: int = 1, **content: Any) -> Volume:
+        volume = Volume(id=new_id(), generation=1, backend="pool", size_gb=size_gb)
+        self.api.create(volume, **content)
+        return volume
+
+    def export(self, volume: Volume, *exports: Export) -> list[Connection]:
+        target = self.api.set_exports(self.next(volume), exports)
+        return [Connection(export=export, target=target) for export in exports]
+
+    def connect(self, connection: Connection, attachment_id: str = "") -> Path:
+        host = connection.export.host
+        machine = self.machines.get(host) or self.host(host)
+        return machine.connectors.connect(attachment_id or new_id(), connection)
+
+    def attach(self, volume: Volume, host: str = "store") -> Path:
+        if host not in self.machines:
+            self.host(host)
+        return self.connect(*self.export(volume, an_export(host)))
+
+    @contextlib.contextmanager
+    def attached(self, volume: Volume) -> Iterator[Path]:
+        socket = self.attach(volume)
+        yield socket
+        if socket:
+            self.machines["store"].connectors.disconnect(socket.name)
+        self.export(volume)
+
+    def daemons(self, kind: str = "--blockdev") -> list[int]:
+        """The processes that have a file of this lab open and that word in their command: storage daemons."""
+        found = []
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                command = (process / "cmdline").read_text()
+                if command.startswith("qemu-storage-daemon") and kind in command:
+                    if any(os.readlink(one).startswith(f"{self.directory}/") for one in (process / "fd").iterdir()):
+                        found.append(int(process.name))
+        return found
+
+    def kill_daemons(self, kind: str = "--blockdev") -> None:
+        killed = set(until(lambda: self.daemons(kind)))
+        for pid in killed:
+            os.kill(pid, signal.SIGKILL)
+        until(lambda: killed.isdisjoint(self.daemons(kind)))
+
+    def close(self) -> None:
+        super().close()
+        for state_dir in self.directory.iterdir():
+            removal.stop_daemons(state_dir)
