@@ -124,8 +124,10 @@ class StorageDaemon:
                 _answers(connection, len(commands), ANSWER_S)
             except BaseException as error:
                 self.stop()
-                if type(error) is VolumeError and (output := process.stderr.read(4096).decode(errors="replace").strip()):
-                    raise VolumeError(f"{PROGRAM} does not start: {output.splitlines()[-1].rpartition('}: ')[2]}") from None
+                output = process.stderr.read(4096).decode(errors="replace").strip()
+                if type(error) is VolumeError and output:
+                    why = output.splitlines()[-1].rpartition("}: ")[2]  # after the argument that it quotes
+                    raise VolumeError(f"{PROGRAM} does not start: {why}") from None
                 raise
 
     def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
@@ -159,7 +161,9 @@ class StorageDaemon:
 
     @contextlib.contextmanager
     def _send(self, commands: Sequence[Command]) -> Iterator[socket.socket]:
-        lines = [json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]]
+        lines = [
+            json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]
+        ]
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(ANSWER_S)
             with _short(self._monitor) as name:
