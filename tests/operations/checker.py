@@ -59,7 +59,7 @@ def _history(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
     """What was acknowledged ran once and was notified; what was refused was not done."""
     notified: dict[str, list[str]] = {}
     recent = cloud.sql("SELECT event_type, payload FROM outbox ORDER BY id DESC LIMIT ?", 10 * len(cloud.history) + 30)
-    for event_type, text in reversed(recent):
+    for event_type, text in reversed([one for one in recent if one[0].startswith("instance.")]):
         notified.setdefault(json.loads(text)["payload"]["nova_object.data"]["request_id"], []).append(
             event_type.rpartition(".")[2]
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.errors import InstanceNotFound, VolumeError
 from nova0.objects.metadata import meta_data
 from tests.operations import checker
@@ -80,7 +81,7 @@ def test_what_cannot_be_attached_or_detached_is_refused(world):
     assert world.attach_volume(other, volume).status == world.attach_volume(server, volume).status == 400
     assert world.attach_volume(other, server).status == 404
     stranger = world.users.as_user("demo", "demo")
-    world.store.write(lambda: world.sql("UPDATE volume SET project_id = 'theirs' RETURNING id"))
+    world.store.write(lambda: VolumeRow.change({"id": volume}, project_id="theirs"))
     body = {"volumeAttachment": {"volumeId": volume}}
     assert stranger.post(f"/v2.1/servers/{other}/os-volume_attachments", body).status_code == 404
     world.do(server, "pause")
