@@ -6,7 +6,7 @@ import pytest
 
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.errors import InstanceNotFound, VolumeError
-from nova0.objects.metadata import meta_data
+from nova0.objects.metadata import openstack_meta_data
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE, OPTIONS
 from tests.operations.client import HOST, until
@@ -59,7 +59,7 @@ def test_it_is_attached_shown_as_each_microversion_says_and_detached(world):
     [seen] = world.volume(volume)["attachments"]
     assert "id" not in shown and (seen["attachment_id"], seen["server_id"]) == (shown["attachment_id"], server)
     assert (in_guest(world, server), world.exports()) == ([volume], [(volume, world.show(server)[HOST])])
-    [device] = meta_data(world.record(server), "latest")["devices"]
+    [device] = openstack_meta_data(world.record(server), "latest")["devices"]
     assert (device["type"], device["serial"], device["tags"]) == ("disk", volume, ["data"])
 
     def put(version="2.85", **given):
