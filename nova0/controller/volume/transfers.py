@@ -10,6 +10,7 @@ from typing import Any
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import attachments, quotas, types
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
@@ -60,6 +61,7 @@ def accept(transfer_id: str, key: str, context: RequestContext) -> VolumeTransfe
     VolumeRow.change({"id": volume.id}, **owner)
     VolumeSnapshotRow.change({"volume_id": volume.id}, **owner)
     end(row)
+    notifications.add("volume.transfer.accept.end", VolumeRow.known("id", volume.id))
     return row
 
 
