@@ -77,7 +77,7 @@ class RealCloud(Client):
         return found
 
     def connectors(self, host: str) -> set[str]:
-        return {path.name for path in self.host_dirs[host].glob("nbd/*")}
+        return {path.name for path in self.host_dirs[host].glob("images/_nbd/*")}
 
     def taps(self, host: str) -> set[str]:
         return set(re.findall(r"n0t[0-9a-f]{11}", self.lab.hosts[host].run("ip", "-br", "link")))

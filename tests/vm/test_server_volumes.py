@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 
@@ -24,6 +25,8 @@ WRITE = "head -c 4194304 /dev/urandom > /dev/shm/noise; dd if=/dev/shm/noise of=
 def cloud(real):  # noqa: F811
     real.server = json.loads(real.nova0("launch", "tiny", "one", "--flavor", "small", "--json"))["id"]
     real.data = real.new_volume(name="data")
+    key = {"name": "mine", "public_key": real.sql("SELECT public_key FROM keypair")[0][0]}
+    real.request("POST", "/v2.1/os-keypairs", {"keypair": key})
     real.ssh("true")
     return real
 
@@ -77,8 +80,6 @@ def _is_connector(pid, attachment):
 @pytest.mark.long
 def test_a_guest_boots_from_a_volume_and_keeps_it_through_moves_and_in_a_copy(cloud):
     root = {"source_type": "image", "destination_type": "volume", "uuid": cloud.image, "boot_index": 0}
-    key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
-    cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
     two = cloud.boot(name="two", imageRef="", key_name="mine", block_device_mapping_v2=[root | {"volume_size": 1}])
     cloud.ssh("echo precious > /root/data; sync", "two")
     assert not list(cloud.host_dirs[cloud.show(two)[HOST]].glob(f"instances/{two}/*.qcow2"))
@@ -93,4 +94,47 @@ def test_a_guest_boots_from_a_volume_and_keeps_it_through_moves_and_in_a_copy(cl
     assert cloud.ssh(read, "three") == "precious"
     cloud.do(two, "rebuild", {"imageRef": cloud.image})
     assert cloud.ssh("ls /root", "two") == ""
+    checker.settle(cloud)
+
+
+@pytest.mark.long
+def test_a_guest_whose_host_fell_silent_writes_no_more_once_another_has_its_volume(cloud):
+    """Only the agents of lab2 stand still: its guest runs on, and its connector reaches the volume all the time."""
+    for (server,) in cloud.sql("SELECT uuid FROM instance WHERE deleted_at IS NULL"):
+        cloud.do(server, "forceDelete")
+    kept_here = lambda id: cloud.sql("SELECT host FROM volume WHERE id = ?", id) == [("lab1",)]  # noqa: E731
+    volume = next(filter(kept_here, (cloud.new_volume() for _ in range(12))))
+    mapping = {"source_type": "volume", "destination_type": "volume", "uuid": volume}
+    old = cloud.boot(name="old", host="lab2", key_name="mine", block_device_mapping_v2=[mapping])
+    new = cloud.boot(name="new", host="lab1", key_name="mine")
+    write = "printf '%-511s\\n' \"$1\" | dd of=/dev/vdb bs=512 conv=fsync 2> /dev/null"
+    count = f"put() {{ {write}; }}; n=0; while n=$((n + 1)); put $n; do echo wrote $n > /dev/ttyS0; done"
+    cloud.ssh(f"cat > /tmp/count <<'END'\n{count}\nEND\nsetsid sh /tmp/count > /dev/null 2>&1 < /dev/null & :", "old")
+    log = cloud.host_dirs["lab2"] / "instances" / old / "console.log"
+    acknowledged = lambda: int(["0", *re.findall(r"wrote (\d+)\s", log.read_text())][-1])  # noqa: E731
+    read = "echo 3 > /proc/sys/vm/drop_caches; head -n 1 /dev/vdb"
+    pids = [cloud.lab.lock_holder("lab2", "up"), cloud.lab.pid("lab2", "host")]
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        cloud.fence("lab2")
+        before = acknowledged()
+        until(lambda: acknowledged() > before + 3, "it writes on")
+        assert cloud.detach_volume(old, volume).status == 202
+        until(lambda: cloud.volume(volume)["status"] == "available", "it is free", 120, 0.2)
+        cloud.nova0("volume", "attach", volume, "new")
+        found = int(cloud.ssh(f"while [ ! -b /dev/vdb ]; do usleep 100000; done; {read}", "new"))
+        last = acknowledged()
+        assert found in (last, last + 1)
+        cloud.ssh(f"put() {{ {write}; }}; put mine", "new")
+    finally:
+        for pid in reversed(pids):
+            os.kill(pid, signal.SIGCONT)
+    cloud.fence("lab2", False)
+    until(lambda: all(row["status"] == "up" for row in json.loads(cloud.nova0("agents", "--json"))), pause_s=0.5)
+    assert acknowledged() == last
+    cloud.do(old, "reboot", {"type": "HARD"})
+    assert cloud.ssh("ls /sys/block | grep vd", "old") == "vda"
+    assert cloud.ssh(read, "new") == "mine"
+    assert [one["server_id"] for one in cloud.volume(volume)["attachments"]] == [new]
     checker.settle(cloud)

@@ -20,7 +20,7 @@ OURS = (
     *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "store.sqlite*"),
     *("images", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
     *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),
-    *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls", "nbd"),
+    *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),
     *_ROLE,
 )
 _MAY_BE_THERE = ("run", "log", "clouds.yaml", "lost+found")  # in a folder that is taken as new

@@ -24,7 +24,8 @@ from nova0.objects.fields import Uuid
 from nova0.objects.volume import Connection, Export, FakeTarget, NbdTarget
 
 LOG = logging.getLogger(__name__)
-SOCKETS, FOLDER = "nbd", "volume-connectors"  # below state_path: for guests, and for us alone
+# Below state_path: for guests, and for us alone. Guests of nova0's own libvirtd see only a few folders, such as images.
+SOCKETS, FOLDER = "images/_nbd", "volume-connectors"
 MOST_SOCKET_PATH = 107
 FOUND_ANSWERS_S = 2.0
 
@@ -115,7 +116,8 @@ class Connectors:
         credentials, owner = self._machine.credentials, self._machine.owner
         credentials.certify()
         self._folder.mkdir(mode=0o700, exist_ok=True)
-        ownership.passage(self.socket(attachment_id).parent)
+        for folder in reversed(self.socket(attachment_id).parents[:2]):
+            ownership.passage(folder)
         daemon = self._daemons[attachment_id] = StorageDaemon(self._folder / f"{attachment_id}.qmp")
         volume = {
             "driver": "nbd",
