@@ -6,6 +6,7 @@ from contextlib import contextmanager
 import pytest
 from compute_cloud import HOST
 from gevent.event import Event
+from nova0.agents.images import ImagesAgent
 from served import image_row
 from volume_requests import V, act, at, becomes, make, messages, shown
 
@@ -159,6 +160,8 @@ def test_metadata_flags_and_type_are_changed(compute, me):
 
 
 def test_a_volume_becomes_an_image_which_is_kept_while_it_is_read(compute, me):
+    controller = compute.cloud.controller
+    controller.bus.serve(ImagesAgent(controller))
     id = make(me, size=1, imageRef=compute.image_id)
     answer = act(me, id, "os-volume_upload_image", image_name="copy", disk_format="qcow2")
     image_id = answer.json()["os-volume_upload_image"]["image_id"]
