@@ -108,8 +108,8 @@ def test_zones_hints_and_sources_confine_a_volume(cloud):
     assert admin.where(hints={"local_to_instance": server}) == "lab2@a"
     demo = Storage(lab.cloud.demo)
     for hint in ({"same_host": west["id"]}, {"local_to_instance": server}):  # they are another project's
-        said = demo.place_of(demo.volume(hints=hint))
-        assert next(iter(hint)) in said and "lab" not in said
+        reason = demo.place_of(demo.volume(hints=hint))
+        assert next(iter(hint)) in reason and "lab" not in reason
     zones = demo("GET", "/os-availability-zone")["availabilityZoneInfo"]
     assert [one["zoneName"] for one in zones] == ["nova", "west"]
 

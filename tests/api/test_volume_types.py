@@ -71,7 +71,7 @@ def test_types_come_in_pages(admin):
 
 
 @pytest.mark.parametrize(
-    ("specs", "said"),
+    ("specs", "reason"),
     [
         ({"consumer": "back-end", "read_iops_sec": "5"}, "no limits in back ends"),
         ({"consumer": "both", "burst": "5"}, "nova0 has no burst"),
@@ -79,15 +79,15 @@ def test_types_come_in_pages(admin):
         ({"consumer": "both", "read_iops_sec": "5", "total_iops_sec": "9"}, "does not go with"),
     ],
 )
-def test_a_type_gets_no_qos_specs_that_would_not_be_kept(admin, specs, said):
-    type_id = admin.type(said)
+def test_a_type_gets_no_qos_specs_that_would_not_be_kept(admin, specs, reason):
+    type_id = admin.type(reason)
     bad, good = (
         "/qos-specs/" + admin("POST", "/qos-specs", {"qos_specs": {"name": uuid.uuid4().hex} | one})["qos_specs"]["id"]
         for one in (specs, {})
     )
-    assert said in admin("GET", f"{bad}/associate?vol_type_id={type_id}", status=400)
+    assert reason in admin("GET", f"{bad}/associate?vol_type_id={type_id}", status=400)
     admin("GET", f"{good}/associate?vol_type_id={type_id}")
-    assert said in admin("PUT", good, {"qos_specs": specs}, 400)
+    assert reason in admin("PUT", good, {"qos_specs": specs}, 400)
     admin("DELETE", good, status=400)
     admin("DELETE", f"{good}?force=true")
     assert admin("GET", f"/types/{type_id}")["volume_type"]["qos_specs_id"] is None
@@ -224,7 +224,11 @@ def test_the_stock_client(cloud, admin, clients):
     run(root, "quota set --volume-type gold --volumes 1 demo")
     volume = Storage(cloud.demo).volume(3, volume_type="gold")["id"]
     quota = {one["Resource"]: one for one in json.loads(run(clients, "quota show --usage -f json"))}
-    assert (quota["gigabytes"]["Limit"], quota["gigabytes_gold"]["In Use"], quota["volumes_gold"]["Limit"]) == (70, 3, 1)
+    assert (quota["gigabytes"]["Limit"], quota["gigabytes_gold"]["In Use"], quota["volumes_gold"]["Limit"]) == (
+        70,
+        3,
+        1,
+    )
     assert "max_total_volumes 7" in run(clients, "limits show --absolute -f value")
     offer = json.loads(run(clients, f"volume transfer request create -f json {volume}"))
     assert offer["id"] in run(clients, "volume transfer request list")

@@ -12,7 +12,7 @@ from nova0.controller.volume.type_tables import VolumeMessageRow
 KEPT_S = 30 * 86_400.0
 MOST = 200  # of one project: the newest
 LONGEST = 1000
-_WORD = re.compile(r"\w(?:[\w.-]*\w)?")
+_WORD = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 
 
 def record(about: VolumeRow | VolumeSnapshotRow, action: str, text: str, request_id: str | None = None) -> None:

@@ -117,7 +117,10 @@ def test_a_term(box, tmp_path):
     assert "quota is 2G" in student("openstack --os-cloud nova0 volume create --size 1 more")
     one.run("class", "expire", "os101", "now")
     assert "The user alice expired at" in student("nova0 ps")
-    assert "3 users, 2 projects, 1 servers, 1 volumes, 1 images, 2 networks" in one.run("class", "rm", "os101", code=2).stderr
+    assert (
+        "3 users, 2 projects, 1 servers, 1 volumes, 1 images, 2 networks"
+        in one.run("class", "rm", "os101", code=2).stderr
+    )
     one.run("class", "rm", "os101", "--yes")
     assert sorted(row["name"] for row in one.json("manage", "project", "list")) == ["admin", "demo", "service"]
     assert one.json("class", "list") == [] and "is ready" in one.run("launch").stdout

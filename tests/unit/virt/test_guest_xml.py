@@ -204,5 +204,7 @@ def test_a_volume_has_its_limits_and_no_others():
     limits = IoLimits(total_iops_sec=200, read_bytes_sec=10**6)
     volume = AttachedVolume(attachment_id=UUID, volume_id=UUID, device="vdb", limits=limits)
     disks = dataclasses.replace(FROM_DISK, volumes={UUID: DIRECTORY / "nbd"})
-    [iotune] = ET.fromstring(guest_xml(msgspec.structs.replace(INSTANCE, volumes=(volume,)), disks, MACHINE)).iter("iotune")
+    [iotune] = ET.fromstring(guest_xml(msgspec.structs.replace(INSTANCE, volumes=(volume,)), disks, MACHINE)).iter(
+        "iotune"
+    )
     assert {one.tag: one.text for one in iotune} == {"total_iops_sec": "200", "read_bytes_sec": "1000000"}
