@@ -24,7 +24,7 @@ def volumes_of(world, server):
     return [one["id"] for one in world.show(server)["os-extended-volumes:volumes_attached"]]
 
 
-@pytest.mark.covers("S376", "S392")
+@pytest.mark.covers("S170", "S376")
 def test_its_root_is_made_of_an_image_and_takes_no_disk_of_its_host(world):
     kept = world.new_volume()
     blank = mapping("blank", volume_size=2, boot_index=1, tag="scratch", delete_on_termination=True)
@@ -41,6 +41,7 @@ def test_its_root_is_made_of_an_image_and_takes_no_disk_of_its_host(world):
     assert [world.volume(one)["status"] for one in (root, made, kept)] == ["gone", "gone", "available"]
 
 
+@pytest.mark.covers("S390")
 def test_it_boots_from_a_volume_by_the_first_syntax_and_a_flavor_can_ask_for_one(world):
     volume = world.new_volume(imageRef=world.image)
     server = world.boot(imageRef="", block_device_mapping=[{"device_name": "vda", "volume_id": volume}])

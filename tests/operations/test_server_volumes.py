@@ -46,6 +46,7 @@ def cinder(world, method, path, body=None, version="3.71"):
     return world.session.request(method, f"{world.url}/volume/v3{path}", json=body, headers=headers)
 
 
+@pytest.mark.covers("S094")
 def test_it_is_attached_shown_as_each_microversion_says_and_detached(world):
     server, volume = world.boot(), world.new_volume()
     path = f"/v2.1/servers/{server}/os-volume_attachments"
@@ -200,6 +201,7 @@ def test_a_connector_that_is_gone_is_made_again_and_its_guest_goes_on(world):
     assert (machine.connectors.connected(), world.guests(host)[server]["power"]) == ([attachment], 1)
 
 
+@pytest.mark.covers("S385")
 def test_a_multiattach_volume_has_an_export_for_each_server_and_goes_with_the_last(world):
     kind = {"name": "shared", "extra_specs": {"multiattach": "<is> True"}}
     assert cinder(world, "POST", "/types", {"volume_type": kind}).ok

@@ -36,6 +36,7 @@ def written(cloud, server="one"):
     return cloud.ssh(f"while [ ! -b /dev/vdb ]; do usleep 100000; done; {WRITE}; md5sum < /dev/shm/noise", server)
 
 
+@pytest.mark.covers("S094")
 def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it(cloud):
     assert cloud.nova0("volume", "attach", "data", "one") == "one has data as /dev/vdb\n"
     before, source = written(cloud), cloud.show(cloud.server)[HOST]
@@ -98,6 +99,7 @@ def test_a_guest_boots_from_a_volume_and_keeps_it_through_moves_and_in_a_copy(cl
 
 
 @pytest.mark.long
+@pytest.mark.covers("S004")
 def test_a_guest_whose_host_fell_silent_writes_no_more_once_another_has_its_volume(cloud):
     """Only the agents of lab2 stand still: its guest runs on, and its connector reaches the volume all the time."""
     for (server,) in cloud.sql("SELECT uuid FROM instance WHERE deleted_at IS NULL"):
