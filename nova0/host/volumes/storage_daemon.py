@@ -124,8 +124,10 @@ class StorageDaemon:
                 _answers(connection, len(commands), ANSWER_S)
             except BaseException as error:
                 self.stop()
-                if type(error) is VolumeError and (said := process.stderr.read(4096).decode(errors="replace").strip()):
-                    raise VolumeError(f"{PROGRAM} does not start: {said.splitlines()[-1].rpartition('}: ')[2]}") from None
+                output = process.stderr.read(4096).decode(errors="replace").strip()
+                if type(error) is VolumeError and output:
+                    why = output.splitlines()[-1].rpartition("}: ")[2]  # after the argument that it quotes
+                    raise VolumeError(f"{PROGRAM} does not start: {why}") from None
                 raise
 
     def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
@@ -133,10 +135,16 @@ class StorageDaemon:
         with self._send([(name, arguments or {})]) as connection:
             return _answers(connection, 1, within_s)[0]
 
-    def stop(self, patience_s: float = 0) -> None:
+    def export_ids(self, within_s: float = ANSWER_S) -> set[str]:
+        try:
+            return {one["id"] for one in self.execute("query-block-exports", within_s=within_s)}
+        except (TypeError, KeyError):
+            raise VolumeError(f"its {PROGRAM} answers nonsense") from None
+
+    def stop(self, graceful_s: float = 0) -> None:
         """When this returns it is gone, with all its threads: nothing more is written by it."""
         for pid, process in list(self._processes.items()):
-            if not (patience_s and _ends(process, signal.SIGTERM, patience_s)):
+            if not (graceful_s and _ends(process, signal.SIGTERM, graceful_s)):
                 if not _ends(process, signal.SIGKILL, ENDS_S):
                     raise VolumeError(f"its {PROGRAM} (process {pid}) does not end: see whether its disk hangs")
             posix.close(self._processes.pop(pid))
@@ -153,7 +161,9 @@ class StorageDaemon:
 
     @contextlib.contextmanager
     def _send(self, commands: Sequence[Command]) -> Iterator[socket.socket]:
-        lines = [json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]]
+        lines = [
+            json.dumps({"execute": name, "arguments": more}) for name, more in [("qmp_capabilities", {}), *commands]
+        ]
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(ANSWER_S)
             with _short(self._monitor) as name:
