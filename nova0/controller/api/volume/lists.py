@@ -86,6 +86,7 @@ def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[
         page, more = paging.cut(paging.after_marker(rows, marker, lambda row: row.id)[offset:], limit)
         by_id = {row.id: row for row in table.rows_of(table.select().where(table.id.in_([row.id for row in page])))}
         page, more = paging.cut_by_bytes([by_id[row.id] for row in page], more, _length)
+        more = more or len(page) == limit  # as in Cinder, a full page leads on
         request.query.values.pop("offset", None)  # the next page begins at its marker
         links = paging.compute_links(request, name, page, limit, more, page[-1].id if page else "")
         counted = request.at_least("3.45") and values.flag(request, "with_count")
