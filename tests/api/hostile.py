@@ -356,7 +356,9 @@ def of_route(mount: str, route: Route, ids: dict[str, str]) -> Iterator[Asked]:
     """All hostile requests of one route; `ids`: what stands for `<name>` in paths."""
     parts = [ids.get(part.strip("<>"), "name") if part.startswith("<") else part for part in route.path.split("/")]
     path = mount + "/".join(parts)
-    service, first = (mount.split("/")[1], route.since) if mount in ("/placement", "/volume/v3") else ("compute", MINIMUM)
+    service, first = (
+        (mount.split("/")[1], route.since) if mount in ("/placement", "/volume/v3") else ("compute", MINIMUM)
+    )
     headers = {"HTTP_OPENSTACK_API_VERSION": f"{service} {version_of(route)}"}
     kind = route.content_types[0]
 

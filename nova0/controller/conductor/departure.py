@@ -26,8 +26,7 @@ from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
-from nova0.controller.volume import volumes
-from nova0.controller.volume import messages, work
+from nova0.controller.volume import messages, volumes, work
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy

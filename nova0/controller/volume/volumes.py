@@ -141,7 +141,7 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
 
 
 def forget_host(host: str) -> None:
-    """It has left the cluster. Its volumes stay known, so that their users see what they have lost."""
+    """It was evicted, and has its disks still: its volumes keep its name."""
     for row in VolumeRow.where("host = ? AND status <> 'deleting'", host):
         work.change(row, status="error")
-        messages.record(row, "keep volume", "The host that kept it has left the cloud: ask an administrator for it.")
+        messages.record(row, "keep volume", "The host that kept it is out of the cloud: ask an administrator for it.")
