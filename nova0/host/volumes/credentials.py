@@ -1,7 +1,7 @@
 """This host's key and certificate for NBD in TLS. The key is made here and stays here.
 
-A certificate's name stands for a host and its key (`tls_name`), and a host asks its peer for that name over the mesh. So
-the certificate of an evicted host, which never expires, is of no use: also not when another joins under its name.
+A certificate's name stands for a host and its key (`tls_name`), and a host asks its peer for that key over the mesh.
+So the certificate of an evicted host, which never expires, is of no use: also not when another joins under its name.
 """
 
 from __future__ import annotations
@@ -24,6 +24,17 @@ from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.volume import VolumeAPI
 
 ENDS = ("server", "client")  # QEMU looks for a key and a certificate under each of these names
+# ffdhe2048 of RFC 7919. Without a group each storage daemon would compute one as it starts, for up to a second.
+DH_PARAMETERS = b"""\
+-----BEGIN DH PARAMETERS-----
+MIIBCAKCAQEA//////////+t+FRYortKmq/cViAnPTzx2LnFg84tNpWp4TZBFGQz
++8yTnc4kmz75fS/jY2MMddj2gbICrsRhetPfHtXV/WVhJDP1H18GbtCFY2VVPe0a
+87VXE15/V8k1mE8McODmi3fipona8+/och3xWKE2rec1MKzKT0g6eXq8CrGCsyT7
+YdEIqUuyyOP7uWrat2DX9GgdT0Kj3jlN9K5W7edjcrsZCwenyO4KbXCeAvzhzffi
+7MA0BM0oNC9hkXL+nOmFg/+OTxIy7vKBg8P+OxtMb61zO7X8vC7CIAXFjvGDfRaD
+ssbzSibBsu/6iGtCOGEoXJf//////////wIBAg==
+-----END DH PARAMETERS-----
+"""
 
 
 class Credentials:
@@ -45,8 +56,8 @@ class Credentials:
             raise VolumeError(f"{host} does not tell its key ({error}): see `nova0 status`") from error
 
     def public_key(self) -> bytes:
-        key = serialization.load_pem_private_key(self._key(), password=None)
-        return key.public_key().public_bytes(
+        key = serialization.load_pem_private_key(self._key(), password=None).public_key()
+        return key.public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
 
@@ -58,7 +69,7 @@ class Credentials:
             issued = self._bus.stub(ConductorAPI).certify(self.public_key())
         except MeshError as error:
             raise VolumeError(f"the controller gives no certificate ({error}): see `nova0 status`") from error
-        files = {"ca-cert.pem": ssl.DER_cert_to_PEM_cert(issued.authority).encode()}
+        files = {"ca-cert.pem": ssl.DER_cert_to_PEM_cert(issued.authority).encode(), "dh-params.pem": DH_PARAMETERS}
         certificate = ssl.DER_cert_to_PEM_cert(issued.certificate).encode()
         for end in ENDS:
             files |= {f"{end}-key.pem": self._key(), f"{end}-cert.pem": certificate}

@@ -39,9 +39,9 @@ class Image:
 
 
 class VolumeDriver(ABC):
-    """Generations are not its matter: it is asked only what the store still wants, and but for `create` and `delete` only
-    about volumes that it has made. Of one volume it is asked one thing at a time; only `set_exports` may come while a
-    snapshot or a copy is made or removed, and must not wait for a copy.
+    """Generations are not its matter: it is asked only what the store still wants, and but for `create` and `delete`
+    only about volumes that it has made. Of one volume it is asked one thing at a time; only `set_exports` may come
+    while a snapshot or a copy is made or removed, and must not wait for a copy.
 
     Every method may be called again, also after a crash in it, and comes to the same end; what it has done when it
     returns outlives a power cut. All raise VolumeError, NoSpace or OSError; the caller adds the host's name."""
@@ -69,7 +69,7 @@ class VolumeDriver(ABC):
         """Take up these volumes, which an earlier run made, and serve their exports. It is called until it succeeds."""
 
     def upkeep(self) -> list[Trouble]:
-        """Twice a second: mend what has died. Returns what it could not."""
+        """Several times a second: mend what has died. Returns what it could not."""
         return []
 
     def close(self) -> None:

@@ -97,8 +97,7 @@ class StorageDaemon:
         return next((pid for pid, process in self._processes.items() if not _has_ended(process)), None)
 
     def start(self, owner: Owner, arguments: list[str], descriptors: list[int], commands: Sequence[Command]) -> None:
-        """It runs and has done these commands, or it does not run. They wait for it, so that they are done before its
-        first client has come far."""
+        """It runs and has done these commands, or it does not run."""
         self.stop()
         if shutil.which(PROGRAM) is None:
             raise VolumeError(f"there is no {PROGRAM}: apt-get install --no-install-recommends {PACKAGE}")

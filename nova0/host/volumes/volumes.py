@@ -25,7 +25,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
 
 LOG = logging.getLogger(__name__)
-UPKEEP_S = 0.5
+UPKEEP_S = 0.25
 COPIES = "volume-copies"  # below state_path
 
 Fetch = Callable[[ImageRef, Callable[[int], None]], Path]
@@ -301,7 +301,7 @@ class Volumes:
                     gevent.spawn(self._changed)
             except Exception:
                 LOG.exception("%s: pool %s", self.machine.host, driver.backend)
-                gevent.sleep(20 * UPKEEP_S)
+                gevent.sleep(40 * UPKEEP_S)
 
 
 def _words(driver: VolumeDriver, error: Exception) -> str:

@@ -8,6 +8,7 @@ from gevent.event import Event
 from nova0.controller.conductor import departure
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, FaultRow, HostRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import NotAllowed
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.conductor import ConductorAPI
@@ -116,3 +117,15 @@ def test_a_host_that_was_evicted_is_known_while_it_may_run_a_deleted_server(clou
     cloud.store.write(lambda: HostRow.change({"host": "lab1"}, forced_down=True))
     cloud.until(lambda: cloud.row(uuid).host is None)
     assert departure.forget_evicted(cloud.store, ["lab1"]) == ["lab1"]
+
+
+def test_the_volumes_that_it_kept_show_error_and_are_in_no_pool(cloud):
+    def kept_on(host):
+        row = {"project_id": "p", "user_id": "u", "size_gb": 1, "type_id": "t", "zone": "nova"}
+        return VolumeRow.create(**row, status="available", host=host, backend="file").id
+
+    bus = away(cloud, cloud.host("lab1"))
+    ids = cloud.store.write(lambda: [kept_on("lab1"), kept_on("lab2")])
+    bus.stub(ConductorAPI).host_leaves()
+    rows = cloud.store.read(lambda: [VolumeRow.one("id", one) for one in ids])
+    assert [(row.status, row.host) for row in rows] == [("error", None), ("available", "lab2")]

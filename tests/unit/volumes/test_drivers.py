@@ -25,6 +25,7 @@ class TestFake(DriverContract):
             lab.create(4)
 
 
+@pytest.mark.slow
 @pytest.mark.covers("S004")
 class TestFile(DriverContract, BytesContract):
     def test_a_delete_ends_a_create_and_leaves_nothing(self, lab):
@@ -55,7 +56,7 @@ class TestFile(DriverContract, BytesContract):
         assert lab.export(volume, an_export("store"))
 
 
-def test_a_host_has_one_pool_unless_told_otherwise():
+def test_a_host_has_one_pool_by_default():
     def drivers(entries, simulated=False):
         return [(one.name, one.kind.name) for one in backends.backends("lab1", entries, simulated)]
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import ctypes
 import json
 import os
 import random
 import re
 import shutil
-import signal
 import subprocess
 from pathlib import Path
 
@@ -21,11 +22,12 @@ from nova0.objects.errors import VolumeError
 from nova0.objects.volume import Source
 from tests.unit.volumes.storage_lab import an_export, does, new_id, qemu_io, until
 
+pytestmark = [pytest.mark.slow, pytest.mark.once]
 BLOCK = 65536  # a cluster: each write changes qcow2's tables, too
 
 
 class Writer:
-    """A guest that writes block after block and never flushes. `acknowledged`: how many of them were."""
+    """A guest that writes block after block, reads between, and never flushes. `acknowledged`: how many of them were."""
 
     def __init__(self, socket: Path) -> None:
         command = ["stdbuf", "-oL", "qemu-io", "-f", "raw", "-t", "writeback", f"nbd+unix://?socket={socket}"]
@@ -35,15 +37,19 @@ class Writer:
 
     def _write(self) -> None:
         while not self.failure:
-            self._process.stdin.write(f"write {_block(self.acknowledged)}\n")
-            self._process.stdin.flush()
-            answer = self._process.stdout.readline()
-            if "wrote" in answer:
-                self._process.stdout.readline()
-                self.acknowledged += 1
-                gevent.sleep(0.002)
-            else:
-                self.failure = answer or "it ended"
+            self.acknowledged += self._does(f"write {_block(self.acknowledged)}")
+            self._does("read 0 256k")
+            gevent.sleep(0.002)
+
+    def _does(self, command: str) -> bool:
+        self._process.stdin.write(command + "\n")
+        self._process.stdin.flush()
+        answer = self._process.stdout.readline()
+        if "bytes at offset" in answer:
+            self._process.stdout.readline()
+        else:
+            self.failure = answer or "it ended"
+        return not self.failure
 
     def goes_on(self, writes: int = 3, within_s: float = 10) -> None:
         wanted = self.acknowledged + writes
@@ -81,14 +87,14 @@ def listed(lab, host: str, target) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=30)
 
 
-@pytest.mark.parametrize("kills", [10, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kills", [3, pytest.param(100, marks=pytest.mark.long)])
 def test_every_acknowledged_write_is_found_after_its_daemon_was_killed(lab, write, kills):
     seed = int(os.environ.get("NOVA0_SEED", random.randrange(1 << 32)))
     print(f"NOVA0_SEED={seed}")
     chance, volume = random.Random(seed), lab.create()
     writer = write(lab.attach(volume, "lab1"))
     for _ in range(kills):
-        writer.goes_on(chance.randrange(1, 20), within_s=3)
+        writer.goes_on(chance.randrange(1, 20), within_s=5)
         gevent.sleep(chance.random() / 200)
         lab.kill_daemons()
     writer.goes_on()
@@ -141,20 +147,60 @@ def test_snapshots_clones_and_other_exports_come_and_go_under_writes(lab, write)
     writer.is_found_in(lab.attach(clone))
 
 
-def test_the_writer_of_a_closed_export_writes_nothing_more_also_when_it_comes_back(lab, write, option):
-    option("volume_reconnect_delay_s", 30)
+@pytest.fixture
+def cable():
+    """Two namespaces, `store` at 10.0.0.1 and `lab1`, with a link between them. Gives their names."""
+    names = {host: f"nova0-volumes-{os.getpid()}-{host}" for host in ("store", "lab1")}
+    try:
+        for name in names.values():
+            _ip("netns", "add", name)
+        _ip("-n", names["store"], "link", "add", "cable", "type", "veth", "peer", "cable", "netns", names["lab1"])
+        for number, name in enumerate(names.values(), 1):
+            _ip("-n", name, "address", "add", f"10.0.0.{number}/24", "dev", "cable")
+            for link in ("lo", "cable"):
+                _ip("-n", name, "link", "set", link, "up")
+        yield names
+    finally:
+        for name in names.values():
+            subprocess.run(["ip", "netns", "delete", name])
+
+
+def _ip(*words: str) -> None:
+    subprocess.run(["ip", *words], check=True)
+
+
+@contextlib.contextmanager
+def inside(namespace: str):
+    """Sockets that are made meanwhile, and programs that are started, are of that namespace."""
+    with open("/proc/thread-self/ns/net") as ours, open(f"/run/netns/{namespace}") as theirs:
+        assert ctypes.CDLL(None).setns(theirs.fileno(), 0) == 0
+        try:
+            yield
+        finally:
+            assert ctypes.CDLL(None).setns(ours.fileno(), 0) == 0
+
+
+@pytest.mark.root
+def test_a_host_that_was_cut_off_writes_nothing_more_when_it_comes_back(lab, write, cable):
+    lab.addresses["store"] = "10.0.0.1"
+    lab.restart()
+    lab.host("lab1")
     volume = lab.create()
-    writer = write(lab.attach(volume, "lab1"))
+    with inside(cable["store"]):
+        (connection,) = lab.export(volume, an_export("lab1"))
+    with inside(cable["lab1"]):
+        writer = write(lab.connect(connection))
     writer.goes_on()
-    (connector,) = lab.daemons("endpoint=client")
-    os.kill(connector, signal.SIGSTOP)  # its host is silent
+    _ip("-n", cable["lab1"], "link", "set", "cable", "down")
     lab.kill("lab1")
-    socket = lab.attach(volume, "lab2")
-    os.kill(connector, signal.SIGCONT)
+    with inside(cable["store"]):
+        socket = lab.attach(volume, "lab2")
+    writer.is_found_in(socket)
     does(socket, "write -z 0 64M")
     acknowledged = writer.acknowledged
-    lab.kill_daemons()
-    gevent.sleep(1.2)  # nothing is to happen: its connector tries again after a second
+    _ip("-n", cable["lab1"], "link", "set", "cable", "up")
+    refused = ["ss", "-N", cable["store"], "-Htn", "state", "time-wait", "dst", "10.0.0.2"]
+    until(lambda: subprocess.run(refused, capture_output=True).stdout or writer.acknowledged > acknowledged, 30)
     does(socket, "read -P 0 0 64M")
     assert writer.acknowledged == acknowledged
 

@@ -1,7 +1,7 @@
 """The exports of one volume, and the storage daemon that serves them while it has any.
 
 A daemon never changes its exports: for other ones it is ended, and a new one gets the same listening socket. So no
-connection outlives a change, whatever it had opened, and connectors that still have an export are back at once.
+connection outlives a change, whatever it had opened, and connectors that still have an export are back in a second or so.
 """
 
 from __future__ import annotations
@@ -151,6 +151,7 @@ class Serving:
 
     def _serves(self, wanted: _Wanted) -> bool:
         try:
+            self.daemon.execute("qom-list", {"path": "/objects/hosts"})
             found = self.daemon.export_ids()
         except (VolumeError, OSError):
             return False
@@ -174,6 +175,8 @@ class Serving:
             raise VolumeError(f"its port {wanted.port} at {self._address}: {error.strerror}: free it") from error
         hosts = sorted({wanted.tls_names[export.host] for export in wanted.exports})
         rules = [{"match": f"CN={name}", "policy": "allow", "format": "exact"} for name in hosts]
+        # Last, for nobody gets in before it. An export that appears in the midst of a handshake fails reads (EINVAL).
+        let_in = ("object-add", {"qom-type": "authz-list", "id": "hosts", "policy": "deny", "rules": rules})
         with (
             ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY) as tls,
             ownership.opened(self._disk, 0) as disk,
@@ -189,11 +192,11 @@ class Serving:
             }
             arguments = [
                 *storage_daemon.tls_object(tls, "server"),
-                *("--object", json.dumps({"qom-type": "authz-list", "id": "hosts", "policy": "deny", "rules": rules})),
                 *("--blockdev", json.dumps(volume)),
                 *("--nbd-server", f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls,tls-authz=hosts"),
             ]
-            self.daemon.start(self._machine.owner, arguments, [tls, disk, listener.fileno()], self._commands(wanted))
+            descriptors = [tls, disk, listener.fileno()]
+            self.daemon.start(self._machine.owner, arguments, descriptors, [*self._commands(wanted), let_in])
 
     def _refuse_other_writer(self) -> None:
         """The kernel's word that nothing is left, should there be a daemon that we do not know."""
