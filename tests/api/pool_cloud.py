@@ -5,6 +5,7 @@ from __future__ import annotations
 import gevent
 from scheduler_cloud import ComputeHost
 
+from nova0.objects.host import SERVICE_VERSION
 from nova0.objects.volume import Pool
 from nova0.rpcapi.volume import VolumeAPI
 
@@ -22,7 +23,7 @@ class PoolHost(ComputeHost):
     """`sizes`: GiB by the name of a pool."""
 
     def __init__(self, net, name, **sizes):
-        super().__init__(_WithAgent(net), name, pools=pools(**sizes))
+        super().__init__(_WithAgent(net), name, pools=pools(**sizes), service_version=SERVICE_VERSION)
 
 
 class _WithAgent:
@@ -68,7 +69,7 @@ class Storage:
 
     def settled(self, kind, id):
         with gevent.Timeout(30, AssertionError(f"{kind} {id} is not settled within 30 s")):
-            while (shown := self("GET", f"/{kind}s/{id}")[kind])["status"] == "creating":
+            while (shown := self("GET", f"/{kind}s/{id}")[kind])["status"] in ("creating", "extending"):
                 gevent.sleep(0.01)
         return shown
 

@@ -88,6 +88,10 @@ def test_volumes_asked_for_at_once_do_not_overfill(cloud):
     asked = gevent.joinall([gevent.spawn(admin.volume, 10) for _ in range(8)], raise_error=True)
     assert Counter(one.value["status"] for one in asked) == {"available": 3, "error": 5}
     assert "none has room for 1 GiB" in admin.where()
+    grown = next(one.value["id"] for one in asked if one.value["status"] == "available")
+    admin("POST", f"/volumes/{grown}/action", {"os-extend": {"new_size": 11}})
+    assert admin.settled("volume", grown)["size"] == 10
+    assert "none has room for 11 GiB" in str(admin("GET", f"/messages?resource_uuid={grown}"))
     [pool] = admin("GET", "/scheduler-stats/get_pools?detail=true")["pools"]
     assert (pool["name"], pool["capabilities"]["provisioned_capacity_gb"]) == ("lab1@a#a", 30)
 
@@ -104,8 +108,8 @@ def test_zones_hints_and_sources_confine_a_volume(cloud):
     assert admin.where(hints={"local_to_instance": server}) == "lab2@a"
     demo = Storage(lab.cloud.demo)
     for hint in ({"same_host": west["id"]}, {"local_to_instance": server}):  # they are another project's
-        said = demo.place_of(demo.volume(hints=hint))
-        assert next(iter(hint)) in said and "lab" not in said
+        reason = demo.place_of(demo.volume(hints=hint))
+        assert next(iter(hint)) in reason and "lab" not in reason
     zones = demo("GET", "/os-availability-zone")["availabilityZoneInfo"]
     assert [one["zoneName"] for one in zones] == ["nova", "west"]
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.errors import InstanceNotFound, VolumeError
-from nova0.objects.metadata import meta_data
+from nova0.objects.metadata import openstack_meta_data
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE, OPTIONS
 from tests.operations.client import HOST, until
@@ -58,7 +59,7 @@ def test_it_is_attached_shown_as_each_microversion_says_and_detached(world):
     [seen] = world.volume(volume)["attachments"]
     assert "id" not in shown and (seen["attachment_id"], seen["server_id"]) == (shown["attachment_id"], server)
     assert (in_guest(world, server), world.exports()) == ([volume], [(volume, world.show(server)[HOST])])
-    [device] = meta_data(world.record(server), "latest")["devices"]
+    [device] = openstack_meta_data(world.record(server), "latest")["devices"]
     assert (device["type"], device["serial"], device["tags"]) == ("disk", volume, ["data"])
 
     def put(version="2.85", **given):
@@ -80,7 +81,7 @@ def test_what_cannot_be_attached_or_detached_is_refused(world):
     assert world.attach_volume(other, volume).status == world.attach_volume(server, volume).status == 400
     assert world.attach_volume(other, server).status == 404
     stranger = world.users.as_user("demo", "demo")
-    world.store.write(lambda: world.sql("UPDATE volume SET project_id = 'theirs' RETURNING id"))
+    world.store.write(lambda: VolumeRow.change({"id": volume}, project_id="theirs"))
     body = {"volumeAttachment": {"volumeId": volume}}
     assert stranger.post(f"/v2.1/servers/{other}/os-volume_attachments", body).status_code == 404
     world.do(server, "pause")

@@ -71,6 +71,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     more_identity(admin, demo)
     routing(admin, demo, port)
     placement(admin, demo)
+    volumes(admin, demo)
     told["api"] = cloud.told()
 
     past = cloud.boot(demo, "past")
@@ -240,6 +241,33 @@ def placement(admin: Api, demo: Api) -> None:
     owner = {"project_id": demo.ids["project"], "user_id": demo.ids["user"], "consumer_generation": None}
     taken = {"allocations": {provider: {"resources": {"CUSTOM_SEAT": 1}}}}
     ask("PUT", f"/placement/allocations/{uuid.uuid4()}", owner | taken)
+
+
+def volumes(admin: Api, demo: Api) -> None:
+    """One that a server has, one that is on offer to another project, one that failed, and what admins say of them."""
+    newest = {"OpenStack-API-Version": "volume 3.71"}
+    manage, ask = partial(admin, headers=newest), partial(demo, headers=newest)
+
+    def reaches(kind: str, id: str, status: str) -> None:
+        until(lambda: ask("GET", f"/volume/v3/{kind}s/{id}")[kind]["status"] == status, 30, f"a {kind} is {status}")
+
+    def make(kind: str, status: str = "available", **values: Any) -> str:
+        id = str(ask("POST", f"/volume/v3/{kind}s", {kind: values})[kind]["id"])
+        reaches(kind, id, status)
+        return id
+
+    manage("POST", "/volume/v3/types", {"volume_type": {"name": "none", "extra_specs": {"volume_backend_name": "x"}}})
+    manage("PUT", "/volume/v3/default-types/{project}", {"default_type": {"volume_type": "__DEFAULT__"}})
+    manage("POST", "/volume/v3/qos-specs", {"qos_specs": {"name": "slow", "consumer": "front-end"}})
+    make("volume", "error", size=1, volume_type="none")
+    used, offered = make("volume", size=1, name="used"), make("volume", size=2, name="offered")
+    make("snapshot", volume_id=used)
+    ask("POST", "/volume/v3/volume-transfers", {"transfer": {"volume_id": offered}})
+    [server] = [one["id"] for one in demo("GET", "/v2.1/servers")["servers"] if one["name"] == "runs-too"]
+    demo("POST", f"/v2.1/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": used}})
+    reaches("volume", used, "in-use")
+    service = manage("GET", "/volume/v3/os-services?binary=cinder-volume")["services"][0]
+    manage("PUT", "/volume/v3/os-services/disable", {"host": service["host"], "binary": "cinder-volume"})
 
 
 def in_store(cloud: Cloud, question: str) -> list[Any]:

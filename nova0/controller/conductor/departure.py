@@ -26,7 +26,7 @@ from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
-from nova0.controller.volume import messages, work
+from nova0.controller.volume import messages, volumes, work
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
@@ -162,6 +162,7 @@ def _forget(host: str) -> None:
     networks.forget_host(host)
     allocations.forget_host(host)
     vpns.forget_host(host)
+    volumes.forget_host(host)
     exposed_ports.remove_all("host", host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
