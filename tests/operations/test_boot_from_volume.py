@@ -6,9 +6,11 @@ import json
 
 import pytest
 
+from nova0.controller.conductor import departure
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS
 from tests.operations.client import HOST
+from tests.operations.world import CONTROLLER, HOSTS
 
 
 def mapping(source, uuid=None, **more):
@@ -127,3 +129,15 @@ def test_it_is_rebuilt_and_rescued_from_the_microversions_that_know_how(world):
     assert world.do(server, "rebuild", {"imageRef": other})["status"] == "ACTIVE"
     assert (world.volume(root)["status"], world.volume(root)["volume_image_metadata"]["image_id"]) == ("in-use", other)
     assert world.record(server).image_properties["os_distro"] == "other"
+
+
+def test_it_outlives_a_host_that_leaves_the_cluster_as_a_shelved_server(world):
+    root = world.new_volume(imageRef=world.image)
+    [(keeper,)] = world.sql("SELECT host FROM volume")
+    host = next(host for host in HOSTS if host != keeper)
+    server = world.boot(imageRef="", host=host, block_device_mapping_v2=[mapping("volume", root, boot_index=0)])
+    departure.leave(world.machines[CONTROLLER].context, host)
+    assert world.show(server)["status"] == "SHELVED_OFFLOADED"
+    shown = world.do(server, "unshelve")
+    assert (shown["status"], world.exports()) == ("ACTIVE", [(root, shown[HOST])])
+    world.machines[host].resources.report()

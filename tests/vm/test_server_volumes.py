@@ -7,13 +7,14 @@ import json
 import os
 import re
 import signal
-import subprocess
 
 import pytest
 
+from nova0.host.volumes import connectors
+from nova0.host.volumes.storage_daemon import StorageDaemon, running
 from tests.operations import checker
 from tests.operations.cases import LIVE
-from tests.operations.client import HOST
+from tests.operations.client import HOST, until
 from tests.vm.test_operations import real  # noqa: F401 - a fixture
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
@@ -53,29 +54,19 @@ def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it
 
 @pytest.mark.long
 def test_it_has_its_volume_after_each_operation_and_after_its_connector_was_killed(cloud):
+    if cloud.volume(cloud.data)["status"] == "available":
+        cloud.nova0("volume", "attach", "data", "one")
     before = written(cloud)
     for actions in (["suspend", "resume"], ["createImage"], ["migrate", "confirmResize"], ["rescue", "unrescue"]):
         for action in actions:
             cloud.do(cloud.server, action, {"name": "copy"} if action == "createImage" else None)
         assert cloud.ssh(SUM) == before, actions
     [attachment] = cloud.connectors(host := cloud.show(cloud.server)[HOST])
-    pids = subprocess.check_output(["ip", "netns", "pids", cloud.lab.hosts[host].namespace], text=True).split()
-    for pid in filter(lambda pid: _is_connector(pid, attachment), pids):
-        os.kill(int(pid), signal.SIGKILL)
-        break
-    else:
-        pytest.fail("no connector runs")
+    connector = StorageDaemon(cloud.host_dirs[host] / connectors.FOLDER / f"{attachment}.qmp", running())
+    os.kill(connector.pid, signal.SIGKILL)
+    connector.let_go()
     assert cloud.ssh(SUM) == before
     checker.settle(cloud)
-
-
-def _is_connector(pid, attachment):
-    try:
-        with open(f"/proc/{pid}/cmdline") as file:
-            words = file.read()
-    except OSError:
-        return False
-    return "qemu-storage-daemon" in words and attachment in words
 
 
 @pytest.mark.long

@@ -2,7 +2,8 @@
 
 Its guests are about to be removed, so its servers end in ERROR, on no host, with a fault that says so: their
 users see why, and delete them like any other. Deletes under way end as with a host that was fenced.
-A server whose disk is also elsewhere is not lost: an unconfirmed move goes back, a shelved one is offloaded.
+A server whose disk is also elsewhere is not lost: an unconfirmed move goes back, a shelved one is offloaded, and so
+is one whose root is a volume of another host.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import messages, volumes, work
+from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
@@ -106,6 +108,9 @@ def _end(context: OperationContext, uuid: str, host: str) -> bool:
     claims.free(uuid)
     networks.bind(uuid, None)
     shelved = row.shelved_image_id or row.shown_spec.shelved  # then its disk is elsewhere, and nothing is lost
+    if not shelved and row.shown_spec.root_volume and row.launched_at and row.vm_state != VmState.SOFT_DELETED:
+        shelved = mappings.root_of(uuid).host != host
+        set_instance(uuid, spec=replace(row.spec, shelved=shelved, rescue=None))
     set_instance(
         uuid,
         vm_state=VmState.SHELVED_OFFLOADED if shelved else VmState.ERROR,

@@ -57,9 +57,7 @@ class Credentials:
 
     def public_key(self) -> bytes:
         key = serialization.load_pem_private_key(self._key(), password=None).public_key()
-        return key.public_bytes(
-            serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-        )
+        return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
     def certify(self) -> None:
         """Have `folder` hold what QEMU needs. The controller is asked once in the life of this process."""

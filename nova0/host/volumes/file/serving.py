@@ -30,8 +30,8 @@ from nova0.crashpoints import crash_point
 from nova0.host.disk import ownership
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
-from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.file.restarts import Restarts
+from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
 from nova0.native import offload
 from nova0.objects.errors import VolumeError
