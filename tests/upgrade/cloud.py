@@ -45,6 +45,7 @@ ASKED = (
     ("admin", "/network/v2.0/quotas"),
     *(("admin", f"/network/v2.0/{kind}") for kind in ("routers", "floatingips", "subnetpools", "rbac-policies")),
     *(("admin", f"/identity/v3/{kind}") for kind in ("groups", "credentials", "regions", "registered_limits")),
+    *(("demo", f"/volume/v3/{kind}") for kind in ("volumes", "snapshots", "types", "os-volume-transfer")),
 )
 
 

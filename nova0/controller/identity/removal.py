@@ -1,7 +1,7 @@
 """Deleting users, groups, roles and projects with all that hangs on them. Inside a store closure.
 
-What costs something (servers, volumes, images, networks) is never left without an owner, nor destroyed unsaid: a project that
-still has any stays.
+What costs something (servers, volumes, images, networks) is never left without an owner, nor destroyed unsaid: a
+project that still has any stays.
 """
 
 from __future__ import annotations
