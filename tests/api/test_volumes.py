@@ -83,10 +83,10 @@ def test_the_life_of_a_volume(compute, me):
     becomes(me, id, "gone")
     assert shown(me, snapshot, "snapshot")["status"] == "gone" and id not in driver(compute).volumes
     lines = me.get("/nova0/v1/events?after=0&follow=false").text.splitlines()
-    told = [json.loads(line[6:]) for line in lines if line.startswith("data: ")]
-    ends = [one["event_type"] for one in told if one["payload"]["volume_id"] == id][1::2]
+    events = [json.loads(line[6:]) for line in lines if line.startswith("data: ")]
+    ends = [one["event_type"] for one in events if one["payload"]["volume_id"] == id][1::2]
     kinds = ("volume.create", "snapshot.create", "volume.resize", "volume.revert", "snapshot.delete")
-    assert ends == [f"{kind}.end" for kind in kinds] and told[-1]["event_type"] == "volume.delete.end"
+    assert ends == [f"{kind}.end" for kind in kinds] and events[-1]["event_type"] == "volume.delete.end"
     assert HOST not in "".join(lines)
 
 
@@ -218,8 +218,8 @@ def test_failures_leave_a_status_and_a_message_without_the_host(compute, me, mon
     broken = make(me, until="error", size=1)
     me.delete(f"{V}/volumes/{broken}")
     becomes(me, broken, "error_deleting")
-    told = messages(me, broken)
-    assert len(told) == 2 and not any(word in "".join(told) for word in (HOST, "secret"))
+    texts = messages(me, broken)
+    assert len(texts) == 2 and not any(word in "".join(texts) for word in (HOST, "secret"))
 
 
 def test_work_outlasts_a_restart_of_controller_and_host(compute, me):

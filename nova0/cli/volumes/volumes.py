@@ -40,9 +40,9 @@ def follow(
         raise Failure("interrupted: what was begun goes on; `nova0 volume list` shows it", code=130) from None
     finally:
         progress.end()
-    told = cloud.get(SERVICE, "/messages", request_id=answer.headers["X-OpenStack-Request-Id"])["messages"]
-    if told or now["status"].startswith("error"):
-        why = told[0]["user_message"] if told else "somebody has set that status"
+    messages = cloud.get(SERVICE, "/messages", request_id=answer.headers["X-OpenStack-Request-Id"])["messages"]
+    if messages or now["status"].startswith("error"):
+        why = messages[0]["user_message"] if messages else "somebody has set that status"
         raise Failure(f"{kind} {name_of(now)} is {now['status']}: {why}")
     return now
 

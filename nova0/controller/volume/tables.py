@@ -59,7 +59,7 @@ class VolumeSnapshotRow(Table):
 
 
 class VolumeAttachmentRow(Table):
-    """Cinder's attachment and Nova's block device mapping in one. `status`: reserved, attaching, attached, detaching."""
+    """Cinder's attachment and Nova's block device mapping in one: reserved, attaching, attached or detaching."""
 
     id = CharField(primary_key=True, default=new_id)
     volume_id = CharField(index=True)

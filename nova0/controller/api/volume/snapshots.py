@@ -100,6 +100,6 @@ def update_status(request: Request, snapshot_id: str) -> None:
     request.store.write(closure)
 
 
-@route("POST", _ACTION, action="os-unmanage", needs="admin", success=202)
+@route("POST", _ACTION, action="os-unmanage", needs="admin", also=(501,))
 def unmanage(request: Request, snapshot_id: str) -> NoReturn:
     raise Unimplemented("nova0 has no managing of snapshots that lie in a back end already yet.")

@@ -224,13 +224,13 @@ def force_delete(request: Request, volume_id: str) -> None:
     _on(request, volume_id, lambda row: volumes.delete(row, request.context, force=True))
 
 
-@action(action="os-migrate_volume", needs="admin")
-@action(action="os-migrate_volume_completion", needs="admin")
+@action(action="os-migrate_volume", needs="admin", also=(501,))
+@action(action="os-migrate_volume_completion", needs="admin", also=(501,))
 def migrate(request: Request, volume_id: str) -> NoReturn:
     raise Unimplemented("nova0 has no migration of volumes between pools yet.")
 
 
-@action(action="os-unmanage", needs="admin")
+@action(action="os-unmanage", needs="admin", also=(501,))
 def unmanage(request: Request, volume_id: str) -> NoReturn:
     raise Unimplemented("nova0 has no managing of volumes that lie in a back end already yet.")
 

@@ -76,7 +76,7 @@ class VolumeOperation(Operation):
             if not row.host:
                 raise Failed("the volume was never made in a pool: it can only be deleted")
             try:
-                return self.ask(row.host, method, told(row), *args, timeout_s=ASK_S)
+                return self.ask(row.host, method, on_the_wire(row), *args, timeout_s=ASK_S)
             except Stale as error:
                 if self.volume().generation == row.generation:
                     self._catch_up(error, row.generation)
@@ -89,7 +89,7 @@ class VolumeOperation(Operation):
         self.data["caught_up"] = True
         self.write(lambda: self.raise_generation(known))
 
-    def patiently(self, commit: Commit, method: str, *args: Any) -> Done | RetryAfter:
+    def call_step(self, commit: Commit, method: str, *args: Any) -> Done | RetryAfter:
         """A step that is one call, and `commit` after it."""
         try:
             self.tell(method, *args)
@@ -136,7 +136,7 @@ def newer(error: MeshError, generation: int) -> int:
     return known if isinstance(known, int) and generation < known < HIGHEST_ADOPTED else 0
 
 
-def told(row: VolumeRow) -> Volume:
+def on_the_wire(row: VolumeRow) -> Volume:
     """As its host is told of it."""
     return Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=row.size_gb)
 

@@ -22,7 +22,7 @@ class Change(VolumeOperation):
         """The host may not have heard of the last detach yet."""
         if self.context.store.read(VolumeExportRow.select().where(VolumeExportRow.volume_id == self.uuid).exists):
             return Done()
-        return self.patiently(lambda: None, "set_exports", ())
+        return self.call_step(lambda: None, "set_exports", ())
 
     def is_untouched(self, error: Exception) -> bool:
         return self.step == "order" or (self.step == "close" and isinstance(error, HostSilent))
@@ -56,7 +56,7 @@ class Extend(Change):
         return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
-        return self.patiently(self.rest, "extend")
+        return self.call_step(self.rest, "extend")
 
     def is_untouched(self, error: Exception) -> bool:
         return super().is_untouched(error) or isinstance(error, NoSpace)
@@ -77,7 +77,7 @@ class Revert(Change):
             snapshot = _release(self.row)
             self.rest(**{name: getattr(snapshot, name) for name in ("bootable", "image_properties") if snapshot})
 
-        return self.patiently(commit, "revert", self.data["snapshot_id"])
+        return self.call_step(commit, "revert", self.data["snapshot_id"])
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
@@ -101,7 +101,7 @@ class Reimage(Change):
 
     def act(self) -> Done | RetryAfter:
         image = self.context.store.read(lambda: image_of(self.data["from_image"]))
-        return self.patiently(lambda: self.rest(bootable=True, image_properties=self.data["image"]), "reimage", image)
+        return self.call_step(lambda: self.rest(bootable=True, image_properties=self.data["image"]), "reimage", image)
 
     def is_untouched(self, error: Exception) -> bool:
         return False

@@ -32,7 +32,7 @@ class Create(VolumeOperation):
 
     def act(self) -> Done | RetryAfter:
         source, image = self.context.store.read(lambda: (_source(self.stored()), image_of(self.data["from_image"])))
-        return self.patiently(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image)
+        return self.call_step(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image)
 
 
 def _source(row: VolumeRow) -> Source | None:

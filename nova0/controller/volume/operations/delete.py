@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, work
-from nova0.controller.volume.operations.base import VolumeOperation, newer, told
+from nova0.controller.volume.operations.base import VolumeOperation, newer, on_the_wire
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.volume import Volume
@@ -36,7 +36,7 @@ class Delete(VolumeOperation):
             if row.host:
                 self.tell("delete")
         except HostSilent:
-            self.data |= {"host": row.host, "volume": msgspec.to_builtins(told(self.volume()))}
+            self.data |= {"host": row.host, "volume": msgspec.to_builtins(on_the_wire(self.volume()))}
             return RetryAfter(seconds=LOOK_S, commit=self._forget, next="await_host")
         return Done(commit=self._forget)
 

@@ -21,7 +21,7 @@ class CreateSnapshot(OfSnapshot):
     during = ("creating",)
 
     def act(self) -> Done | RetryAfter:
-        return self.patiently(lambda: self.finish("available", progress="100%"), "snapshot", self.data["snapshot_id"])
+        return self.call_step(lambda: self.finish("available", progress="100%"), "snapshot", self.data["snapshot_id"])
 
 
 class DeleteSnapshot(OfSnapshot):
@@ -32,7 +32,7 @@ class DeleteSnapshot(OfSnapshot):
 
     def act(self) -> Done | RetryAfter:
         try:
-            return self.patiently(self._forget, "delete_snapshot", self.data["snapshot_id"])
+            return self.call_step(self._forget, "delete_snapshot", self.data["snapshot_id"])
         except VolumeNotFound:
             return Done(commit=self._forget)
 

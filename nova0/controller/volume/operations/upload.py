@@ -27,7 +27,7 @@ class Upload(VolumeOperation, ImageUpload):
     during = ("uploading",)
 
     def act(self) -> Done | RetryAfter:
-        return self.patiently(lambda: None, "make_copy", self.data["copy"], self.data["format"])
+        return self.call_step(lambda: None, "make_copy", self.data["copy"], self.data["format"])
 
     def offered(self, peer: str) -> FileOffer:
         offer: FileOffer = self.tell("offer_copy", self.data["copy"], peer)
