@@ -91,6 +91,8 @@ def use(cloud: Cloud) -> dict[str, Any]:
     coming = cloud.boot(demo, "coming", wait=False)
     until(lambda: _remembered(cloud, f"{coming}.json", '"leased":true'), 30, "a host has begun to start a server")
     until(lambda: _remembered(cloud, "tombstones", going), 30, "a host has begun to delete a server")
+    cloud.kill()  # a running controller settles such a debt at once
+    in_store(cloud, "INSERT INTO volume_export_debt SELECT volume_id FROM volume_export")
     if empty := empty_tables(cloud):
         raise SystemExit(f"these tables have no row, so no test would migrate one: {', '.join(empty)}")
     return {**told, "coming": coming, "going": going}

@@ -41,7 +41,7 @@ def test_a_volume_is_made_changed_and_deleted(lab):
     assert re.search(r"good +available +2 GiB +data", lab.run("volume", "list", "--snapshots").stdout)
     assert "has 1 snapshots" in lab.run("volume", "rm", "data", "--yes", code=1).stderr
     assert lab.run("volume", "rm", "data", "--cascade", "--yes").stdout == "data is gone\n"
-    assert "no volumes" in lab.run("volume", "list").stdout
+    assert lab.json("volume", "list") == []
 
 
 def test_a_step_is_shown_while_it_lasts_and_its_failure_with_the_hosts_words(box):
