@@ -26,6 +26,7 @@ _COUNTED = {  # what a journey may not leave behind: (service, path) -> the key 
     ("compute", "/os-aggregates"): "aggregates",
     ("compute", "/os-server-groups?all_projects=1"): "server_groups",
     ("image", "/images?visibility=all"): "images",
+    ("block-storage", "/volumes?all_tenants=1"): "volumes",
     ("placement", "/resource_providers"): "resource_providers",
     **{("network", f"/{name}"): name for name in ("networks", "subnets", "ports", "routers", "floatingips")},
     **{("identity", f"/{name}"): name for name in ("domains", "projects", "users", "groups", "roles", "credentials")},
@@ -80,6 +81,8 @@ class TwoHosts:
         self.network = self.admin.get("network", "/networks", name="private")["networks"][0]["id"]
         self.admin.ask("PUT", "network", f"/networks/{self.network}", json={"network": {"shared": True}})
         self.public = self._public_network()
+        shared = {"name": "multiattach", "extra_specs": {"multiattach": "<is> True"}}
+        self.admin.post("block-storage", "/types", {"volume_type": shared})
         self._write_accounts(entry["region_name"], demo["auth"]["password"])
 
     def stop(self) -> None:
