@@ -41,7 +41,7 @@ class Owner:
                 self._take(descriptor, FILE)
 
     def descriptor(self, descriptor: int) -> None:
-        """Take a file that we have just made. Raises OSError."""
+        """Take a file that is open, out of a folder that only we pass. Raises OSError."""
         self._take(descriptor, FILE)
 
     def read(self, path: Path, most_bytes: int) -> bytes:

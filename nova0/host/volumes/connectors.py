@@ -11,6 +11,7 @@ from pathlib import Path
 
 import gevent
 import msgspec
+from gevent.event import Event
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -19,6 +20,7 @@ from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.storage_daemon import StorageDaemon
+from nova0.native import let_others
 from nova0.objects.errors import NoSpace, VolumeError
 from nova0.objects.fields import Uuid
 from nova0.objects.volume import Connection, Export, FakeTarget, NbdTarget
@@ -51,7 +53,8 @@ class Connectors:
         self._machine, self._folder = machine, machine.state_dir / FOLDER
         self._pretended: set[str] = set()
         self._daemons: dict[str, StorageDaemon] = {}
-        self._locks = Locks()
+        self._locks, self._used = Locks(), Event()
+        self._prober: gevent.Greenlet | None = None
 
     def open(self) -> None:
         """Take up those that run."""
@@ -59,9 +62,12 @@ class Connectors:
         running = storage_daemon.running() if monitors else {}
         self._daemons = {monitor.stem: StorageDaemon(monitor, running) for monitor in monitors}
         gevent.joinall([gevent.spawn(self._drop_unless_whole, attachment_id) for attachment_id in self._daemons])
+        self._prober = gevent.spawn(self._probe)
 
     def close(self) -> None:
         """They run on."""
+        if self._prober is not None:
+            self._prober.kill()
         for daemon in self._daemons.values():
             daemon.let_go()
 
@@ -86,6 +92,7 @@ class Connectors:
                 except Exception:
                     self.disconnect(attachment_id)
                     raise
+            self._used.set()
             return path
 
     def disconnect(self, attachment_id: str) -> None:
@@ -100,6 +107,26 @@ class Connectors:
     def connected(self) -> list[str]:
         """The ids of the attachments whose connectors run."""
         return sorted({*self._pretended, *(one for one, daemon in self._daemons.items() if daemon.pid)})
+
+    def _probe(self) -> None:
+        """Again and again: a connector makes a new connection whenever it has lost one."""
+        if not self._daemons:
+            self._used.wait()
+        warned = False
+        while True:
+            for daemon in list(self._daemons.values()):
+                let_others()
+                try:
+                    daemon.probe_peers()
+                except OSError as error:
+                    if daemon.pid and not warned:
+                        warned = True
+                        LOG.warning(
+                            "%s: connectors may notice hours late that a volume's host has booted again (%s): give "
+                            "nova0 CAP_SYS_PTRACE, or lower net.ipv4.tcp_keepalive_time",
+                            *(self._machine.host, error),
+                        )
+            gevent.sleep(storage_daemon.PROBE_S)
 
     def _serves(self, attachment_id: str, within_s: float = storage_daemon.ANSWER_S) -> set[str]:
         daemon = self._daemons.get(attachment_id)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from gevent.lock import RLock
 
 from nova0 import atomic_file
 from nova0.host.disk import ownership
@@ -24,6 +25,7 @@ from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.volume import VolumeAPI
 
 ENDS = ("server", "client")  # QEMU looks for a key and a certificate under each of these names
+_WHOLE = "issued"  # the file that is written last: to whom, and by whom
 # ffdhe2048 of RFC 7919. Without a group each storage daemon would compute one as it starts, for up to a second.
 DH_PARAMETERS = b"""\
 -----BEGIN DH PARAMETERS-----
@@ -44,7 +46,7 @@ class Credentials:
         self._bus, self._owner = bus, owner
         self._private = state_dir / "volume-tls"  # only we pass: daemons get `folder` as a descriptor
         self.folder = self._private / "qemu"
-        self._certified = False
+        self._lock = RLock()
 
     def name_of(self, host: str) -> str:
         """The name in that host's certificate."""
@@ -57,24 +59,23 @@ class Credentials:
 
     def public_key(self) -> bytes:
         key = serialization.load_pem_private_key(self._key(), password=None).public_key()
-        return key.public_bytes(
-            serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
-        )
+        return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
     def certify(self) -> None:
-        """Have `folder` hold what QEMU needs. The controller is asked once in the life of this process."""
-        if self._certified:
-            return
+        """Have `folder` hold what QEMU needs. The controller is asked each time, for a restored store may have another
+        authority; nothing is written while it is the same, for the disk may be full."""
         try:
             issued = self._bus.stub(ConductorAPI).certify(self.public_key())
         except MeshError as error:
             raise VolumeError(f"the controller gives no certificate ({error}): see `nova0 status`") from error
-        files = {"ca-cert.pem": ssl.DER_cert_to_PEM_cert(issued.authority).encode(), "dh-params.pem": DH_PARAMETERS}
+        authority = ssl.DER_cert_to_PEM_cert(issued.authority).encode()
         certificate = ssl.DER_cert_to_PEM_cert(issued.certificate).encode()
+        files = {"dh-params.pem": DH_PARAMETERS, "ca-cert.pem": authority}
         for end in ENDS:
             files |= {f"{end}-key.pem": self._key(), f"{end}-cert.pem": certificate}
-        offload(self._keep, files)
-        self._certified = True
+        files[_WHOLE] = self.name_of(self._bus.host).encode() + b"\n" + authority
+        with self._lock:
+            offload(self._keep, files)
 
     def _key(self) -> bytes:
         path = self._private / "key.pem"
@@ -85,10 +86,9 @@ class Credentials:
 
     def _keep(self, files: dict[str, bytes]) -> None:
         ownership.passage(self.folder)
+        whole = self.folder / _WHOLE
+        is_same = whole.exists() and whole.read_bytes() == files[_WHOLE]
         for name, body in files.items():
-            path = self.folder / name
-            if not path.exists() or path.read_bytes() != body:
-                with atomic_file.writing(path) as file:
-                    file.write(body)
-                    self._owner.descriptor(file.fileno())
-            self._owner.file(path)
+            if not (is_same and (self.folder / name).exists()):
+                atomic_file.write(self.folder / name, body)
+            self._owner.file(self.folder / name)

@@ -1,13 +1,16 @@
 """One process of QEMU's storage daemon, which outlives ours: started, found again, given commands, ended.
 
-It parses a tenant's I/O, so it runs as the guests' user. Its group is another, which keeps a guest's QEMU from its memory
-and its descriptors; and it gets its files as descriptors, out of folders that this user can't pass. Secrets reach it by
-its monitor (QMP) alone.
+It parses a tenant's I/O, so it runs as the guests' user. Its group is another, which keeps a guest's QEMU from its
+memory and its descriptors; and it gets its files as descriptors, out of folders that this user can't pass. Secrets
+reach it by its monitor (QMP) alone.
 """
 
 from __future__ import annotations
 
+import _socket
 import contextlib
+import ctypes
+import errno
 import hashlib
 import json
 import os
@@ -31,7 +34,10 @@ NO_GROUP = 65534
 ANSWER_S = 20.0
 ENDS_S = 20.0  # after SIGKILL: a disk that hangs holds it for longer
 MOST_LINE = 1 << 20
+PROBE_S, PROBES = 5, 120
+PIDFD_GETFD = 438  # the system call, on every architecture
 _MARK = re.compile(rb"\0socket,id=(nova0-[0-9a-f]{32}),")
+_libc = ctypes.CDLL(None, use_errno=True)
 _poll = monkey.get_original("select", "poll")
 
 Command = tuple[str, dict[str, Any]]
@@ -140,12 +146,21 @@ class StorageDaemon:
         except (TypeError, KeyError):
             raise VolumeError(f"its {PROGRAM} answers nonsense") from None
 
+    def probe_peers(self) -> None:
+        """Have its TCP connections probed when idle for seconds. QEMU can only ask for the kernel's two hours, for
+        which it would await an answer of a machine that has lost power and is long back."""
+        for pid, process in list(self._processes.items()):
+            for entry in list(Path(f"/proc/{pid}/fd").iterdir()):
+                with contextlib.suppress(FileNotFoundError):
+                    if os.readlink(entry).startswith("socket:"):
+                        _probe(process, int(entry.name))
+
     def stop(self, graceful_s: float = 0) -> None:
         """When this returns it is gone, with all its threads: nothing more is written by it."""
         for pid, process in list(self._processes.items()):
-            if not (graceful_s and _ends(process, signal.SIGTERM, graceful_s)):
-                if not _ends(process, signal.SIGKILL, ENDS_S):
-                    raise VolumeError(f"its {PROGRAM} (process {pid}) does not end: see whether its disk hangs")
+            ended = graceful_s and _ends(process, signal.SIGTERM, graceful_s)
+            if not ended and not _ends(process, signal.SIGKILL, ENDS_S):
+                raise VolumeError(f"its {PROGRAM} (process {pid}) does not end: see whether its disk hangs")
             posix.close(self._processes.pop(pid))
         self._monitor.unlink(missing_ok=True)
 
@@ -197,6 +212,25 @@ def _mark_of(pid: int) -> str:
     except OSError:
         return ""
     return found[1].decode() if found else ""
+
+
+def _probe(process: int, number: int) -> None:
+    descriptor = _libc.syscall(PIDFD_GETFD, process, number, 0)
+    if descriptor < 0:
+        if (code := ctypes.get_errno()) not in (errno.EBADF, errno.ESRCH):  # else it has just been closed
+            raise OSError(code, os.strerror(code))
+        return
+    try:
+        theirs = _socket.socket(fileno=descriptor)  # gevent's would change the flags that we share with it
+    except OSError:
+        posix.close(descriptor)
+        return
+    with contextlib.closing(theirs):
+        if theirs.family in (socket.AF_INET, socket.AF_INET6):
+            theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_S)
+            theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, PROBES)
+            if theirs.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) != PROBE_S:
+                theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_S)
 
 
 def _has_ended(process: int) -> bool:

@@ -72,7 +72,7 @@ class Box:
     def away(self) -> None:
         """Whatever it is, nothing of it is left."""
         if (self.state / "role.json").exists() and "controller" not in (self.state / "role.json").read_text():
-            self.run("leave", "--purge", "--without-controller", "--yes", code=None)
+            self.run("leave", "--purge", "--without-controller", "--delete-volumes", "--yes", code=None)
         else:
             self.run("destroy", "--purge", "--force", "--yes", code=None)
 

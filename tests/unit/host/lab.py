@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import hashlib
 import uuid as uuids
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 import gevent
 import msgspec
 
+from nova0.controller.volume import authority
 from nova0.host.compute.compute_host import ComputeHost, Settings
+from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.streams.contents import BLOCK, Contents
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
@@ -22,9 +25,6 @@ from nova0.objects.instance import Instance, Keypair
 from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
-from functools import cached_property
-from nova0.controller.volume import authority
-from nova0.mesh.calls.dispatcher import current_call
 from nova0.objects.volume import HostCertificate
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI

@@ -1,5 +1,5 @@
-"""What every volume driver does, as the controller sees it. A subclass has a fixture `entry`, which names its driver for
-the pool `pool`; one whose volumes have bytes is a `BytesContract`, too."""
+"""What every volume driver does, as the controller sees it. A subclass has a fixture `entry`, which names its driver
+for the pool `pool`; one whose volumes have bytes is a `BytesContract`, too."""
 
 from __future__ import annotations
 

@@ -110,9 +110,9 @@ class StorageLab(Lab):
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 command = (process / "cmdline").read_text()
-                if command.startswith("qemu-storage-daemon") and kind in command:
-                    if any(os.readlink(one).startswith(f"{self.directory}/") for one in (process / "fd").iterdir()):
-                        found.append(int(process.name))
+                files = (process / "fd").iterdir() if command.startswith("qemu-storage") and kind in command else ()
+                if any(os.readlink(one).startswith(f"{self.directory}/") for one in files):
+                    found.append(int(process.name))
         return found
 
     def kill_daemons(self, kind: str = "--blockdev") -> None:

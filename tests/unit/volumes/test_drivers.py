@@ -21,7 +21,7 @@ class TestFake(DriverContract):
 
     def test_it_is_as_large_as_its_entry_says(self, lab):
         lab.create(7)
-        with pytest.raises(NoSpace, match="store: .* 3 GiB free"):
+        with pytest.raises(NoSpace, match=r"store: .* 3 GiB free"):
             lab.create(4)
 
 

@@ -9,6 +9,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -27,7 +28,7 @@ BLOCK = 65536  # a cluster: each write changes qcow2's tables, too
 
 
 class Writer:
-    """A guest that writes block after block, reads between, and never flushes. `acknowledged`: how many of them were."""
+    """A guest that writes block after block, reads between, and never flushes. `acknowledged` counts its writes."""
 
     def __init__(self, socket: Path) -> None:
         command = ["stdbuf", "-oL", "qemu-io", "-f", "raw", "-t", "writeback", f"nbd+unix://?socket={socket}"]
@@ -180,8 +181,8 @@ def inside(namespace: str):
             assert ctypes.CDLL(None).setns(ours.fileno(), 0) == 0
 
 
-@pytest.mark.root
-def test_a_host_that_was_cut_off_writes_nothing_more_when_it_comes_back(lab, write, cable):
+def over(cable, lab):
+    """A volume, and its socket at the other end of the cable."""
     lab.addresses["store"] = "10.0.0.1"
     lab.restart()
     lab.host("lab1")
@@ -189,20 +190,47 @@ def test_a_host_that_was_cut_off_writes_nothing_more_when_it_comes_back(lab, wri
     with inside(cable["store"]):
         (connection,) = lab.export(volume, an_export("lab1"))
     with inside(cable["lab1"]):
-        writer = write(lab.connect(connection))
+        return volume, lab.connect(connection)
+
+
+def accepted(namespace: str) -> int:
+    """TCP connections, so far."""
+    with inside(namespace):
+        lines = Path("/proc/thread-self/net/snmp").read_text().splitlines()
+    names, values = (one.split() for one in lines if one.startswith("Tcp:"))
+    return int(values[names.index("PassiveOpens")])
+
+
+@pytest.mark.root
+def test_a_host_that_was_cut_off_writes_nothing_more_when_it_comes_back(lab, write, cable):
+    volume, socket = over(cable, lab)
+    writer = write(socket)
     writer.goes_on()
     _ip("-n", cable["lab1"], "link", "set", "cable", "down")
-    lab.kill("lab1")
     with inside(cable["store"]):
         socket = lab.attach(volume, "lab2")
     writer.is_found_in(socket)
     does(socket, "write -z 0 64M")
-    acknowledged = writer.acknowledged
+    acknowledged, before = writer.acknowledged, accepted(cable["store"])
     _ip("-n", cable["lab1"], "link", "set", "cable", "up")
-    refused = ["ss", "-N", cable["store"], "-Htn", "state", "time-wait", "dst", "10.0.0.2"]
-    until(lambda: subprocess.run(refused, capture_output=True).stdout or writer.acknowledged > acknowledged, 30)
+    until(lambda: accepted(cable["store"]) > before + 1 or writer.acknowledged > acknowledged + 1, 30)  # it tried twice
     does(socket, "read -P 0 0 64M")
-    assert writer.acknowledged == acknowledged
+    assert writer.acknowledged <= acknowledged + 1  # one answer may have been on its way
+
+
+@pytest.mark.root
+@pytest.mark.long
+def test_a_request_that_a_machine_took_before_it_lost_power_is_sent_again(lab, write, cable):
+    _, socket = over(cable, lab)
+    writer = write(socket)
+    writer.goes_on()
+    os.kill(*lab.daemons(), signal.SIGSTOP)
+    gevent.sleep(0.5)  # its kernel acknowledges the next request: nothing is left to be sent again
+    _ip("-n", cable["store"], "link", "set", "cable", "down")
+    lab.kill_daemons()
+    until(lab.daemons)
+    _ip("-n", cable["store"], "link", "set", "cable", "up")
+    writer.goes_on(within_s=20)
 
 
 def test_a_close_that_was_cut_short_is_finished_by_the_next_start(lab, monkeypatch):
@@ -241,7 +269,7 @@ def test_a_host_with_a_good_certificate_gets_only_what_is_exported_to_it(lab):
     assert connection.export.name in listed(lab, "lab1", connection.target).stdout
     found = listed(lab, "lab2", connection.target)
     assert found.returncode and connection.export.name not in found.stdout
-    with pytest.raises(VolumeError, match="lab2: .* not reached"):  # though it knows the name
+    with pytest.raises(VolumeError, match=r"lab2: .* not reached"):  # though it knows the name
         lab.connect(replace(connection, export=replace(connection.export, host="lab2")))
     plain = f"nbd://{connection.target.address}:{connection.target.port}/{connection.export.name}"
     assert subprocess.run(["qemu-io", "-f", "raw", "-c", "read 0 512", plain], capture_output=True).returncode

@@ -1,7 +1,7 @@
 """The exports of one volume, and the storage daemon that serves them while it has any.
 
 A daemon never changes its exports: for other ones it is ended, and a new one gets the same listening socket. So no
-connection outlives a change, whatever it had opened, and connectors that still have an export are back in a second or so.
+connection outlives a change, whatever it had opened, and connectors that still have an export are soon back.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ from nova0.crashpoints import crash_point
 from nova0.host.disk import ownership
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
-from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.file.restarts import Restarts
+from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
 from nova0.native import offload
 from nova0.objects.errors import VolumeError

@@ -1,0 +1,129 @@
+"""A volume's path beside plain QEMU, on loopback, and how long an attach and a snapshot take.
+
+    scripts/bench volumes              five alternating rounds (about a minute)
+    scripts/bench volumes --runs 9
+
+The client is qemu-io: `qemu-img bench` has no TLS. Plain is qemu-nbd with TLS and no cache, which flushes only when it
+is asked to. Direct is our storage daemon, which flushes every write; ours has the connector before that. The machine
+should have nothing else to do.
+"""
+
+from gevent import monkey
+
+monkey.patch_all()
+
+import argparse  # noqa: E402
+import json  # noqa: E402
+import shutil  # noqa: E402
+import statistics  # noqa: E402
+import subprocess  # noqa: E402
+import sys  # noqa: E402
+import tempfile  # noqa: E402
+import time  # noqa: E402
+from collections.abc import Callable  # noqa: E402
+from functools import partial  # noqa: E402
+from pathlib import Path  # noqa: E402
+
+sys.path.insert(0, str(Path(__file__).parents[2]))
+
+from tests.unit.cli.test_up import free_port  # noqa: E402
+from tests.unit.volumes.storage_lab import StorageLab, an_export, does, new_id, until  # noqa: E402
+
+LOADS = {  # bytes, at once, requests, writes
+    "read 4 KiB, 1 at once": (4096, 1, 2000, False),
+    "read 4 KiB, 16 at once": (4096, 16, 8000, False),
+    "read 1 MiB, 4 at once": (1 << 20, 4, 256, False),
+    "write 4 KiB, 1 at once": (4096, 1, 500, True),
+    "write 4 KiB, 16 at once": (4096, 16, 3000, True),
+    "write 1 MiB, 4 at once": (1 << 20, 4, 256, True),
+}
+
+
+def seconds(action: Callable[[], object]) -> float:
+    began = time.monotonic()
+    action()
+    return time.monotonic() - began
+
+
+def rate(way: list[str], size: int, depth: int, count: int, writes: bool) -> float:
+    """Requests a second, without the time that qemu-io takes to start."""
+    verb = "aio_write -P 7" if writes else "aio_read"
+    lines = (f"{verb} -q {one * size} {size}\n" + "aio_flush\n" * ((one + 1) % depth == 0) for one in range(count))
+
+    def run(commands: str) -> None:
+        command = ["qemu-io", "-t", "writeback", *way]
+        done = subprocess.run(command, input=commands, capture_output=True, text=True, check=True)
+        assert "failed" not in done.stdout, done.stdout[-200:]
+
+    return count / (seconds(partial(run, "".join(lines))) - seconds(partial(run, "")))
+
+
+def times(lab: StorageLab, runs: int) -> None:
+    volume, found = lab.create(), dict[str, list[float]]()
+    for _ in range(runs):
+        export, attachment_id = an_export("lab1"), new_id()
+        found.setdefault("export", []).append(seconds(partial(lab.export, volume, export)))
+        (connection,) = lab.export(volume, export)
+        found.setdefault("connect", []).append(seconds(partial(lab.connect, connection, attachment_id)))
+        lab.machines["lab1"].connectors.disconnect(attachment_id)
+        found.setdefault("close", []).append(seconds(partial(lab.export, volume)))
+    for size_gb in (1, 20, 100):
+        volume = lab.create(size_gb)
+        disk = lab.directory / "store/volumes/pool" / volume.id / "disk.qcow2"
+        whole = ["-f", "qcow2", "-o", "preallocation=metadata", disk, f"{size_gb}G"]  # as if all of it was written
+        subprocess.run(["qemu-img", "create", "-q", *whole], check=True)
+        lab.attach(volume, "lab1")
+        snapshots = [seconds(partial(lab.api.snapshot, lab.next(volume), new_id())) for _ in range(runs)]
+        found[f"snapshot in use, {size_gb} GiB written"] = snapshots
+    for what, some in found.items():
+        print(f"{what:36} {statistics.median(some):6.3f} s, at most {max(some):.3f}")
+
+
+def rates(lab: StorageLab, runs: int) -> None:
+    volume = lab.create()
+    (connection,) = lab.export(volume, an_export("lab1"))
+    socket = lab.connect(connection)
+    does(socket, *(f"write -P 7 {number * 16}M 16M" for number in range(16)))
+    client, server = (lab.machines[host].volumes.machine.credentials for host in ("lab1", "store"))
+
+    def direct(port: int, export: str) -> list[str]:
+        where = {"type": "inet", "host": "127.0.0.1", "port": str(port)}
+        node = {"driver": "nbd", "server": where, "export": export, "tls-creds": "tls"}
+        node["tls-hostname"] = server.name_of("store")
+        return ["--object", f"tls-creds-x509,id=tls,endpoint=client,dir={client.folder}", f"json:{json.dumps(node)}"]
+
+    disk = lab.directory / "store/volumes/pool" / volume.id / "disk.qcow2"
+    copy, port = shutil.copy(disk, lab.directory / "store/plain.qcow2"), free_port()
+    tls = ["--object", f"tls-creds-x509,id=tls,endpoint=server,dir={server.folder}", "--tls-creds", "tls"]
+    plain = subprocess.Popen(["qemu-nbd", *tls, "-t", "-n", "-f", "qcow2", "-b", "127.0.0.1", "-p", str(port), copy])
+    try:
+        ways = [direct(port, ""), direct(connection.target.port, connection.export.name)]
+        until(lambda: not subprocess.run(["qemu-io", "-c", "length", *ways[0]], capture_output=True).returncode)
+        ways.append(["-f", "raw", f"nbd+unix://?socket={socket}"])
+        print(f"{'requests a second':36} {'plain':>7} {'direct':>7} {'ours':>7}  of plain  of direct")
+        for what, load in LOADS.items():
+            rounds = [[rate(way, *load) for way in ways] for _ in range(runs)]
+            theirs, straight, ours = (statistics.median(some) for some in zip(*rounds, strict=True))
+            print(f"{what:36} {theirs:7.0f} {straight:7.0f} {ours:7.0f} {ours / theirs:9.2f} {ours / straight:10.2f}")
+    finally:
+        plain.kill()
+        plain.wait()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--runs", type=int, default=5)
+    runs = parser.parse_args().runs
+    with tempfile.TemporaryDirectory(prefix="nova0-") as folder:
+        lab = StorageLab(Path(folder), "pool:file")
+        try:
+            lab.host()
+            lab.host("lab1")
+            times(lab, runs)
+            rates(lab, runs)
+        finally:
+            lab.close()
+
+
+if __name__ == "__main__":
+    main()
