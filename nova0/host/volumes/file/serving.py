@@ -1,7 +1,7 @@
 """The exports of one volume, and the storage daemon that serves them while it has any.
 
 A daemon never changes its exports: for other ones it is ended, and a new one gets the same listening socket. So no
-connection outlives a change, whatever it had opened, and connectors that still have an export are back in a second or so.
+connection outlives a change, whatever it had opened, and connectors that still have an export are soon back.
 """
 
 from __future__ import annotations
