@@ -11,7 +11,7 @@ from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 
 # The status of a volume is that of the first of these which one of its attachments has.
-_STATUS = {"attached": "in-use", "attaching": "attaching", "detaching": "detaching", "reserved": "reserved"}
+_STATUS = {"detaching": "detaching", "attached": "in-use", "attaching": "attaching", "reserved": "reserved"}
 MOST = 256  # of one volume
 _FOLLOWS = ("available", *_STATUS.values())  # any other status is an operation's, or an administrator's
 
