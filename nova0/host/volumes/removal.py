@@ -31,6 +31,8 @@ def stop_daemons(state_dir: Path) -> list[str]:
             daemon = StorageDaemon(monitor, running)
             ended += daemon.pid is not None
             daemon.stop(serving.GRACEFUL_S)
+        for socket in (state_dir / connectors.SOCKETS).glob("*"):
+            socket.unlink()
         return [f"{ended} storage daemon{'s' * (ended > 1)}"] if ended else []
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from nova0.cli.cloud import clouds
 from nova0.cli.cloud.cloud import Cloud
-from nova0.host.volumes import storage_daemon
+from nova0.host.volumes import connectors, storage_daemon
 from tests.unit.cli.test_up import Box
 from tests.unit.volumes.storage_lab import does
 
@@ -40,7 +40,6 @@ def test_a_volume_is_served_through_down_and_lost_only_by_a_leave_that_says_so(b
     admin = Cloud(clouds.own(first.state, f"http://127.0.0.1:{first.port}", "nova0-admin"))
     admin.sign_in()
     first.wait(lambda: admin.get("block-storage", "/scheduler-stats/get_pools")["pools"])
-    print(admin.get("block-storage", "/scheduler-stats/get_pools"))
     first.run("launch", "tiny", "web", "--host", "one", OS_CLOUD="nova0-admin")
     volume_id = admin.post("block-storage", "/volumes", {"volume": {"size": 1}})["volume"]["id"]
 
@@ -53,7 +52,7 @@ def test_a_volume_is_served_through_down_and_lost_only_by_a_leave_that_says_so(b
         "compute", f"/servers/{server['id']}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume_id}}
     )
     comes_to("in-use")
-    (socket,) = (first.state / "nbd").iterdir()
+    (socket,) = (first.state / connectors.SOCKETS).iterdir()
     does(socket, "write -P 1 0 1M")
 
     assert "only copy of 1 volume" in second.run("leave", "--yes", code=1).stderr
