@@ -285,7 +285,7 @@ def test_what_a_server_does_not_have_is_an_empty_list(cloud, server):
     base, get = f"/v2.1/servers/{server}", cloud.demo.get
     check("servers", "list_volume_attachments", HIGHEST, get(base + "/os-volume_attachments", version=HIGHEST))
     assert get(base + "/os-volume_attachments/x").status_code == 404
-    assert cloud.demo.post(base + "/os-volume_attachments", {"volumeAttachment": {"volumeId": "x"}}).status_code == 501
+    assert cloud.demo.post(base + "/os-volume_attachments", {"volumeAttachment": {"volumeId": "x"}}).status_code == 400
     check("servers", "show_password", "2.1", get(base + "/os-server-password"))
     migrations = cloud.admin.get(base + "/migrations", version=HIGHEST)
     check("servers", "list_live_migrations", HIGHEST, migrations)

@@ -98,9 +98,9 @@ def _with(**fields):
         (
             _with(block_device_mapping_v2=[{"boot_index": 0, "uuid": "x", "source_type": "volume"}]),
             400,
-            "block storage",
+            "Volume x could not be found",
         ),
-        (_with(block_device_mapping=[{"volume_id": "x", "device_name": "vda"}]), 400, "block storage"),
+        (_with(block_device_mapping=[{"volume_id": "x", "device_name": "vda"}]), 400, "Volume x could not be found"),
     ],
 )
 def test_bad_input_names_its_field_and_changes_nothing(cloud, compute, fields, code, named):

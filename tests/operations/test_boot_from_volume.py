@@ -32,9 +32,9 @@ def test_its_root_is_made_of_an_image_and_takes_no_disk_of_its_host(world):
     blank = mapping("blank", volume_size=2, boot_index=1, tag="scratch", delete_on_termination=True)
     server = backed(world, mapping("volume", kept), blank, image=world.new_image(hw_vif_model="e1000"))
     root, made, _ = volumes_of(world, server)
-    told = world.record(server)
-    assert [(one.device, one.boot_index) for one in told.volumes] == [("vda", 0), ("vdb", 1), ("vdc", None)]
-    assert (world.show(server)["image"], told.image_properties["hw_vif_model"]) == ("", "e1000")
+    instance = world.record(server)
+    assert [(one.device, one.boot_index) for one in instance.volumes] == [("vda", 0), ("vdb", 1), ("vdc", None)]
+    assert (world.show(server)["image"], instance.image_properties["hw_vif_model"]) == ("", "e1000")
     assert world.sql("SELECT disk_gb FROM claim") == [(0,)]
     assert [world.volume(one)["status"] for one in (root, made, kept)] == ["in-use"] * 3
     assert world.detach_volume(server, root).status == 400
@@ -138,6 +138,7 @@ def test_it_outlives_a_host_that_leaves_the_cluster_as_a_shelved_server(world):
     server = world.boot(imageRef="", host=host, block_device_mapping_v2=[mapping("volume", root, boot_index=0)])
     departure.leave(world.machines[CONTROLLER].context, host)
     assert world.show(server)["status"] == "SHELVED_OFFLOADED"
+    world.machines[host].driver.cut_power(server)  # as one that leaves does
     shown = world.do(server, "unshelve")
     assert (shown["status"], world.exports()) == ("ACTIVE", [(root, shown[HOST])])
     world.machines[host].resources.report()

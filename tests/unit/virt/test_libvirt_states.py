@@ -55,6 +55,7 @@ def test_events_have_one_word_each_and_a_crash_is_not_a_stop():
         (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN, {}, "", False),
         (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_FAILED, {}, "QEMU ended", False),
         (libvirt.VIR_DOMAIN_CRASHED, libvirt.VIR_DOMAIN_CRASHED_PANICKED, {}, "panicked", False),
+        (3, 5, {"vdb": 2}, "volume v1 found no space", False),
     ],
 )  # fmt: skip
 def test_why_a_domain_does_not_run_is_said_where_nobody_asked_for_it(state, why, errors, words, waits):
@@ -65,6 +66,10 @@ def test_why_a_domain_does_not_run_is_said_where_nobody_asked_for_it(state, why,
             if errors is None:
                 raise libvirt.libvirtError("domain is not running")
             return errors
+
+        def XMLDesc(self):
+            disk = "<disk><target dev='vdb'/><serial>v1</serial><alias name='ua-volume-a'/></disk>"
+            return f"<domain><devices>{disk}</devices></domain>"
 
     said, no_space = reason(Domain(), state, why, lambda: b"")
     assert words in said and bool(said) == bool(words) and no_space is waits
