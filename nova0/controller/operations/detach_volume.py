@@ -37,12 +37,14 @@ class DetachVolume(ChangeVolume):
             raise BadRequest(f"Invalid volume: volume {attachment.volume_id} is {attachment.status}: wait for that.")
         if row.vm_state == VmState.PAUSED:
             raise Conflict(f"Instance {row.uuid} is paused, and can't let go of a volume: unpause it first.")
+        attachments.announce_detach(attachment.volume_id)
         return {"attachment_id": attachment.id, "volume_id": attachment.volume_id}
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         if row.past_return:
             attachments.remove(row.data["attachment_id"])
+        attachments.settle(row.data["volume_id"])
 
     def detach(self) -> Done:
         owes = False

@@ -60,6 +60,11 @@ def set_status(attachment_id: str, status: str, **columns: Any) -> None:
         settle(row.volume_id)
 
 
+def announce_detach(volume_id: str) -> None:
+    """From the request on: who waits for `in-use` of a shared volume is not to find it before the detach has begun."""
+    VolumeRow.change({"id": volume_id, "status": "in-use"}, status="detaching", updated_at=now())
+
+
 def complete(attachment_id: str) -> None:
     set_status(attachment_id, "attached", attached_at=now())
 
