@@ -11,6 +11,7 @@ import gevent
 import peewee
 from gevent.event import Event
 
+from nova0.controller.changes.batch import ADMINS, change
 from nova0.controller.conductor.engine import Engine
 from nova0.controller.conductor.instance_view import instance_of
 from nova0.controller.conductor.operation import OperationContext
@@ -45,6 +46,7 @@ from nova0.rpcapi.network import NetworkAPI
 log = logging.getLogger(__name__)
 
 TELL_S = 0.05  # network changes are gathered this long and cast once
+BELIEVED_S = 0.15  # until no API worker believes any more what it knew of a host
 
 
 class Controller:
@@ -112,6 +114,8 @@ class Controller:
             self.scheduler.host_states.start_over()
 
     def _member_changed(self, member: Member, before: Status) -> None:
+        news = None if member.host in self.liveness.evicted() else change("hosts", ADMINS)  # its servers are UNKNOWN
+        gevent.spawn_later(BELIEVED_S, self.store.publish, Topic.CHANGES, news)
         if ComputeAPI.topic in member.topics:
             log.info(
                 "host %s: %s, was %s%s",

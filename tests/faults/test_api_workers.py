@@ -14,7 +14,9 @@ import pytest
 import requests
 
 from nova0.controller.db import witness
+from tests import listening
 from tests.faults.processes import Cloud, until
+from tests.listening import Listener
 from tests.postgresql import children
 from tests.slowness import slowness
 
@@ -262,3 +264,24 @@ def test_four_are_four_one_that_hangs_is_replaced_and_none_outlives_its_controll
     everyone = [hanging, *workers(cloud), *children(cloud.controller.child.pid)]
     cloud.controller.kill()
     until(lambda: set(map(state, everyone)) == {"Z"}, 5, "all have ended")
+
+
+def test_a_listener_at_one_hears_of_changes_at_another_and_of_a_killed_host(cloud, both):
+    one, other = both
+    with Listener(one.get(listening.PATH, stream=True)) as listener:
+        assert other.post("/v2.1/flavors", json={"flavor": {"name": "heard", "ram": 1, "vcpus": 1, "disk": 1}}).ok
+        listener.hears("flavors")
+
+        def states():
+            listener.hears("hosts")
+            return [host["state"] for host in other.get("/v2.1/os-hypervisors").json()["hypervisors"]]
+
+        host, began = cloud.hosts[0], time.monotonic()
+        host.kill()
+        try:
+            until(lambda: "down" in states(), 30, "a frame after which it shows as down")
+            print(f"down after {time.monotonic() - began:.2f} s")
+            assert time.monotonic() - began < 6 * slowness()
+        finally:
+            host.start()
+        until(lambda: "down" not in states(), 30, "a frame after which it shows as up")

@@ -25,6 +25,7 @@ from nova0.controller.api.versions import compute as compute_versions
 from nova0.controller.api.versions import identity as identity_versions
 from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
+from nova0.controller.changes.feed import Changes, Feed
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.identity.policy import Policy, call_name
 from nova0.controller.identity.tokens import Tokens
@@ -75,6 +76,9 @@ def add_shared(services: Services) -> None:
         services.extras["policy"] = Policy(Path(CONF.policy_file), calls())
     if "long_poll" not in services.extras:
         services.extras["long_poll"] = LongPoll(services.store)
+    if "changes" not in services.extras:
+        services.extras["changes"] = Changes(services.store)
+    services.extras.setdefault("feed", Feed(services.extras["changes"]))
 
 
 def calls() -> dict[str, str]:

@@ -185,7 +185,7 @@ class Operation(Kind, ABC):
         """For `on_progress` of `ask`: a host's {"percent": 0 to 100} becomes the server's `progress`, written in the
         background. Whatever else a host says is ignored."""
         percent = value.get("percent") if isinstance(value, dict) else None
-        if not isinstance(percent, int | float) or not 0 <= percent <= 100:
+        if not isinstance(percent, int | float) or not 0 < percent <= 100:  # each later stage begins with 0
             return
         if time.monotonic() - self._progress_at < PROGRESS_EVERY_S:
             return

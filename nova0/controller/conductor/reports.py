@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 from peewee import fn
 
+from nova0.controller.changes.batch import ADMINS, change
 from nova0.controller.compute.server_actions import system_context
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.db.base_table import now
@@ -42,7 +43,8 @@ def host_reported(state: HostState) -> Reported:
     in KEPT_S, for `updated_at`: an idle cloud writes nothing."""
     known = HostRow.one("host", state.host)
     text = msgspec.json.encode(state)
-    same = known is not None and known.state == msgspec.json.decode(text)
+    said = msgspec.json.decode(text)
+    same = known is not None and known.state == said
     if known is not None and same and 0 <= now() - known.updated_at < KEPT_S:
         return Reported.SAME
     columns: dict[str, Any] = {
@@ -58,7 +60,9 @@ def host_reported(state: HostState) -> Reported:
         return Reported.NEW
     if any(known.state.get(name) != columns["state"][name] for name in capacity.FIELDS):
         columns["generation"] = known.generation + 1
-    HostRow.change({"host": state.host}, **columns)
+    if known.state | {"metrics": None} != said | {"metrics": None}:  # its load shows nowhere, and is never still
+        notify(Topic.CHANGES, change("hosts", ADMINS))
+    HostRow.change({"host": state.host}, **{name: new for name, new in columns.items() if getattr(known, name) != new})
     return Reported.SAME if same else Reported.CHANGED
 
 

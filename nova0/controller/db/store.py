@@ -24,7 +24,7 @@ from typing import Any, ClassVar, TypeVar
 import peewee
 
 from nova0.controller.db import migrations
-from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.sql.connection import Connection, Watcher
 from nova0.controller.db.steady_clock import SteadyClock
 from nova0.native import Job, Precedence, Worker
 
@@ -80,6 +80,7 @@ class Topic(Enum):
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
     EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
+    CHANGES = "changes"  # clients must read something again; with a `changes.batch.change`, or None for anything
 
 
 _running: ContextVar[tuple[Store, Job]] = ContextVar("closure")
@@ -153,6 +154,10 @@ class Store(ABC):
     def on_commit(self, callback: Callable[[], None]) -> None:
         """`callback()` on the writing thread after every commit of this process that wrote: set a flag, no more."""
         self._after.append(callback)
+
+    def watch(self, watcher: Watcher | None) -> None:
+        """From now on the statements of this process's writes go through it; None: through nothing."""
+        self._connections[0].watcher = watcher
 
     def subscribe(self, topic: Topic, callback: Callable[[str | None], None]) -> None:
         """`callback(value)` on any thread; a read that is asked for afterwards sees the change."""

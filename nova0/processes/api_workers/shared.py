@@ -16,6 +16,8 @@ from typing import Any
 import gevent
 from gevent.event import AsyncResult, Event
 
+from nova0.controller.changes import statements
+from nova0.controller.changes.batch import Batch
 from nova0.controller.db.backends import Location
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import unknown_status
@@ -31,6 +33,7 @@ from nova0.relay import End
 
 SOCKET = "run/api-workers.sock"  # below state_path: where external workers call
 HOSTS_S = 0.1  # so long a worker believes what it knows of hosts' liveness
+CHANGES_S = 0.05  # so long it gathers what it has changed
 _handles = itertools.count()
 
 
@@ -123,6 +126,7 @@ def services_of_worker(channel: Channel, store: Store, settings: Settings) -> Se
     for topic in (Topic.IMAGES, Topic.ROUTERS, Topic.EXPOSED, Topic.VPNS):
         store.subscribe(topic, Mailbox(partial(channel.cast, "service", "store", "publish", topic)).post)
     store.subscribe(Topic.HOSTS, partial(on_loop, channel.call, "service", "store", "publish", Topic.HOSTS))
+    _pass_changes_on(channel, store)
     remote: dict[str, Any] = {name: _Remote(channel, name) for name in ("mesh", "placement")}
     remote["guests"] = _Guests(channel, "guests")
     return Services(
@@ -133,11 +137,30 @@ def services_of_worker(channel: Channel, store: Store, settings: Settings) -> Se
         own_urls=api_ports.own_urls(settings.places, settings.public_url),
         extras={
             "attempts": _Attempts(channel, "attempts"),
+            "changes": _Remote(channel, "changes"),
             "long_poll": _LongPoll(channel, "long_poll"),
             "uploads": _Uploads(channel),
         },
         **remote,
     )
+
+
+def _pass_changes_on(channel: Channel, store: Store) -> None:
+    """Always: a worker does not know whether another has listeners."""
+    batch = Batch()
+
+    def send() -> None:
+        nonlocal batch
+        channel.cast("service", "changes", "take_in", batch)
+        batch = Batch()
+
+    def note(value: str | None) -> None:
+        if not batch:
+            gevent.spawn_later(CHANGES_S, send)
+        batch.note(value)
+
+    store.watch(statements.watch)
+    store.subscribe(Topic.CHANGES, Mailbox(note).post)
 
 
 class _Remote:

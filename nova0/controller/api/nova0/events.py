@@ -1,9 +1,9 @@
-"""Notifications as server-sent events: see docs/notifications.md."""
+"""Notifications and changes as server-sent events: see docs/notifications.md."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -14,6 +14,8 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.changes.batch import ADMINS, EVERYONE, KINDS, seen
+from nova0.controller.changes.feed import Source
 from nova0.controller.db.operation_tables import OutboxRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, Forbidden
@@ -30,12 +32,12 @@ KEEPALIVE_S = 15.0
     needs="reader",
     also=(410,),
     gives="text/event-stream",
-    query={"after": v.TEXT, "all_projects": v.BOOLEAN, "follow": v.BOOLEAN},
+    query={"after": v.TEXT, "all_projects": v.BOOLEAN, "follow": v.BOOLEAN, "changes": v.BOOLEAN},
     query_strict="2.1",
 )
 def stream(request: Request) -> Answer:
     """What follows Last-Event-ID or `after`: without either what is new, for 0 all that is kept. 410 where some of it
-    is gone."""
+    is gone. With `changes` also which things to read again."""
     everyone = v.truth(request.query.get("all_projects"))
     if everyone and not request.context.is_admin:
         raise Forbidden("all_projects: only an administrator reads the events of all projects.")
@@ -55,23 +57,51 @@ def _events(request: Request, project_id: str | None, last: int, newest: int) ->
     """Until its token is good no more, the store is away, or it has fallen behind what is kept: the client's next
     request learns which. An id without data moves its place on, past events of other projects."""
     services, follow = request.services, v.truth(request.query.get("follow", "true"))
+    changes = _Changes(request, project_id)
     yield b"id: %d\n\n" % last
     with suppress(ApiError, StoreUnavailable):
         while follow or last < newest:
-            until = time.monotonic() + KEEPALIVE_S
-            while last >= newest and time.monotonic() < until:
+            until, frames = time.monotonic() + KEEPALIVE_S, b""
+            while last >= newest and not frames and time.monotonic() < until:
                 connections.of(request.environ).wait(None, LOOK_S)
-                newest = _newest(request)
+                newest, frames = _newest(request), changes.frames()
             if (
                 authentication.identify(request.environ, services.extras["tokens"], services.public_url).roles
                 != request.who.roles
             ):
                 return
+            if frames:
+                yield frames
+                if last >= newest:
+                    continue
             rows, reached = request.store.read(partial(outbox.after, last, project_id))
             if not last <= reached <= last + outbox.PIECE:
                 return
             last = reached
             yield b"".join(_event(request, row) for row in rows) + b"id: %d\n\n" % last
+
+
+class _Changes:
+    """What one listener is to read again, from when this is made; nothing unless it has asked for that."""
+
+    def __init__(self, request: Request, project_id: str | None) -> None:
+        context = request.context
+        mine = [one for one in (EVERYONE, project_id, context.user_id) if one]
+        self._audiences: dict[str, Collection[str]] = {
+            kind: [ADMINS] if context.is_admin and not (project_id and kind in ("servers", "metrics")) else mine
+            for kind in KINDS
+        }
+        self._feed: Source | None = request.services.extras["feed"] if v.truth(request.query.get("changes")) else None
+        self._number = self._feed.after(None)[0] if self._feed else 0
+
+    def frames(self) -> bytes:
+        if self._feed is None:
+            return b""
+        self._number, batches = self._feed.after(self._number)
+        return b"".join(
+            b"event: change\ndata: %s\n\n" % msgspec.json.encode({"kind": kind, "ids": ids and sorted(ids)})
+            for kind, ids in seen(batches, self._audiences).items()
+        )
 
 
 def _newest(request: Request) -> int:

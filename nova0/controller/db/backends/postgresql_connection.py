@@ -143,7 +143,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         if encoding != "UTF8":
             raise self._unavailable(f"its database is in {encoding}", "createdb --encoding UTF8 --template template0")
 
-    def execute_sql(self, sql: str, params: Any = None) -> Any:
+    def send(self, sql: str, params: Any) -> Result:
         self.statements += 1
         try:
             self.connection().timeout_s = self.timeout_s

@@ -62,7 +62,7 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         address = f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}"
         super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False)
 
-    def execute_sql(self, sql: str, params: Any = None) -> Any:
+    def send(self, sql: str, params: Any) -> Result:
         self.statements += 1
         connection = self.connection()
         with peewee.__exception_wrapper__:  # type: ignore[attr-defined]

@@ -33,6 +33,9 @@ class Result:
         """Nothing is held."""
 
 
+Watcher = Callable[[Callable[[str, Any], Result], str, Any], Result]  # takes `Connection.send` and its arguments
+
+
 class Connection(peewee.Database, ABC):
     """Blocking, for one thread; it connects at its first statement. Values are marked `?` on both databases.
 
@@ -43,6 +46,15 @@ class Connection(peewee.Database, ABC):
     string_agg: ClassVar[str]  # its name of that aggregate function
     shown: str
     statements = 0
+    watcher: Watcher | None = None
+
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
+        watcher = self.watcher  # another thread sets it
+        return self.send(sql, params) if watcher is None else watcher(self.send, sql, params)
+
+    @abstractmethod
+    def send(self, sql: str, params: Any) -> Result:
+        """One statement, as it is."""
 
     @abstractmethod
     def begin_reading(self) -> None:
