@@ -30,7 +30,7 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
@@ -181,6 +181,9 @@ class ComputeAgent(ComputeAPI):
 
     def diagnostics(self, uuid: str) -> Diagnostics:
         return running.diagnostics(self._guests, uuid)
+
+    def counters(self) -> dict[str, GuestCounters]:
+        return {uuid: one for uuid, one in self.machine.driver.counters().items() if self._guests.records.get(uuid)}
 
     def guests(self) -> list[GuestInfo]:
         return self._guests.all()

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import gevent
 import peewee
@@ -29,6 +30,7 @@ from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.routing import changes as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
+from nova0.controller.server_metrics.samples import ServerMetrics
 from nova0.controller.services import Services
 from nova0.controller.upkeep import Upkeep
 from nova0.mesh.bus import Bus, Member, Status
@@ -73,6 +75,7 @@ class Controller:
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
         self.upkeep = Upkeep(store, state_dir)
+        self.metrics = ServerMetrics(store, bus, self.liveness.alive)
         self.services = Services(
             store=store,
             hosts=self.liveness,
@@ -94,9 +97,11 @@ class Controller:
         self.publisher.start()
         self.engine.start()
         self.upkeep.start()
+        self.metrics.start()
 
     def stop(self, timeout_s: float = 5.0) -> None:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
+        self.metrics.stop()
         self.upkeep.stop()
         self.removals.stop()
         self.auto_evacuation.stop()
@@ -215,6 +220,9 @@ class Guests:
     def diagnostics(self, host: str, instance_uuid: str) -> Diagnostics:
         """Raises as `console_log`."""
         return self._controller.bus.stub(ComputeAPI, host).diagnostics(instance_uuid)
+
+    def metrics(self, instance_uuid: str) -> dict[str, Any]:
+        return self._controller.metrics.of(instance_uuid)
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """In the background, one after the other; a host that misses it gets it with its next comparison."""

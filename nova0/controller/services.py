@@ -57,6 +57,9 @@ class Guests(Protocol):
 
     def diagnostics(self, host: str, instance_uuid: str) -> Diagnostics: ...
 
+    def metrics(self, instance_uuid: str) -> dict[str, Any]:
+        """What the controller has gathered of it, as the API shows that. No host is asked."""
+
     def update_metadata(self, *instance_uuids: str) -> None:
         """Push name and properties to the host's metadata service; best effort, in the background."""
 

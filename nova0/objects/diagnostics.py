@@ -7,7 +7,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Count, Mac, Word
+from nova0.objects.fields import Count, Mac, Uuid, Word
 
 Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
 
@@ -33,6 +33,19 @@ class DiskCounters(msgspec.Struct, frozen=True, kw_only=True):
     write_requests: Counter = 0
 
 
+class GuestCounters(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
+    """Sums over all of a guest's processors, disks and interfaces, and the memory that it takes now. None: unknown."""
+
+    vcpus: Count = 1
+    cpu_ns: Counter | None = None
+    memory_mib: Count | None = None
+    disk_read_bytes: Counter | None = None
+    disk_write_bytes: Counter | None = None
+    net_rx_bytes: Counter | None = None
+    net_tx_bytes: Counter | None = None
+
+
+CountersOfGuests = Annotated[dict[Uuid, GuestCounters], Meta(max_length=20_000)]
 Nics = Annotated[dict[Word, NicCounters], Meta(max_length=256)]  # by tap
 
 

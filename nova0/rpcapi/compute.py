@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import CountersOfGuests, Diagnostics
 from nova0.objects.fields import (
     AddressOrNone,
     Count,
@@ -171,6 +171,10 @@ class ComputeAPI(Surface):
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def diagnostics(self, uuid: Uuid) -> Diagnostics:  # type: ignore[empty-body]
         """The guest's counters. Raises InstanceNotFound, DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def counters(self) -> CountersOfGuests:  # type: ignore[empty-body]
+        """Of all guests that are not off. Raises DriverError, NotSupported."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def delete(self, uuid: Uuid, generation: Generation) -> None:

@@ -61,6 +61,9 @@ class FakeGuests:
     def diagnostics(self, host: str, instance_uuid: str) -> Any:
         raise NotSupported(f"{host} is made up")
 
+    def metrics(self, instance_uuid: str) -> dict[str, Any]:
+        return {"interval_s": 60, "samples": []}
+
     def update_metadata(self, *instance_uuids: str) -> None:
         self.described.extend(instance_uuids)
 

@@ -81,6 +81,7 @@ class RealCloud(Client):
 @pytest.fixture(scope="module")
 def real(switch, capability_cache, tiny_image):
     lab = Lab(switch, capability_cache, tiny_image.manifest.parent, hosts=2)
+    lab.options["NOVA0_SERVER_METRICS_INTERVAL"] = "2"
     try:
         lab.start()
         with lab.first.inside():
@@ -133,6 +134,9 @@ def test_password_counters_and_an_interrupt(real, server):
     [sent, received] = [after["nic_details"][0][name] - before[name] for name in ("tx_octets", "rx_octets")]
     assert sent > 250_000 > received > 0
     assert after["cpu_details"][0]["time"] and after["disk_details"][0]["write_bytes"]
+    samples = lambda: real.request("GET", f"/nova0/v1/servers/{server}/metrics").json()["metrics"]["samples"]  # noqa: E731
+    busy = until(lambda: [one for one in samples() if (one["net_tx_bytes_per_s"] or 0) > 20_000], samples, 20, 0.5)[-1]
+    assert 0 < busy["cpu_percent"] <= 100 and busy["memory_mib"] > 16 and None not in busy.values(), busy
 
 
 def test_an_interface_comes_and_goes_while_it_runs(real, server):

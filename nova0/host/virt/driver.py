@@ -18,7 +18,7 @@ from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.live_migration import LiveMigration
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
@@ -212,6 +212,10 @@ class Driver(ABC):
 
     def diagnostics(self, uuid: str) -> Diagnostics:
         raise NotSupported(f"{self.host}: the {self.name} driver has no diagnostics")
+
+    def counters(self) -> dict[str, GuestCounters]:
+        """By uuid, of all guests that are not off, at once. Guests of others may be among them."""
+        raise NotSupported(f"{self.host}: the {self.name} driver has no counters")
 
     @abstractmethod
     def remove(self, uuid: str) -> None:

@@ -22,8 +22,9 @@ from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent
 from nova0.host.virt.fake_consoles import FakeConsoles
+from nova0.host.virt.fake_counters import made_up
 from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
-from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
+from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
 from nova0.objects.host import HostState, MigrationProgress
 from nova0.objects.instance import Instance
@@ -254,6 +255,10 @@ class FakeDriver(Driver):
             disks={"vda": DiskCounters()},
             nics={tap: NicCounters(mac_address=mac) for tap, mac in guest.macs.items()},
         )
+
+    def counters(self) -> dict[str, GuestCounters]:
+        running = ((uuid, guest) for uuid, guest in self._all.items() if guest.power == PowerState.RUNNING)
+        return {uuid: made_up(uuid, guest.vcpus, guest.memory_mb) for uuid, guest in running}
 
     def remove(self, uuid: str) -> None:
         guest = self._all.get(uuid)

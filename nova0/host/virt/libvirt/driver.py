@@ -23,16 +23,7 @@ from nova0.host.disk import copies, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt import qemu_watchdog
 from nova0.host.virt.driver import Driver, Found, GuestDisks
-from nova0.host.virt.libvirt import (
-    capacity,
-    confinement,
-    console_log,
-    guest_xml,
-    kvm_probe,
-    libvirt,
-    screen,
-    tap_grip,
-)
+from nova0.host.virt.libvirt import capacity, confinement, console_log, guest_xml, kvm_probe, libvirt, screen, tap_grip
 from nova0.host.virt.libvirt.checks import guests, machine
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain import (
@@ -50,7 +41,7 @@ from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
@@ -278,6 +269,9 @@ class LibvirtDriver(Driver):
 
     def diagnostics(self, uuid: str) -> Diagnostics:
         return self.on_guest("looking at", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
+
+    def counters(self) -> dict[str, GuestCounters]:
+        return self._call("reading its guests' counters", counters.of_all)
 
     def remove(self, uuid: str) -> None:
         def work(conn: Any) -> str | None:

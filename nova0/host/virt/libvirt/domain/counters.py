@@ -1,11 +1,12 @@
-"""libvirt's statistics of a running domain, as Diagnostics."""
+"""libvirt's statistics of running domains."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from nova0.host.virt.libvirt import libvirt
 from nova0.host.virt.libvirt.domain import interfaces
-from nova0.objects.diagnostics import Diagnostics, DiskCounters, NicCounters
+from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, NicCounters
 
 _DISK = {"read_bytes": "rd.bytes", "read_requests": "rd.reqs", "write_bytes": "wr.bytes", "write_requests": "wr.reqs"}
 _NIC = {
@@ -40,4 +41,29 @@ def read(domain: Any, virt_type: str) -> Diagnostics:
         nics={
             tap: NicCounters(mac_address=macs[tap], **one) for tap, one in devices("net", _NIC).items() if tap in macs
         },
+    )
+
+
+def of_all(conn: Any) -> dict[str, GuestCounters]:
+    """In one call, which waits for no guest that is busy: some of its counters are unknown then."""
+    groups = sum(getattr(libvirt, f"VIR_DOMAIN_STATS_{name}") for name in ("VCPU", "BALLOON", "BLOCK", "INTERFACE"))
+    flags = libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_ACTIVE | libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
+    return {domain.UUIDString(): _sums(stats) for domain, stats in conn.getAllDomainStats(groups, flags)}
+
+
+def _sums(stats: dict[str, Any]) -> GuestCounters:
+    def total(kind: str, name: str, count: str = "count") -> int | None:
+        keys = [f"{kind}.{n}.{name}" for n in range(stats.get(f"{kind}.{count}", 0))]
+        known = [stats[key] for key in keys if key in stats]  # an empty drive has none
+        return sum(known) if known else None
+
+    rss_kib = stats.get("balloon.rss")
+    return GuestCounters(
+        vcpus=stats.get("vcpu.current", 1),
+        cpu_ns=total("vcpu", "time", "current"),
+        memory_mib=None if rss_kib is None else min(rss_kib, stats.get("balloon.maximum", rss_kib)) // 1024,
+        disk_read_bytes=total("block", "rd.bytes"),
+        disk_write_bytes=total("block", "wr.bytes"),
+        net_rx_bytes=total("net", "rx.bytes"),
+        net_tx_bytes=total("net", "tx.bytes"),
     )

@@ -1,0 +1,15 @@
+"""What a server has used in the last hour: see docs/server-metrics.md."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.compute import instances
+
+
+@route("GET", "/servers/<server_id>/metrics", needs="reader")
+def show(request: Request, server_id: str) -> dict[str, Any]:
+    row = request.store.read(lambda: instances.get(server_id, request.context))
+    return {"metrics": request.services.guests.metrics(row.uuid)}

@@ -1,0 +1,1 @@
+"""What servers have used in the last hour."""
