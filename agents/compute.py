@@ -12,6 +12,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.compute.compute_host import ComputeHost
+from nova0.host.compute.doctor import Doctor
 from nova0.host.operations import (
     adopt,
     by_person,
@@ -30,7 +31,7 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
-from nova0.objects.diagnostics import Diagnostics, GuestCounters
+from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
@@ -56,6 +57,8 @@ class ComputeAgent(ComputeAPI):
     def __init__(self, machine: ComputeHost) -> None:
         self.machine, self._guests = machine, machine.guests
         self._files = Files(machine.bus)
+        settings = machine.settings
+        self._doctor = Doctor(machine.host, settings.state_dir, settings.compute_driver or CONF.compute_driver)
 
     # the life of a server
 
@@ -184,6 +187,9 @@ class ComputeAgent(ComputeAPI):
 
     def counters(self) -> dict[str, GuestCounters]:
         return {uuid: one for uuid, one in self.machine.driver.counters().items() if self._guests.records.get(uuid)}
+
+    def doctor(self) -> list[Check]:
+        return self._doctor.checks()
 
     def guests(self) -> list[GuestInfo]:
         return self._guests.all()

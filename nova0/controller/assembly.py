@@ -39,7 +39,7 @@ from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
 from nova0.native import Mailbox
 from nova0.objects import fields
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Check, Diagnostics
 from nova0.objects.instance import Instance
 from nova0.objects.states import ConsoleKind
 from nova0.rpcapi.compute import ComputeAPI
@@ -223,6 +223,10 @@ class Guests:
 
     def metrics(self, instance_uuid: str) -> dict[str, Any]:
         return self._controller.metrics.of(instance_uuid)
+
+    def doctor(self, host: str) -> list[Check]:
+        """Raises the mesh's errors."""
+        return self._controller.bus.stub(ComputeAPI, host).doctor()
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """In the background, one after the other; a host that misses it gets it with its next comparison."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from nova0.controller.db.store import Store
-from nova0.objects.diagnostics import Diagnostics
+from nova0.objects.diagnostics import Check, Diagnostics
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
 
@@ -59,6 +59,8 @@ class Guests(Protocol):
 
     def metrics(self, instance_uuid: str) -> dict[str, Any]:
         """What the controller has gathered of it, as the API shows that. No host is asked."""
+
+    def doctor(self, host: str) -> list[Check]: ...
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """Push name and properties to the host's metadata service; best effort, in the background."""

@@ -1,15 +1,18 @@
-"""A running guest's counters, since its hypervisor started it. Names are those of Nova's diagnostics."""
+"""A running guest's counters, since its hypervisor started it, under the names of Nova's diagnostics; and what is found
+of a host's machine."""
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Count, Mac, Uuid, Word
+from nova0.objects.fields import Count, Line, Mac, Uuid, Word
 
 Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
+CheckState = Literal["ok", "warning", "failed", "skipped"]
+MOST_CHECKS = 500
 
 
 class NicCounters(msgspec.Struct, frozen=True, kw_only=True):
@@ -58,3 +61,15 @@ class Diagnostics(msgspec.Struct, frozen=True, kw_only=True):
     disks: Annotated[dict[Word, DiskCounters], Meta(max_length=256)] = {}  # by device, as vda
     nics: Nics = {}
     uptime_s: Count = 0
+
+
+class Check(msgspec.Struct, frozen=True, kw_only=True):
+    """One finding of `nova0 doctor`; `failed`: it keeps servers from running there."""
+
+    name: Line
+    state: CheckState
+    text: Line
+    remedy: Line | None = None
+
+
+Checks = Annotated[list[Check], Meta(max_length=MOST_CHECKS)]

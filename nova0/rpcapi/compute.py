@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
-from nova0.objects.diagnostics import CountersOfGuests, Diagnostics
+from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics
 from nova0.objects.fields import (
     AddressOrNone,
     Count,
@@ -175,6 +175,10 @@ class ComputeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def counters(self) -> CountersOfGuests:  # type: ignore[empty-body]
         """Of all guests that are not off. Raises DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def doctor(self) -> Checks:  # type: ignore[empty-body]
+        """What `nova0 doctor` finds on this machine now."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def delete(self, uuid: Uuid, generation: Generation) -> None:

@@ -64,6 +64,9 @@ class FakeGuests:
     def metrics(self, instance_uuid: str) -> dict[str, Any]:
         return {"interval_s": 60, "samples": []}
 
+    def doctor(self, host: str) -> list[Any]:
+        return []
+
     def update_metadata(self, *instance_uuids: str) -> None:
         self.described.extend(instance_uuids)
 

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import json
+import os
 import socket
 import sqlite3
+import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -108,6 +112,12 @@ print(cloud.get_server("a").status, ours.connect("nova0-admin").identity.find_us
 """
         env = tested.cloud.environment | {"PYTHONPATH": str(Path(__file__).parents[2])}
         assert Clients(clients_bin(), env).python(program) == "ACTIVE demo"
+
+    def test_the_doctor_of_its_host_says_that_it_has_not_looked(self, tested):
+        command = [sys.executable, "-m", "nova0.cli.main", "doctor", "--json", "--host", "fake1"]
+        env = os.environ | tested.cloud.environment | {"OS_CLOUD": "nova0-admin"}
+        [found] = json.loads(subprocess.run(command, env=env, capture_output=True, check=True, timeout=60).stdout)
+        assert found["level"] == "skipped" and "ephemeral" in found["found"]
 
     def test_a_reset_takes_back_what_was_made_changed_and_deleted(self, tested):
         admin, demo = tested.admin, tested.demo

@@ -285,3 +285,11 @@ def test_a_listener_at_one_hears_of_changes_at_another_and_of_a_killed_host(clou
         finally:
             host.start()
         until(lambda: "down" not in states(), 30, "a frame after which it shows as up")
+
+
+def test_a_worker_answers_with_a_hosts_doctor_and_a_servers_metrics(cloud, both):
+    one, host = both[0], cloud.hosts[1]
+    assert "fake driver" in [check["name"] for check in one.get(f"/nova0/v1/hosts/{host.host}/doctor").json()["checks"]]
+    server = cloud.boot()
+    assert one.get(f"/nova0/v1/servers/{server}/metrics").json()["metrics"]["interval_s"] == 60
+    assert cloud.delete(server)

@@ -26,7 +26,7 @@ def listen(user, more=""):
     return Listener(user.get(PATH + more, stream=True))
 
 
-def heard(world, *listeners):
+def kinds_received(world, *listeners):
     """The kinds that each has got until now: a new flavor, of which all are told, marks the end."""
     flavor = {"name": f"mark{next(_numbers)}", "ram": 1, "vcpus": 1, "disk": 1}
     assert world.users.admin.post("/v2.1/flavors", {"flavor": flavor}).ok
@@ -44,7 +44,7 @@ def test_a_server_is_named_to_its_project_and_to_no_other(world):
     ):
         server = world.boot()
         of_all.hears("servers", [server])
-        assert heard(world, own, other, admin) == [{"servers", "networks"}, set(), {"networks", "hosts"}]
+        assert kinds_received(world, own, other, admin) == [{"servers", "networks"}, set(), {"networks", "hosts"}]
         [(port,)] = world.sql("SELECT id FROM port WHERE device_id = ?", server)
         for change in (
             lambda: world.request("PUT", f"/v2.1/servers/{server}", {"server": {"name": "other"}}),
@@ -54,7 +54,7 @@ def test_a_server_is_named_to_its_project_and_to_no_other(world):
         ):
             change()
             own.hears("servers", [server])
-        assert heard(world, other) == [set()]
+        assert kinds_received(world, other) == [set()]
 
 
 def test_each_kind_reaches_those_who_can_see_it(world):
@@ -69,10 +69,10 @@ def test_each_kind_reaches_those_who_can_see_it(world):
         assert admin.post("/identity/v3/users", {"user": {"name": "new"}}).ok
         assert admin.put("/v2.1/os-services/disable", {"host": "lab3", "binary": "nova-compute"}).ok
         mine = {"keypairs", "networks", "images", "quotas"}
-        assert heard(world, own, other, of_admin) == [mine, set(), mine | {"identity", "hosts"}]
+        assert kinds_received(world, own, other, of_admin) == [mine, set(), mine | {"identity", "hosts"}]
         assert demo.post(f"/image/v2/images/{image}/members", {"member": stranger.project_id}).ok
         assert admin.post(f"{NETWORK}/networks", {"network": {"shared": True}}).ok
-        assert heard(world, other) == [{"images", "networks"}]
+        assert kinds_received(world, other) == [{"images", "networks"}]
     assert demo.delete(f"/image/v2/images/{image}").ok
 
 
@@ -88,14 +88,14 @@ def test_an_idle_cloud_and_a_write_that_is_undone_change_nothing(world, monkeypa
         raise KeyError
 
     with listen(world.users.admin, "&all_projects=true") as listener:
-        heard(world, listener)
+        kinds_received(world, listener)
         world.compare()
         for host in HOSTS:
             world.machines[host].resources.report()
         world.store.write(lambda: InstanceRow.change({"uuid": server}, bandwidth={}))
         with pytest.raises(KeyError):
             world.store.write(undone)
-        assert heard(world, listener) == [set()]
+        assert kinds_received(world, listener) == [set()]
         option("traits", ["CUSTOM_NEW"])
         world.machines["lab1"].resources.report()
         listener.hears("hosts")
@@ -104,7 +104,7 @@ def test_an_idle_cloud_and_a_write_that_is_undone_change_nothing(world, monkeypa
 def test_many_changes_become_few_frames_and_many_ids_none(world):
     tell = partial(world.store.publish, Topic.CHANGES)
     with listen(world.users.demo) as listener:
-        heard(world, listener)
+        kinds_received(world, listener)
         for number in range(101):
             tell(batch.change("servers", world.project, str(number)))
         listener.hears("servers", None)

@@ -11,19 +11,53 @@ Example:
         guests run emulated, slower; turn virtualisation on in the firmware ...
     dnsmasq  blocks   not installed (DHCP)
         apt-get install --no-install-recommends dnsmasq-base
+    $ nova0 doctor --host lab2
 """
 
 import argparse
+import os
+from typing import Any
 
 JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--fake", action="store_true", help="look only at what `nova0 up --fake` needs")
+    parser.add_argument("--host", metavar="HOST", help="have that host look at itself; for an administrator")
 
 
 def run(args: argparse.Namespace) -> int:
     from dataclasses import asdict
+
+    from nova0.cli.output import show_json, show_table
+
+    findings = _of_host(args) if args.host else _of_this_machine(args)
+    if args.json:
+        show_json([asdict(finding) for finding in findings])
+    else:
+        show_table(
+            ["SUBJECT", "STATE", "FOUND", "REMEDY"],
+            [[finding.subject, finding.level, finding.found, finding.remedy] for finding in findings],
+            below="REMEDY",
+        )
+    return 1 if any(finding.level == "blocks" for finding in findings) else 0
+
+
+def _of_host(args: argparse.Namespace) -> list[Any]:
+    from urllib.parse import quote
+
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.drivers.findings import BLOCKS, Finding
+
+    cloud = Cloud.of(args, os.environ.get("OS_CLOUD") or "nova0-admin")
+    checks = cloud.get("nova0", f"/hosts/{quote(args.host, safe='')}/doctor")["checks"]
+    return [
+        Finding(one["name"], BLOCKS if one["state"] == "failed" else one["state"], one["text"], one["remedy"] or "")
+        for one in checks
+    ]
+
+
+def _of_this_machine(args: argparse.Namespace) -> list[Any]:
     from pathlib import Path
 
     from nova0.cli.checks import (
@@ -40,8 +74,7 @@ def run(args: argparse.Namespace) -> int:
         tunnels,
     )
     from nova0.cli.machine import processes, role, settings
-    from nova0.cli.output import show_json, show_table
-    from nova0.drivers.findings import BLOCKS, Look, refusal
+    from nova0.drivers.findings import Look, refusal
     from nova0.host.virt import driver_loader
     from nova0.objects.errors import DriverError
     from nova0.processes import node_options
@@ -65,13 +98,4 @@ def run(args: argparse.Namespace) -> int:
     except DriverError as error:
         findings = [refusal("driver", error.message)]
     subjects = (packages, tunnels, links, room, proxies, membership, guests, store, images, records, reports)
-    findings += [finding for subject in subjects for finding in subject.check(look)]
-    if args.json:
-        show_json([asdict(finding) for finding in findings])
-    else:
-        show_table(
-            ["SUBJECT", "STATE", "FOUND", "REMEDY"],
-            [[finding.subject, finding.level, finding.found, finding.remedy] for finding in findings],
-            below="REMEDY",
-        )
-    return 1 if any(finding.level == BLOCKS for finding in findings) else 0
+    return findings + [finding for subject in subjects for finding in subject.check(look)]

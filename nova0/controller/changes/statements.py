@@ -15,8 +15,8 @@ from nova0.controller.changes.batch import ADMINS, EVERYONE, change
 from nova0.controller.db.sql.connection import Result
 from nova0.controller.db.store import Topic, notify
 
-_WRITE = re.compile(r'\s*(INSERT|UPDATE|DELETE)(?: OR \w+)?(?: INTO| FROM)?\s+"?(\w+)')
-_ASSIGNED = re.compile(r'(?:SET|,)\s+"?(\w+)"? = ')
+_WRITE = re.compile(r'\s*(INSERT|UPDATE|DELETE)(?: OR [A-Za-z0-9_]+)?(?: INTO| FROM)?\s+"?([A-Za-z0-9_]+)')
+_ASSIGNED = re.compile(r'(?:SET|,)\s+"?([A-Za-z0-9_]+)"? = ')
 
 
 @dataclass(frozen=True)

@@ -43,8 +43,8 @@ def host_reported(state: HostState) -> Reported:
     in KEPT_S, for `updated_at`: an idle cloud writes nothing."""
     known = HostRow.one("host", state.host)
     text = msgspec.json.encode(state)
-    said = msgspec.json.decode(text)
-    same = known is not None and known.state == said
+    reported = msgspec.json.decode(text)
+    same = known is not None and known.state == reported
     if known is not None and same and 0 <= now() - known.updated_at < KEPT_S:
         return Reported.SAME
     columns: dict[str, Any] = {
@@ -60,7 +60,7 @@ def host_reported(state: HostState) -> Reported:
         return Reported.NEW
     if any(known.state.get(name) != columns["state"][name] for name in capacity.FIELDS):
         columns["generation"] = known.generation + 1
-    if known.state | {"metrics": None} != said | {"metrics": None}:  # its load shows nowhere, and is never still
+    if known.state | {"metrics": None} != reported | {"metrics": None}:  # its load shows nowhere, and is never still
         notify(Topic.CHANGES, change("hosts", ADMINS))
     HostRow.change({"host": state.host}, **{name: new for name, new in columns.items() if getattr(known, name) != new})
     return Reported.SAME if same else Reported.CHANGED

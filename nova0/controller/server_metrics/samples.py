@@ -27,6 +27,7 @@ from nova0.rpcapi.compute import ComputeAPI
 LOG = logging.getLogger(__name__)
 KEPT, KEPT_S = 60, 3600.0  # samples of one server, and for how long
 AT_ONCE = 64  # hosts that are being asked
+_LIVING = "SELECT uuid, host, project_id FROM instance WHERE deleted_at IS NULL"
 _SUMS = ("disk_read_bytes", "disk_write_bytes", "net_rx_bytes", "net_tx_bytes")
 _VALUES = ("cpu_percent", "memory_mib", *(f"{name}_per_s" for name in _SUMS))
 _SAMPLE = struct.Struct(f"d{len(_VALUES)}f")  # when, and the values; NaN: unknown
@@ -58,7 +59,7 @@ class _Ring:
         host_before, then, before = self._last or ("", now, counters)
         self._last = host, now, counters
         if host != host_before or now <= then or (counters.cpu_ns or math.inf) < (before.cpu_ns or 0):
-            before = GuestCounters()  # another process runs it, whose counters began anew
+            before = GuestCounters()  # another process runs it, whose counters began again
 
         def rate(name: str) -> float:
             new, old = getattr(counters, name), getattr(before, name)
@@ -101,9 +102,7 @@ class ServerMetrics:
 
     def sample(self) -> None:
         """Ask each host that has servers, in the background, and forget the servers that are gone."""
-        rows = self._store.read(
-            lambda: DATABASE.rows("SELECT uuid, host, project_id FROM instance WHERE deleted_at IS NULL")
-        )
+        rows = self._store.read(lambda: DATABASE.rows(_LIVING))
         placed: dict[str, dict[str, str]] = defaultdict(dict)
         for uuid, host, project_id in rows:
             placed[host][uuid] = project_id
