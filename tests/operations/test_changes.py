@@ -162,13 +162,16 @@ def test_the_progress_of_a_boot_moves_and_does_not_go_back(world, monkeypatch):
         for percent in (30, 60):
             progress({"stage": "image", "percent": percent})
             until(lambda percent=percent: percent in seen)
+        progress({"stage": "disk", "percent": 0})
+        world.request("GET", "/v2.1/servers")  # meanwhile it has arrived
+        seen.add(("later", world.store.write(lambda: InstanceRow.known("uuid", instance.uuid).progress)))
         return real(guests, instance, progress, from_image)
 
     monkeypatch.setattr(prepare, "_fetch_images", fetch)
     with listen(world.users.demo) as listener:
         server = world.create().server
         shown = progress_shown(world, listener, server, lambda one: seen.add(one["progress"]) or one["progress"] == 100)
-    assert shown == sorted(shown) and {30, 60} <= set(shown)
+    assert shown == sorted(shown) and {30, 60, ("later", 60)} <= seen
 
 
 def test_the_progress_of_a_live_migration_moves(world, option):

@@ -1,0 +1,27 @@
+"""What `nova0 doctor` finds on a host. Not in a transaction: it waits for the host."""
+
+from __future__ import annotations
+
+from nova0.controller.compute.console import HostDoesNotAnswer
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.errors import NotFound
+from nova0.controller.services import Services
+from nova0.mesh.errors import MeshError
+from nova0.objects.diagnostics import Check
+
+_REMEDY = "on that machine, `nova0 doctor` says what is wrong and `nova0 up` starts it"
+_EPHEMERAL = Check(
+    name="machine", state="skipped", text="an ephemeral cloud simulates its host, and needs nothing of this machine"
+)
+
+
+def checks(services: Services, host: str) -> list[Check]:
+    """Raises NotFound, HostDoesNotAnswer."""
+    if services.store.read(lambda: HostRow.one("host", host)) is None:
+        raise NotFound(f"There is no host {host:.64}: `nova0 status` names them.")
+    if not services.hosts.is_alive(host):
+        raise HostDoesNotAnswer(f"{host} is down: {_REMEDY}.")
+    try:
+        return [_EPHEMERAL] if "testing" in services.extras else services.guests.doctor(host)
+    except MeshError as error:
+        raise HostDoesNotAnswer(f"{host} does not answer ({error.message}): {_REMEDY}.") from None
