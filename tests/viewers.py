@@ -11,6 +11,8 @@ import gevent
 
 from nova0 import websocket
 
+SHIFT, ENTER = 0xFFE1, 0xFF0D  # keysyms
+
 
 def target(url: str) -> str:
     """Path and query of the WebSocket."""
@@ -59,6 +61,13 @@ class Reader:
         width, height, bits, name = struct.unpack(">HHB15xI", self.read(24))
         assert bits == 32 and self.read(name)
         return width, height
+
+    def type(self, text: str) -> None:
+        """On a keyboard of the United States, at a pace that an emulated guest follows."""
+        for letter in text:
+            keys = [SHIFT] * (letter in '~!@#$%^&*()_+{}|:"<>?') + [ENTER if letter == "\n" else ord(letter)]
+            self.send(b"".join(struct.pack(">BB2xI", 4, on, key) for on in (1, 0) for key in keys[:: 1 if on else -1]))
+            gevent.sleep(0.03)
 
     def ask_for_picture(self, width: int, height: int) -> None:
         self.send(struct.pack(">BB4H", 3, 0, 0, 0, width, height))

@@ -4,7 +4,6 @@ from gevent import monkey
 
 monkey.patch_all()
 
-import hashlib  # noqa: E402
 import os  # noqa: E402
 import tempfile  # noqa: E402
 from collections.abc import Iterator  # noqa: E402
@@ -13,6 +12,7 @@ from pathlib import Path  # noqa: E402
 import pytest  # noqa: E402
 
 from nova0.host.image import tiny  # noqa: E402
+from nova0.host.image.tiny.build import recipe  # noqa: E402
 from tests.vm.hosts import Host, Switch  # noqa: E402
 from tests.vm.networks import NetworkDrivers  # noqa: E402
 
@@ -52,11 +52,7 @@ def cloud(two_hosts: tuple[Host, Host]) -> Iterator[NetworkDrivers]:
 
 @pytest.fixture(scope="session")
 def tiny_image() -> tiny.Built:
-    source = hashlib.sha256()
-    for path in sorted(Path(tiny.__file__).parent.rglob("*")):
-        if path.suffix in (".py", ".sh"):
-            source.update(path.read_bytes())
-    place = KEPT / f"tiny-{source.hexdigest()[:16]}"
+    place = KEPT / f"tiny-{recipe()}"
     if not (place / "tiny.json").exists():
         return tiny.build(place)
     files = [place / f"tiny.{kind}" for kind in ("vmlinuz", "initrd", "qcow2", "json")]

@@ -48,6 +48,22 @@ def of_guests(pid: int) -> list[str]:
     return [name for one in Path(f"/proc/{pid}/fd").iterdir() if "/dev/pts/" in (name := os.path.realpath(one))]
 
 
+def log_in_and_type(lab: Lab, viewer: Viewer, size: tuple[int, int]) -> None:
+    """The screen asks for a password, as the serial line does."""
+
+    def answer(prompt: str, line: str) -> None:
+        until(lambda: lab.nova0("lab1", "ssh", "first", "cat /dev/vcs1").rstrip().endswith(prompt), 10, prompt)
+        viewer.type(f"{line}\n")
+
+    lab.nova0("lab1", "ssh", "first", "echo root:sesame | /usr/sbin/chpasswd")
+    before = viewer.picture(*size)
+    answer("login:", "root")
+    answer("Password:", "sesame")
+    answer("#", "echo keys-$((6*7)) >/dev/ttyS0")
+    until(lambda: "keys-42" in lab.nova0("lab1", "log", "first"), 10, "the command has run")
+    assert sum(a != b for a, b in zip(before, viewer.picture(*size), strict=True)) > 2000  # more than a cursor
+
+
 @pytest.mark.covers("S008", "S016", "S311", "S315", "S323", "S324", "S327")
 def test_a_guest_is_typed_into_and_looked_at(lab: Lab, tmp_path):
     lab.nova0("lab1", "launch", "tiny", "first", timeout_s=120)
@@ -80,6 +96,7 @@ def test_a_guest_is_typed_into_and_looked_at(lab: Lab, tmp_path):
         *same_size, pixels = read_png((tmp_path / "first.png").read_bytes())
         assert tuple(same_size) == size and sum(a != b for a, b in zip(pixels, picture, strict=True)) < 200  # a cursor
         viewer.picture(*size)  # the screenshot has sent nobody away
+        log_in_and_type(lab, viewer, size)
     assert "qemu" not in lab.first.run("ss", "-Hltnp")
 
     for process in ("up", "controller"):

@@ -30,12 +30,7 @@ def image(admin: Cloud, folder: Path, fake: bool, say: Say) -> None:
     if fake:
         upload(admin, IMAGE, "raw", "bare", bytes(FAKE_IMAGE_BYTES), {"os_distro": "nova0-fake"})
         return
-    manifest_path = folder / "tiny.json"
-    if not manifest_path.exists():
-        from nova0.host.image.tiny.build import build
-
-        build(folder, say)
-    manifest = json.loads(manifest_path.read_text())
+    manifest = _built(folder, say)
     say("uploading")
     properties = dict(manifest["properties"])
     for part in ("kernel", "ramdisk"):
@@ -46,6 +41,22 @@ def image(admin: Cloud, folder: Path, fake: bool, say: Say) -> None:
     disk = manifest["disk"]
     properties.update(min_ram=manifest.get("min_ram_mb", 0), min_disk=manifest.get("min_disk_gb", 0))
     upload(admin, IMAGE, disk["disk_format"], disk["container_format"], folder / disk["file"], properties)
+
+
+def _built(folder: Path, say: Say) -> dict[str, Any]:
+    """The manifest. An earlier version's build is made anew, and stays where that can't be done."""
+    from nova0.host.image.tiny.build import build, recipe
+    from nova0.host.image.tiny.packages import CannotBuild
+
+    path = folder / "tiny.json"
+    if not path.exists() or json.loads(path.read_text()).get("recipe") != recipe():
+        try:
+            build(folder, say)
+        except CannotBuild as error:
+            if not path.exists():
+                raise
+            say(f"taking an earlier version's build: {error}")
+    return dict(json.loads(path.read_text()))
 
 
 def upload(admin: Cloud, name: str, disk: str, container: str, data: bytes | Path, properties: dict[str, Any]) -> str:

@@ -64,6 +64,12 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None,
         shutil.rmtree(work, ignore_errors=True)
 
 
+def recipe() -> str:
+    """A digest of the builder's own files; a manifest with another one is of an earlier build."""
+    files = sorted(path for path in GUEST.parent.rglob("*") if path.suffix in (".py", ".sh"))
+    return hashlib.sha256(b"".join(path.read_bytes() for path in files)).hexdigest()[:16]
+
+
 def _build(work: Path, output_dir: Path, progress: Callable[[str], None], arch: str) -> Built:
     kernel_package = packages.kernel_package(arch)
     names = packages.with_libraries(["busybox-static", "dropbear-bin", "e2fsprogs", "qemu-guest-agent"])
@@ -159,6 +165,7 @@ def _settings() -> dict[str, str]:
         "etc/inittab": (
             "::sysinit:/etc/configure.sh\n"
             "ttyS0::respawn:/bin/getty -L 115200 ttyS0 vt100\n"
+            "tty1::respawn:/bin/getty 38400 tty1 linux\n"
             "::ctrlaltdel:/bin/reboot\n"
             "::shutdown:/etc/stop.sh\n"
         ),
@@ -178,6 +185,7 @@ def _manifest(version: str, kernel: Path, ramdisk: Path, disk: Path) -> dict[str
 
     return {
         "name": "tiny",
+        "recipe": recipe(),
         "description": f"nova0's tiny guest: Linux {version}, busybox, dropbear; log in as root with your key",
         "kernel": entry(kernel, "aki", "aki"),
         "ramdisk": entry(ramdisk, "ari", "ari"),
