@@ -106,6 +106,7 @@ class WebSocket:
     def next_event(self) -> Event:
         """What the other side says next. Raises OSError."""
         while True:
+            gevent.sleep(0)  # a socket that always has more never waits
             for event in self._protocol.events():
                 return event
             data = self._receive(PIECE)

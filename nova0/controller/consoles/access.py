@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,12 +19,16 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound, Unimplemented
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import InstanceNotFound, NotRunning, NotSupported, TooManyConsoles
+from nova0.objects.errors import DriverError, InstanceNotFound, NotRunning, NotSupported, TooManyConsoles
 from nova0.objects.states import ConsoleKind, TaskState
 from nova0.relay import End
 
+LOG = logging.getLogger(__name__)
+
 PAGE, WEBSOCKET = "/nova0/v1/console/vnc.html", "/nova0/v1/console/websocket"
 TYPES = {ConsoleKind.VNC: "novnc", ConsoleKind.SERIAL: "serial"}  # as the API names them
+_PNG = b"\x89PNG\r\n\x1a\n"
+_NO_NAME = re.compile(r"\[.*\]|[0-9]+(\.[0-9]+){3}|localhost")  # what nobody's name server leads elsewhere
 _NOTHING = "Accepted from Nova's files, and does nothing:"
 _NO_PORT = f"{_NOTHING} a guest's screen is on no TCP port."
 _NO_PROXY = f"{_NOTHING} consoles come through the API's own port."
@@ -83,9 +88,9 @@ def address(services: Services, uuid: str, context: RequestContext, protocol: st
         raise BadRequest(f"Unavailable console type {wanted}.")
     if protocol != kind:
         raise BadRequest(f"Invalid console type {wanted}: its protocol is {kind}.")
-    with _asking(row) as host:
+    with _asking(row, context.is_admin) as host:
         if kind not in services.guests.console_kinds(host, uuid):
-            raise BadRequest(f"Unavailable console type {wanted}: {host} made this server without one.")
+            raise BadRequest(f"Unavailable console type {wanted}: this server was made without one.")
     token = services.store.write(lambda: tokens.add(_ready(uuid, context).uuid, kind))
     if kind is ConsoleKind.SERIAL:
         return f"{CONF.serial_console.base_url or 'ws' + services.url(WEBSOCKET).removeprefix('http')}?token={token}"
@@ -102,8 +107,8 @@ def connect(services: Services, token: str, client: str) -> tuple[End, tokens.Co
         raise Unimplemented(f"Unavailable console type {TYPES[kind]}.")
     if not row.client or CONF.consoleauth.one_use:
         row, server = services.store.write(lambda: tokens.use(token, client))
-    with _asking(server) as host:
-        return services.guests.console(host, server.uuid, kind, server.project_id), row
+    with _asking(server, is_admin=False) as host:
+        return _Guest(services.guests.console(host, server.uuid, kind, server.project_id), server.uuid), row
 
 
 def screenshot(services: Services, uuid: str, context: RequestContext) -> bytes:
@@ -111,18 +116,23 @@ def screenshot(services: Services, uuid: str, context: RequestContext) -> bytes:
     row = services.store.read(lambda: _ready(uuid, context))
     if not _is_enabled(ConsoleKind.VNC):
         raise Unimplemented("Screens are switched off in this cloud (vnc.enabled).")
-    with _asking(row) as host:
-        return services.guests.screenshot(host, uuid, row.project_id)
+    with _asking(row, context.is_admin) as host:
+        picture = services.guests.screenshot(host, uuid, row.project_id)
+        if not picture.startswith(_PNG):
+            raise MeshError("its picture is no PNG")
+        return picture
 
 
 def is_allowed(services: Services, origin: str, host: str) -> bool:
-    """Whether a page from there may connect; `host`: that of its request."""
+    """Whether a page from there may connect; `host`: that of its request. Without TLS a name proves nothing, even
+    where both have it: its owner may have pointed it here."""
     found = re.fullmatch(r"https?://((\[[0-9a-f:.]{2,45}\]|[a-z0-9._-]{1,253})(:[0-9]{1,5})?)", origin.lower())
     if found is None:
         return False
     own = (urlsplit(url) for url in (services.url(PAGE), CONF.vnc.novncproxy_base_url) if url)
     named = {*(f"{url.scheme}://{url.netloc}" for url in own), *CONF.console.allowed_origins}
-    return found[1] == host.lower() or bool({found[0], found[2]} & {one.lower().rstrip("/") for one in named})
+    is_own = found[1] == host.lower() and bool(found[0].startswith("https:") or _NO_NAME.fullmatch(found[2]))
+    return is_own or bool({found[0], found[2]} & {one.lower().rstrip("/") for one in named})
 
 
 def _is_enabled(kind: ConsoleKind) -> bool:
@@ -138,19 +148,63 @@ def _ready(uuid: str, context: RequestContext) -> InstanceRow:
 
 
 @contextmanager
-def _asking(server: InstanceRow) -> Iterator[str]:
-    """Yields its host, whose errors become the API's."""
+def _asking(server: InstanceRow, is_admin: bool) -> Iterator[str]:
+    """Yields its host, whose errors become the API's. Only an administrator is told which host it is."""
+
+    def told(error: MeshError) -> str:
+        return error.message if is_admin else _without_host(error)
+
     if not server.host:
         raise Conflict(f"Instance {server.uuid} is not ready")
+    host = server.host if is_admin else "its host"
     try:
         yield server.host
     except InstanceNotFound:
-        raise NotFound(f"Unable to get console: {server.host} has no guest of instance {server.uuid}") from None
+        raise NotFound(f"Unable to get console: {host} has no guest of instance {server.uuid}") from None
     except NotRunning as error:
-        raise Conflict(error.message) from None
+        raise Conflict(told(error)) from None
     except NotSupported as error:
-        raise Unimplemented(error.message) from None
+        raise Unimplemented(told(error)) from None
     except TooManyConsoles as error:
-        raise ApiError(429, error.message, headers={"Retry-After": "5"}) from None
+        raise ApiError(429, told(error), headers={"Retry-After": "5"}) from None
     except MeshError as error:
-        raise HostDoesNotAnswer(f"{server.host} gives no console now: {error.message}") from None
+        LOG.info("%s gives no console of server %s: %.300r", server.host, server.uuid, error.message)
+        why = error.message if is_admin else "try again; the controller's log has the reason"
+        raise HostDoesNotAnswer(f"Instance {server.uuid}: {host} gives no console now: {why}") from None
+
+
+def _without_host(error: MeshError) -> str:
+    """Of an error that begins with its host's name."""
+    return error.message.partition(": ")[2] or error.kind
+
+
+class _Guest:
+    """A session's end at the guest, whose errors the viewer is told: they name no host."""
+
+    def __init__(self, end: End, uuid: str) -> None:
+        self._end, self._uuid = end, uuid
+
+    def recv(self) -> bytes:
+        with self._told():
+            return self._end.recv()
+
+    def send(self, data: bytes, /) -> None:
+        with self._told():
+            self._end.send(data)
+
+    def end(self) -> None:
+        with self._told():
+            self._end.end()
+
+    def close(self, error: BaseException | None = None) -> None:
+        self._end.close(error)
+
+    @contextmanager
+    def _told(self) -> Iterator[None]:
+        try:
+            yield
+        except DriverError as error:
+            raise ConnectionError(_without_host(error)) from error
+        except MeshError as error:
+            LOG.info("a console of server %s is cut: %.300r", self._uuid, error.message)
+            raise ConnectionError("the connection to the server's host has ended: connect again") from error

@@ -16,7 +16,7 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.consoles import access
+from nova0.controller.consoles import access, tokens
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import ApiError, Forbidden, NotFound, Unimplemented
 from nova0.relay import relay
@@ -63,10 +63,12 @@ def _take_over(request: Request) -> None:
     if request.environ.get("nova0.foreign_server"):
         raise Unimplemented("This web server carries no consoles: use the controller's own port.")
     origin, connection = request.header("Origin"), connections.of(request.environ)
+    given = request.query.get("token") or ""
     if origin is not None and not access.is_allowed(request.services, origin, request.header("Host") or ""):
-        LOG.info("a page of %.100r asks for a console: it is not among console.allowed_origins", origin)
+        if request.store.read(lambda: tokens.find(given)):  # strangers have only the access log's few lines
+            LOG.info("a page of %.100r asks for a console: it is not among console.allowed_origins", origin)
         raise Forbidden("Origin: pages of that site may not open consoles: see the option console.allowed_origins.")
-    guest, token = access.connect(request.services, request.query.get("token") or "", connection.address)
+    guest, token = access.connect(request.services, given, connection.address)
     connection.known = True
     LOG.info("%s opens the %s console of server %s", connection.address, token.kind, token.server_id)
     unused = gevent.spawn_later(UNUSED_S, guest.close)  # should the client be gone before it has its answer
