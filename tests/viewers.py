@@ -50,14 +50,14 @@ class Reader:
         assert words in self.unread, self.unread[-1000:]
         return self.read(self.unread.index(words) + len(words))
 
-    def handshake(self) -> tuple[int, int]:
-        """RFB 3.8, shared; the screen's size."""
+    def handshake(self, shared: bool = True) -> tuple[int, int]:
+        """RFB 3.8; the screen's size."""
         assert self.read(12) == b"RFB 003.008\n"
         self.send(b"RFB 003.008\n")
         assert self.read(2) == b"\x01\x01"
         self.send(b"\x01")
         assert self.read(4) == bytes(4)
-        self.send(b"\x01")
+        self.send(bytes([shared]))
         width, height, bits, name = struct.unpack(">HHB15xI", self.read(24))
         assert bits == 32 and self.read(name)
         return width, height

@@ -126,7 +126,7 @@ def test_a_screen_on_tcp_of_an_earlier_version_becomes_a_socket():
     before = graphics.sub('<graphics type="vnc" port="-1" autoport="yes" listen="127.0.0.1"/>', now)
     assert with_own_screen(now, DIRECTORY) is None
     mended = ET.fromstring(with_own_screen(before, DIRECTORY)).find("devices/graphics")
-    assert mended.attrib == {"type": "vnc"} and len(mended) == 1
+    assert mended.attrib == {"type": "vnc", "sharePolicy": "ignore"} and len(mended) == 1
     assert mended[0].attrib == {"type": "socket", "socket": str(DIRECTORY / "vnc")}
 
 

@@ -240,7 +240,7 @@ def _add_disk(devices: ET.Element, path: Path, disk_format: str, device: str, bu
 
 
 def _screen(path: Path) -> ET.Element:
-    graphics = ET.Element("graphics", type="vnc")
+    graphics = ET.Element("graphics", type="vnc", sharePolicy="ignore")  # no viewer sends the others away
     ET.SubElement(graphics, "listen", type="socket", socket=str(path))
     return graphics
 

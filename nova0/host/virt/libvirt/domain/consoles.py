@@ -15,11 +15,14 @@ import termios
 import tty
 import xml.etree.ElementTree as ET
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from gevent import socket
 
+from nova0 import native
 from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
+from nova0.host.virt.libvirt.tap_grip import process_of
 from nova0.objects.errors import DriverError, NotRunning, NotSupported
 from nova0.objects.states import ConsoleKind
 from nova0.relay import PIECE, End
@@ -49,7 +52,7 @@ class DomainConsoles(GuestConsoles):
         try:
             if kind is ConsoleKind.VNC:
                 return ConsoleSocket(self._screen(uuid, device.get("socket")), ended(self._host, uuid))
-            return self._serial(uuid, domain.attrib["id"], device)
+            return self._serial(uuid, device)
         except (OSError, termios.error) as error:
             remedy = "nova0 must run as root there" if isinstance(error, PermissionError) else "reboot it with --hard"
             raise DriverError(f"{self._host}: the {kind} console of server {uuid}: {error}: {remedy}") from error
@@ -66,16 +69,27 @@ class DomainConsoles(GuestConsoles):
         os.set_inheritable(descriptor, False)
         return socket.socket(fileno=descriptor)
 
-    def _serial(self, uuid: str, run: str, device: ET.Element) -> End:
+    def _serial(self, uuid: str, device: ET.Element) -> End:
         path = "".join(source.get("path", "") for source in device.iterfind("source"))
         line = Terminal(path, self._uid, ended(self._host, uuid))
         try:
-            if self._domain(uuid).get("id") != run:  # that terminal may be another guest's by now
+            if not native.offload(_is_guests, path, uuid, self._uid):  # while it is open, nobody else gets its number
                 raise NotRunning(ended(self._host, uuid))
         except BaseException:
             line.close()
             raise
         return line
+
+
+def _is_guests(terminal: str, uuid: str, uid: int) -> bool:
+    """Whether that guest's QEMU holds the terminal's other side. One that it has let go of may be another's by now."""
+    line = f"\ntty-index:\t{Path(terminal).name}\n"
+    with contextlib.suppress(OSError):  # it has ended
+        for path in Path(f"/proc/{process_of(uuid, uid)}/fdinfo").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                if line in path.read_text():
+                    return True
+    return False
 
 
 def connect(path: str, uid: int) -> socket.socket:
