@@ -11,12 +11,16 @@ from urllib.parse import urlsplit
 
 import gevent
 import pytest
+from gevent.event import Event
 from test_consoles import BARS, SIZE, address, ask, status
 from test_consoles import server as server
 from test_consoles import stack as stack
 
 from nova0 import websocket
+from nova0.controller.consoles import access
 from nova0.host.consoles import screenshot
+from nova0.host.virt import consoles as virt_consoles
+from nova0.host.virt import fake_consoles
 from tests.unit.host.lab import eventually
 from tests.viewers import Viewer
 
@@ -89,6 +93,18 @@ def test_what_a_host_gives_for_a_picture_is_one(cloud, server, monkeypatch):
     monkeypatch.setattr(screenshot, "take", lambda *_: b"<script>alert(1)</script>")
     answer = cloud.demo.get(f"/nova0/v1/servers/{server}/screenshot")
     assert answer.status_code == 503 and "alert" not in answer.text
+
+
+@pytest.mark.parametrize("who_notices", [access, virt_consoles], ids=["controller", "host"])
+def test_a_screen_that_takes_nothing_holds_no_session(cloud, server, stack, monkeypatch, who_notices):
+    monkeypatch.setattr(fake_consoles, "_screen", lambda connection: done.wait())
+    monkeypatch.setattr(who_notices, "TAKEN_WITHIN_S", 0.2)
+    done = Event()
+    stack.callback(done.set)
+    with Viewer(address(cloud.demo, server, "novnc")) as viewer:
+        for _ in range(3000):  # more than a stream has under way
+            viewer.send(bytes(100))
+        assert "takes nothing" in viewer.why_it_ends()
 
 
 def test_a_token_of_another_project_leads_to_its_own_server_alone(cloud, compute, server, stack):

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from urllib.parse import quote, urljoin, urlsplit
 
+import gevent
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -27,6 +28,7 @@ LOG = logging.getLogger(__name__)
 
 PAGE, WEBSOCKET = "/nova0/v1/console/vnc.html", "/nova0/v1/console/websocket"
 TYPES = {ConsoleKind.VNC: "novnc", ConsoleKind.SERIAL: "serial"}  # as the API names them
+TAKEN_WITHIN_S = 60.0  # while a piece waits for the host, nobody sees that its viewer has gone
 _PNG = b"\x89PNG\r\n\x1a\n"
 _NO_NAME = re.compile(r"\[.*\]|[0-9]+(\.[0-9]+){3}|localhost")  # what nobody's name server leads elsewhere
 _NOTHING = "Accepted from Nova's files, and does nothing:"
@@ -189,7 +191,7 @@ class _Guest:
             return self._end.recv()
 
     def send(self, data: bytes, /) -> None:
-        with self._told():
+        with self._told(), gevent.Timeout(TAKEN_WITHIN_S, TimeoutError("the server takes nothing of what is typed")):
             self._end.send(data)
 
     def end(self) -> None:

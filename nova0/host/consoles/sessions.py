@@ -94,7 +94,7 @@ class Sessions:
                 connection, _ = listener.accept()
                 listener.close()
                 path.unlink(missing_ok=True)
-                relay(guest, ConsoleSocket(connection, "its viewer has left"))
+                relay(guest, ConsoleSocket(connection, "its viewer has left", is_guests=False))
             except (OSError, MeshError) as error:
                 LOG.info("%s: a console of %s has ended: %s", self._bus.host, uuid, error)
 

@@ -5,11 +5,14 @@ from __future__ import annotations
 import contextlib
 from abc import ABC, abstractmethod
 
+import gevent
 from gevent import socket
 
 from nova0.objects.errors import DriverError
 from nova0.objects.states import ConsoleKind
 from nova0.relay import PIECE, End
+
+TAKEN_WITHIN_S = 45.0  # while a piece waits for the guest, nobody sees that its viewer has gone
 
 
 class GuestConsoles(ABC):
@@ -29,9 +32,10 @@ class GuestConsoles(ABC):
 class ConsoleSocket:
     """A connected socket as one end of `nova0.relay`, whose own end is an error: a console is never half closed."""
 
-    def __init__(self, connection: socket.socket, ended: str) -> None:
-        """`ended`: the message of that DriverError."""
+    def __init__(self, connection: socket.socket, ended: str, is_guests: bool = True) -> None:
+        """`ended`: the message of that DriverError. A viewer may take its time to read, a guest not."""
         self._socket, self._ended = connection, ended
+        self._within_s = TAKEN_WITHIN_S if is_guests else None
 
     def recv(self) -> bytes:
         with contextlib.suppress(OSError):
@@ -41,7 +45,8 @@ class ConsoleSocket:
 
     def send(self, data: bytes) -> None:
         try:
-            self._socket.sendall(data)
+            with gevent.Timeout(self._within_s, DriverError("its console: the server takes nothing of what is typed")):
+                self._socket.sendall(data)
         except OSError as error:
             raise DriverError(self._ended) from error
 
