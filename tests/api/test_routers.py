@@ -90,6 +90,7 @@ def test_nobody_forges_or_changes_the_port_of_a_router(cloud, outside):
         refused_as(demo.put(path, {"port": wanted}), 409, "ServicePortInUse")
     same = demo.put(path, {"port": {"name": "leg", "fixed_ips": [{"subnet_id": subnet["id"]}]}}).json()["port"]
     assert (same["name"], same["fixed_ips"][0]["ip_address"]) == ("leg", "10.4.0.1")
+    assert demo.put(path, {"port": {"binding:vnic_type": "normal"}}).status_code == 200  # Horizon's form sends it
     forged = {"network_id": network["id"], "device_id": router["id"], "device_owner": "network:router_interface"}
     assert demo.post(f"{V2}/ports", {"port": forged}).status_code == 403
     policy = {"object_type": "network", "object_id": network["id"], "action": "access_as_shared"}

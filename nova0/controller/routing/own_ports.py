@@ -99,8 +99,8 @@ def check_delete(row: PortRow) -> None:
 def check_update(row: PortRow, item: dict[str, Any]) -> None:
     """Of one of these only name and description change. ApiError 409 for anything else that differs from what is."""
     for key in sorted(item.keys() - {"name", "description"}) if row.device_owner in OWNERS else ():
-        value = item[key]
-        same = is_as_asked(row.id, value) if key == "fixed_ips" else (value or None) == (getattr(row, key, 0) or None)
+        value, has = item[key], getattr(row, "vnic_type" if key == "binding:vnic_type" else key, None)
+        same = is_as_asked(row.id, value) if key == "fixed_ips" else (value or None) == (has or None)
         if not same:
             message = f"{key}: port {row.id} cannot be changed via the port API: has device owner {row.device_owner}."
             raise errors.Conflict(message, "ServicePortInUse")
