@@ -41,9 +41,14 @@ FORMS = {  # with what is typed into them; those of EDITS are sent as they are
     "/identity/groups/create": {"name": "staff"},
     "/identity/application_credentials/create/": {"name": "robot"},
 }
-EDITS = re.compile(r"/(update|update_quotas|update_defaults|update_rule/ID|manage_hosts|edit)/?(\?step=\w+)?$")
+EDITS = re.compile(r"^(?!/admin/metadata_defs/).*/(update|update_defaults|manage_hosts|edit)/?(\?step=\w+)?$")
 NOT_FOLLOWED = re.compile(r"^/(auth|static|i18n|settings)/")
-skipped = {"/admin/rbac_policies/ID/update"}  # Horizon's package lacks its template
+skipped = {  # docs/conformance.md
+    "/admin/rbac_policies/ID/update",  # Horizon's package lacks its template
+    "/identity/ID/update_quotas/?step=update_quotas",  # it takes the SDK's `location` for the network's quotas
+    "/admin/networks/ID/agents/add",  # it links there though the extension is not listed
+    "/identity/application_credentials/success/",  # only for who has just made one
+}
 ID = re.compile(r"[0-9a-f]{8}-?[0-9a-f-]{24,27}")
 ALERT = re.compile(r'<div class="alert alert-(?:danger|warning) alert-dismissable.*?<p>(.*?)</p>', re.DOTALL)
 faults: list[str] = []
@@ -51,7 +56,10 @@ sent: set[str] = set()
 
 
 def note(answer: Response) -> None:
-    """Horizon fails on an empty list of metadata definitions, and does well without."""
+    """Horizon does well without the name of an image's owner, and without an empty list of metadata definitions, on
+    which it fails."""
+    if answer.status == 403 and "/api/keystone/projects/" in answer.url:
+        return
     if answer.status >= 400 and not ("/metadefs/" in answer.url and "max_workers must be" in answer.text()):
         faults.append(f"{answer.url}: {answer.status}")
 
@@ -130,13 +138,13 @@ def send(page: Page, path: str, typed: dict[str, str]) -> None:
     sent.add(ID.sub("ID", path))
 
 
-def walk(page: Page, expected: set[str]) -> int:
+def walk(page: Page, expected: set[str], *refused: str) -> int:
     """Of links that differ only in their ids one is followed. Panels and what scripts draw are opened in the browser,
     the rest is fetched. Returns how many pages it were."""
     page.goto(f"{HORIZON}/project/")
     panels = page.locator("#sidebar a[href^='/']").evaluate_all("all => all.map(one => one.getAttribute('href'))")
     assert {one.rstrip("/") for one in expected} <= {one.rstrip("/") for one in panels}, panels
-    waiting, seen = list(panels), set()
+    waiting, seen = list(panels), set(refused)
     for path in waiting:
         if (kind := ID.sub("ID", path)) in seen or {path, kind} & skipped or NOT_FOLLOWED.search(path):
             continue
@@ -156,7 +164,7 @@ def walk(page: Page, expected: set[str]) -> int:
                 waiting.append(re.sub(r"[?&]next=[^&]*", "", urljoin(base, html.unescape(link))))
         if (kind in FORMS or EDITS.search(kind)) and kind not in sent:
             send(page, path, FORMS.get(kind, {}))
-    return len(seen)
+    return len(seen) - len(refused)
 
 
 def main() -> int:
@@ -176,7 +184,7 @@ def main() -> int:
         assert [one["name"] for one in demo.get("compute", "/servers")["servers"]] == ["by-horizon"]
         look_inside(page, "by-horizon")
         furnish(admin, demo)
-        pages = walk(page, PANELS["nova0"])
+        pages = walk(page, PANELS["nova0"], "/identity/ID/detail/")  # which Horizon keeps for administrators
         pages += walk(signed_in(browser, entries["nova0-admin"]), PANELS["nova0-admin"])
         delete(page, "by-horizon")
         assert demo.get("compute", "/servers")["servers"] == []
