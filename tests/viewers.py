@@ -11,6 +11,8 @@ import gevent
 
 from nova0 import websocket
 
+SHIFT, ENTER = 0xFFE1, 0xFF0D  # keysyms
+
 
 def target(url: str) -> str:
     """Path and query of the WebSocket."""
@@ -48,17 +50,24 @@ class Reader:
         assert words in self.unread, self.unread[-1000:]
         return self.read(self.unread.index(words) + len(words))
 
-    def handshake(self) -> tuple[int, int]:
-        """RFB 3.8, shared; the screen's size."""
+    def handshake(self, shared: bool = True) -> tuple[int, int]:
+        """RFB 3.8; the screen's size."""
         assert self.read(12) == b"RFB 003.008\n"
         self.send(b"RFB 003.008\n")
         assert self.read(2) == b"\x01\x01"
         self.send(b"\x01")
         assert self.read(4) == bytes(4)
-        self.send(b"\x01")
+        self.send(bytes([shared]))
         width, height, bits, name = struct.unpack(">HHB15xI", self.read(24))
         assert bits == 32 and self.read(name)
         return width, height
+
+    def type(self, text: str) -> None:
+        """On a keyboard of the United States, at a pace that an emulated guest follows."""
+        for letter in text:
+            keys = [SHIFT] * (letter in '~!@#$%^&*()_+{}|:"<>?') + [ENTER if letter == "\n" else ord(letter)]
+            self.send(b"".join(struct.pack(">BB2xI", 4, on, key) for on in (1, 0) for key in keys[:: 1 if on else -1]))
+            gevent.sleep(0.03)
 
     def ask_for_picture(self, width: int, height: int) -> None:
         self.send(struct.pack(">BB4H", 3, 0, 0, 0, width, height))
