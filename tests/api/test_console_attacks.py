@@ -78,15 +78,20 @@ def test_a_member_learns_no_hosts_name(cloud, compute, stack):
 
     with Viewer(url) as viewer:
         compute.act(server, "os-stop")
-        said = [viewer.why_it_ends()]
+        reasons = [viewer.why_it_ends()]
     compute.wait(server, "SHUTOFF")
-    said += [refusal(), cloud.demo.get(picture).text]
+    reasons += [refusal(), cloud.demo.get(picture).text]
     assert "lab1" in cloud.admin.get(picture).text
     compute.act(server, "os-start")
     compute.wait(server, "ACTIVE")
     with Viewer(url) as viewer, compute.away():
-        said += [viewer.why_it_ends(), refusal(), cloud.demo.get(picture).text, ask(cloud.demo, server, "serial").text]
-    assert all(said) and [one for one in said if "lab1" in one] == []
+        reasons += [
+            viewer.why_it_ends(),
+            refusal(),
+            cloud.demo.get(picture).text,
+            ask(cloud.demo, server, "serial").text,
+        ]
+    assert all(reasons) and [one for one in reasons if "lab1" in one] == []
 
 
 def test_what_a_host_gives_for_a_picture_is_one(cloud, server, monkeypatch):

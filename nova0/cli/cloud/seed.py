@@ -44,7 +44,7 @@ def image(admin: Cloud, folder: Path, fake: bool, say: Say) -> None:
 
 
 def _built(folder: Path, say: Say) -> dict[str, Any]:
-    """The manifest. An earlier version's build is made anew, and stays where that can't be done."""
+    """The manifest. An earlier version's build is made again, and stays where that can't be done."""
     from nova0.host.image.tiny.build import build, recipe
     from nova0.host.image.tiny.packages import CannotBuild
 

@@ -153,7 +153,7 @@ def _ready(uuid: str, context: RequestContext) -> InstanceRow:
 def _asking(server: InstanceRow, is_admin: bool) -> Iterator[str]:
     """Yields its host, whose errors become the API's. Only an administrator is told which host it is."""
 
-    def told(error: MeshError) -> str:
+    def reason(error: MeshError) -> str:
         return error.message if is_admin else _without_host(error)
 
     if not server.host:
@@ -164,11 +164,11 @@ def _asking(server: InstanceRow, is_admin: bool) -> Iterator[str]:
     except InstanceNotFound:
         raise NotFound(f"Unable to get console: {host} has no guest of instance {server.uuid}") from None
     except NotRunning as error:
-        raise Conflict(told(error)) from None
+        raise Conflict(reason(error)) from None
     except NotSupported as error:
-        raise Unimplemented(told(error)) from None
+        raise Unimplemented(reason(error)) from None
     except TooManyConsoles as error:
-        raise ApiError(429, told(error), headers={"Retry-After": "5"}) from None
+        raise ApiError(429, reason(error), headers={"Retry-After": "5"}) from None
     except MeshError as error:
         LOG.info("%s gives no console of server %s: %.300r", server.host, server.uuid, error.message)
         why = error.message if is_admin else "try again; the controller's log has the reason"
@@ -187,22 +187,25 @@ class _Guest:
         self._end, self._uuid = end, uuid
 
     def recv(self) -> bytes:
-        with self._told():
+        with self._without_names():
             return self._end.recv()
 
     def send(self, data: bytes, /) -> None:
-        with self._told(), gevent.Timeout(TAKEN_WITHIN_S, TimeoutError("the server takes nothing of what is typed")):
+        with (
+            self._without_names(),
+            gevent.Timeout(TAKEN_WITHIN_S, TimeoutError("the server takes nothing of what is typed")),
+        ):
             self._end.send(data)
 
     def end(self) -> None:
-        with self._told():
+        with self._without_names():
             self._end.end()
 
     def close(self, error: BaseException | None = None) -> None:
         self._end.close(error)
 
     @contextmanager
-    def _told(self) -> Iterator[None]:
+    def _without_names(self) -> Iterator[None]:
         try:
             yield
         except DriverError as error:

@@ -133,8 +133,8 @@ def send(page: Page, path: str, typed: dict[str, str]) -> None:
             "HTMLFormElement.prototype.submit.call(form) }",
             typed,
         )
-    said = page.locator(".alert-danger, .has-error .help-block").all_text_contents()
-    faults.extend(f"sending {path}: {' '.join(one.split())}" for one in said if one.strip())
+    alerts = page.locator(".alert-danger, .has-error .help-block").all_text_contents()
+    faults.extend(f"sending {path}: {' '.join(one.split())}" for one in alerts if one.strip())
     sent.add(ID.sub("ID", path))
 
 
@@ -152,12 +152,12 @@ def walk(page: Page, expected: set[str], *refused: str) -> int:
         if path in panels or path.startswith("/ngdetails/"):
             page.goto(HORIZON + path, wait_until="networkidle")
             text = page.content()
-            said = page.locator(".alert-danger:visible").all_inner_texts()
+            alerts = page.locator(".alert-danger:visible").all_inner_texts()
         else:
             answer = page.request.get(HORIZON + path)
             text = answer.text()
-            said = ALERT.findall(text) if answer.ok else [str(answer.status)]
-        faults.extend(f"{path}: {' '.join(one.split())}" for one in said)
+            alerts = ALERT.findall(text) if answer.ok else [str(answer.status)]
+        faults.extend(f"{path}: {' '.join(one.split())}" for one in alerts)
         for link in re.findall(r"""<a\s[^>]*?\bhref=["']([^"'#{\[]+)["']""", text):
             base = "/" if link.startswith("ngdetails/") else path
             if not urlsplit(link).scheme:
