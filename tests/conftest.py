@@ -23,7 +23,7 @@ def only_checked(descriptor) -> None:
 os.fsync = only_checked
 
 HERE = Path(__file__).parent
-NO_SKIPS_IN = ("tests/mesh/", "tests/vm/", "tests/faults/")
+NO_SKIPS_IN = ("tests/mesh/", "tests/vm/", "tests/faults/", "tests/ui/")
 ALLOWED = HERE / "allowed_skips.txt"
 
 
@@ -61,7 +61,7 @@ _failed: dict[str, str] = {}
 # tests of real guests import libvirt, which is an extra: without it the folder is left out as one skip
 collect_ignore = []
 if importlib.util.find_spec("libvirt") is None:
-    collect_ignore.append("vm")
+    collect_ignore += ["vm", "ui/test_real_guest.py"]
     _skipped["tests/vm/"] = "libvirt's Python module is not installed"
 
 

@@ -63,8 +63,8 @@ class Lab:
         for path in image.glob("tiny.*"):
             shutil.copy(path, place)
 
-    def start(self) -> None:
-        said = self.nova0("lab1", "up", "--daemon", "--host", "lab1", timeout_s=120)
+    def start(self, *more: str) -> None:
+        said = self.nova0("lab1", "up", "--daemon", "--host", "lab1", *more, timeout_s=120)
         token = re.search(r"nova0 join - <<< (\S+)", said).group(1)
         for name in list(self.hosts)[1:]:
             self.nova0(name, "join", "-", "--daemon", "--host", name, said=token)

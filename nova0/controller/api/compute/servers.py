@@ -42,14 +42,14 @@ def full_list(request: Request) -> dict[str, Any]:
 
 @route("GET", "/servers/<server_id>", needs="reader")
 def show(request: Request, server_id: str) -> dict[str, Any]:
-    """What is about to be done is waited for."""
+    """What is about to be done is waited for, unless the request says `Prefer: wait=0`."""
 
     def closure() -> tuple[InstanceRow, views.Gathered, float | None]:
         row = instances.get(server_id, request.context)
         return row, views.gather(request, [row], one=True), long_poll.began(row)
 
     row, known, began = request.store.read(closure)
-    if request.services.extras["long_poll"].wait(row.uuid, began):
+    if request.header("Prefer") != "wait=0" and request.services.extras["long_poll"].wait(row.uuid, began):
         row, known, _ = request.store.read(closure)
     return {"server": views.full_text(request, row, known, one=True)}
 

@@ -25,6 +25,7 @@ export function address(path, query = {}) {
 /** The Response of a success. Throws ApiError, with the status 0 where nothing answered. */
 export async function send(method, path, { query, body, headers, signal, token = session.value?.token } = {}) {
   const all = { Accept: "application/json", "OpenStack-API-Version": "compute 2.96" };
+  all.Prefer = "wait=0"; // else the show of a server waits a moment for its task to end
   if (token) all["X-Auth-Token"] = token;
   if (body !== undefined) all["Content-Type"] = "application/json";
   let answer;

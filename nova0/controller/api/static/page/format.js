@@ -22,7 +22,7 @@ export function time(text) {
   if (!text || Number.isNaN(date(text).getTime())) return text ?? "";
   if (!formats.has(language.value)) {
     const form = { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" };
-    formats.set(language.value, new Intl.DateTimeFormat(language.value, form));
+    formats.set(language.value, new Intl.DateTimeFormat(navigator.language.startsWith(language.value) ? navigator.language : language.value, form));
   }
   return formats.get(language.value).format(date(text));
 }

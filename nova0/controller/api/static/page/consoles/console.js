@@ -92,5 +92,6 @@ export function Console({ server, kind }) {
       </div>
     </div>
     <div class="display" ref=${display} role="application" aria-label=${kind === "screen" ? t("Screen") : t("Serial console")} onKeyDownCapture=${leave}></div>
+    <small>${t("Most images have no password. More → Set a password gives root one.")}</small>
   </div>`;
 }

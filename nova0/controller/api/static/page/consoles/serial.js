@@ -25,7 +25,7 @@ function loadStyles() {
  */
 function documentWithoutInlineStyles(sheets) {
   function createElement(tag) {
-    const element = document.createElement(tag === "style" ? "template" : tag);
+    const element = Document.prototype.createElement.call(document, tag === "style" ? "template" : tag);
     if (tag === "style") {
       const sheet = new CSSStyleSheet();
       sheets.push(sheet);
@@ -50,9 +50,10 @@ export async function prepare({ url, server, connected, ended }) {
   const [past] = await Promise.all([log.then(({ output }) => output, (error) => `${error.message}\n`), (styles ??= loadStyles())]);
   return (element) => {
     const sheets = [];
+    const documentOverride = documentWithoutInlineStyles(sheets);
     Terminal.strings.promptLabel = t("Serial console");
     const terminal = new Terminal({
-      documentOverride: documentWithoutInlineStyles(sheets),
+      documentOverride,
       fontFamily: "ui-monospace, monospace",
       scrollback: 5000,
       logLevel: "off", // of what a guest writes wrongly
@@ -60,7 +61,12 @@ export async function prepare({ url, server, connected, ended }) {
     });
     const fit = new FitAddon();
     terminal.loadAddon(fit);
-    terminal.open(element);
+    document.createElement = documentOverride.createElement; // its scroll bar takes no notice of that option
+    try {
+      terminal.open(element);
+    } finally {
+      delete document.createElement;
+    }
     const sized = new ResizeObserver(() => fit.fit());
     sized.observe(element);
 

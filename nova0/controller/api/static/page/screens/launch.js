@@ -38,10 +38,11 @@ function filled({ images, flavors, networks, keys }, chosen, all) {
   const trusted = images.filter((one) => isOwn(one) || one.visibility === "public");
   const image = images.find((one) => one.id === chosen.image) ?? trusted.find((one) => one.disk_format !== "iso" && !one.instance_uuid) ?? trusted[0];
   const fitting = image ? flavors.filter((one) => fits(one, image)) : flavors;
-  const own = networks.filter(isOwn);
+  const own = networks.filter((one) => isOwn(one) && !one["router:external"]);
+  const roomy = image?.disk_format === "iso" && fitting.find((one) => one.ram >= 2048 && one.disk >= 10); // for an installer
   return {
     image,
-    flavor: fitting.find((one) => one.id === chosen.flavor) ?? fitting[0],
+    flavor: fitting.find((one) => one.id === chosen.flavor) ?? (roomy || fitting[0]),
     name: chosen.name || (image ? freeName(image, all) : ""),
     networkId: chosen.network ?? (own.find((one) => one.name === "private") ?? own[0])?.id ?? "auto",
     key: chosen.key ?? (keys.includes("nova0") ? "nova0" : (keys[0] ?? "")),
