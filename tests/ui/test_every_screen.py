@@ -151,7 +151,7 @@ def test_what_a_guest_writes_steers_nothing(server, visit):
 def test_a_command_that_is_shown_does_not_run_what_a_name_holds(server, visit, tmp_path):
     tab = visit()
     tab.go("launch")
-    tab.main.get_by_label("Name").fill(EVIL)
+    tab.main.get_by_role("textbox", name="Name").fill(EVIL)
     for way in ("openstack", "nova0"):
         expect(tab.main.locator(f"[data-way={way}]")).to_contain_text("touch x")
         script = f'{way}() {{ for last; do :; done; printf %s "$last"; }}\n'

@@ -73,7 +73,7 @@ def after_typing(tab: Tab, line: str) -> None:
 @pytest.mark.covers("S007", "S008", "S016", "S017", "S311", "S315")
 def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F811
     tab.go("launch")
-    tab.main.get_by_label("Name").fill("first")
+    tab.main.get_by_role("textbox", name="Name").fill("first")
     tab.click("Launch")
     expect(tab.status).to_contain_text("BUILD")
     expect(tab.status).to_have_text("ACTIVE", timeout=BOOTS_MS)
@@ -96,15 +96,20 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
     after_typing(tab, "seq 1000000 1000020")
     assert tab.page.evaluate(LIT) > cleared + 2000
     tab.do("Paste text", {"text": 'echo "Pasted-$((6*7))_{y|z}" > /dev/ttyS0\n'})
-    until(lambda: "Pasted-42_{y|z}" in lab.nova0("lab1", "log", "first"), 20, "what was pasted has run")
+    [log] = [one for host in lab.hosts.values() for one in host.state_dir.glob("instances/*/console.log")]
+    until(lambda: tab.page.title() and b"Pasted-42_{y|z}" in log.read_bytes(), 20, "what was pasted has run")
+    after_typing(tab, "cat > /dev/ttyS0")
+    tab.main.get_by_label("keyboard layout").select_option("de")  # which is wrong: the guest shows where the keys lie
+    tab.main.locator("canvas").focus()
+    tab.page.keyboard.type("zy/-\n", delay=100)
+    until(lambda: tab.page.title() and b"yz&/" in log.read_bytes(), 20, "the keys of that layout were pressed")
 
     tab.main.get_by_role("link", name="Log").click()
     expect(tab.main.locator(".log")).to_contain_text("\n<img id=evil src=x>42\n")
     assert "\x1b" not in tab.main.locator(".log").inner_text() and not tab.page.locator("#evil").count()
 
     open_console(tab, "Serial console")
-    source = lab.first.name if list(lab.first.state_dir.glob("instances/*/console.log")) else "lab2"
-    target, of_server = ({"lab1", "lab2"} - {source}).pop(), tab.page.url.partition("#/")[2]
+    target, of_server = "lab2" if log.is_relative_to(lab.first.state_dir) else "lab1", tab.page.url.partition("#/")[2]
     tab.do("Move", {"host": target})
     expect(tab.status).to_contain_text("MIGRATING")
     expect(tab.status).to_have_text("ACTIVE", timeout=BOOTS_MS)

@@ -19,29 +19,30 @@ function loadStyles() {
   });
 }
 
-/**
- * xterm.js writes <style> elements and style attributes, which our content security policy forbids. This document
- * makes the same rules through the CSS object model instead, and notes its sheets in `sheets`.
- */
-function documentWithoutInlineStyles(sheets) {
-  function createElement(tag) {
-    const element = Document.prototype.createElement.call(document, tag === "style" ? "template" : tag);
-    if (tag === "style") {
-      const sheet = new CSSStyleSheet();
-      sheets.push(sheet);
-      document.adoptedStyleSheets.push(sheet);
-      Object.defineProperty(element, "textContent", { set: (rules) => sheet.replaceSync(rules) });
-    } else if (tag === "span") {
-      element.setAttribute = setAttribute;
-    }
-    return element;
+// xterm.js writes style attributes and <style> elements, which our content security policy forbids. The two functions
+// below make the same rules through the CSS object model.
+HTMLSpanElement.prototype.setAttribute = function (name, value) {
+  if (name === "style") this.style.cssText = value;
+  else Element.prototype.setAttribute.call(this, name, value);
+};
+
+/** Returns the sheets that stand in for its <style> elements. */
+function openWithoutStyleElements(terminal, element) {
+  const sheets = [];
+  const create = document.createElement.bind(document);
+  document.createElement = (tag) => {
+    if (tag !== "style") return create(tag);
+    const sheet = new CSSStyleSheet();
+    sheets.push(sheet);
+    document.adoptedStyleSheets.push(sheet);
+    return Object.defineProperty(create("template"), "textContent", { set: (rules) => sheet.replaceSync(rules) });
+  };
+  try {
+    terminal.open(element);
+  } finally {
+    delete document.createElement;
   }
-  function setAttribute(name, value) {
-    if (name === "style") this.style.cssText = value;
-    else Element.prototype.setAttribute.call(this, name, value);
-  }
-  const own = (name) => (typeof document[name] === "function" ? document[name].bind(document) : document[name]);
-  return new Proxy(document, { get: (_, name) => (name === "createElement" ? createElement : own(name)) });
+  return sheets;
 }
 
 /** Gives `open(element)`, which returns {focus, type, typeSize, close}. */
@@ -49,11 +50,8 @@ export async function prepare({ url, server, connected, ended }) {
   const log = compute.post(`/servers/${server.id}/action`, { "os-getConsoleOutput": { length: PAST_LINES } });
   const [past] = await Promise.all([log.then(({ output }) => output, (error) => `${error.message}\n`), (styles ??= loadStyles())]);
   return (element) => {
-    const sheets = [];
-    const documentOverride = documentWithoutInlineStyles(sheets);
     Terminal.strings.promptLabel = t("Serial console");
     const terminal = new Terminal({
-      documentOverride,
       fontFamily: "ui-monospace, monospace",
       scrollback: 5000,
       logLevel: "off", // of what a guest writes wrongly
@@ -61,12 +59,7 @@ export async function prepare({ url, server, connected, ended }) {
     });
     const fit = new FitAddon();
     terminal.loadAddon(fit);
-    document.createElement = documentOverride.createElement; // its scroll bar takes no notice of that option
-    try {
-      terminal.open(element);
-    } finally {
-      delete document.createElement;
-    }
+    const sheets = openWithoutStyleElements(terminal, element);
     const sized = new ResizeObserver(() => fit.fit());
     sized.observe(element);
 
