@@ -169,7 +169,7 @@ def test_a_link_chooses_no_request(server, visit):
     assert not [url for url in asked if "mine" in url or "constructor" in url or url.endswith("v2.1/")]
 
 
-@pytest.mark.covers("S316")
+@pytest.mark.covers("S314")
 def test_another_site_gets_nothing_of_a_user_who_is_signed_in(cloud, server, visit):
     class Empty(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -206,6 +206,7 @@ def test_another_site_gets_nothing_of_a_user_who_is_signed_in(cloud, server, vis
     assert outcomes == ["refused"] * 2 and (found["status"], found["OS-EXT-STS:task_state"]) == ("ACTIVE", None)
 
 
+@pytest.mark.covers("S315")
 def test_closing_the_browser_frees_what_it_held(cloud, server, visit):
     def held(process) -> tuple[int, int]:
         """Its descriptors, and its greenlets that serve a stream or a console."""

@@ -70,7 +70,7 @@ def after_typing(tab: Tab, line: str) -> None:
     until(rests, 20, f"the screen answers {line}")
 
 
-@pytest.mark.covers("S007", "S008", "S016", "S017", "S311", "S315")
+@pytest.mark.covers("S008", "S016", "S017", "S311", "S325", "S327")
 def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F811
     tab.go("launch")
     tab.main.get_by_role("textbox", name="Name").fill("first")
@@ -95,10 +95,9 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
     cleared = tab.page.evaluate(LIT)
     after_typing(tab, "seq 1000000 1000020")
     assert tab.page.evaluate(LIT) > cleared + 2000
-    tab.do("Paste text", {"text": 'echo "Pasted-$((6*7))_{y|z}" > /dev/ttyS0\n'})
+    tab.do("Paste text", {"text": 'echo "Pasted-$((6*7))_{y|z}" > /dev/ttyS0; cat > /dev/ttyS0\n'})
     [log] = [one for host in lab.hosts.values() for one in host.state_dir.glob("instances/*/console.log")]
     until(lambda: tab.page.title() and b"Pasted-42_{y|z}" in log.read_bytes(), 20, "what was pasted has run")
-    after_typing(tab, "cat > /dev/ttyS0")
     tab.main.get_by_label("keyboard layout").select_option("de")  # which is wrong: the guest shows where the keys lie
     tab.main.locator("canvas").focus()
     tab.page.keyboard.type("zy/-\n", delay=100)

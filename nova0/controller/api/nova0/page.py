@@ -70,7 +70,7 @@ def index(request: Request) -> Answer:
 def _file(request: Request, name: str, more: dict[str, str]) -> Answer:
     if name not in _names():
         raise NotFound("The resource could not be found.")
-    is_packed = bool(re.search(r"\bgzip\b(?! *; *q=0(?:\.0*)? *(?:,|$))", request.header("Accept-Encoding") or ""))
+    is_packed = bool(re.search(r"\bgzip\b(?! *; *q=0(?:\.0*)? *(?:,|\Z))", request.header("Accept-Encoding") or ""))
     content, tag = _content(name, is_packed)
     kind = _TYPES.get(Path(name).suffix, "text/plain")
     headers = _GUARDS | more | {"ETag": tag, "Content-Type": f"{kind}; charset=utf-8"}
