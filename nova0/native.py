@@ -80,7 +80,7 @@ def let_others() -> None:
     me = gevent.getcurrent().__dict__
     now = time.thread_time()
     if now - me.setdefault("turn_began", now) > TURN_S:
-        gevent.sleep(0)
+        gevent.sleep(1e-9)  # not 0: of those gevent runs fifty before it looks at timers and sockets
         me["turn_began"] = time.thread_time()
 
 
