@@ -1,16 +1,19 @@
-"""A running guest's counters, since its hypervisor started it. Names are those of Nova's diagnostics."""
+"""A running guest's counters, since its hypervisor started it, under the names of Nova's diagnostics; and what is found
+of a host's machine."""
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Count, Mac, Seconds, Word
+from nova0.objects.fields import Count, Line, Mac, Seconds, Uuid, Word
 from nova0.trace.spans import MOST_SPANS
 
 Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
+CheckState = Literal["ok", "warning", "failed", "skipped"]
+MOST_CHECKS = 500
 
 
 class NicCounters(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,6 +37,19 @@ class DiskCounters(msgspec.Struct, frozen=True, kw_only=True):
     write_requests: Counter = 0
 
 
+class GuestCounters(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
+    """Sums over all of a guest's processors, disks and interfaces, and the memory that it takes now. None: unknown."""
+
+    vcpus: Count = 1
+    cpu_ns: Counter | None = None
+    memory_mib: Count | None = None
+    disk_read_bytes: Counter | None = None
+    disk_write_bytes: Counter | None = None
+    net_rx_bytes: Counter | None = None
+    net_tx_bytes: Counter | None = None
+
+
+CountersOfGuests = Annotated[dict[Uuid, GuestCounters], Meta(max_length=20_000)]
 Nics = Annotated[dict[Word, NicCounters], Meta(max_length=256)]  # by tap
 
 
@@ -66,3 +82,15 @@ class HostSpans(msgspec.Struct, frozen=True, kw_only=True):
 
     spans: Annotated[list[HostSpan], msgspec.Meta(max_length=MOST_SPANS)]
     dropped: Count
+
+
+class Check(msgspec.Struct, frozen=True, kw_only=True):
+    """One finding of `nova0 doctor`; `failed`: it keeps servers from running there."""
+
+    name: Line
+    state: CheckState
+    text: Line
+    remedy: Line | None = None
+
+
+Checks = Annotated[list[Check], Meta(max_length=MOST_CHECKS)]

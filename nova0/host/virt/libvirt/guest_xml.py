@@ -304,7 +304,7 @@ def _add_disk(devices: ET.Element, path: Path | None, disk_format: str, device: 
 
 
 def _screen(path: Path) -> ET.Element:
-    graphics = ET.Element("graphics", type="vnc")
+    graphics = ET.Element("graphics", type="vnc", sharePolicy="ignore")  # no viewer sends the others away
     ET.SubElement(graphics, "listen", type="socket", socket=str(path))
     return graphics
 
