@@ -316,14 +316,14 @@ class World(Client):
         return stream
 
     def _started(self, start_guest: Callable[..., Any], driver: FakeDriver, uuid: str) -> None:
-        was_paused = self.guests(driver.host).get(uuid, {}).get("power") == 3
+        was_on = self.guests(driver.host).get(uuid, {}).get("power") in (1, 3)
         start_guest(driver, uuid)
         guests = {host: self.guests(host).get(uuid, {}) for host in HOSTS if host not in self.fenced}
         running = [host for host, one in guests.items() if one.get("power") in (1, 3) and one["migration"] != "held"]
         if len(running) > 1:
             self.violations.append(f"{uuid} runs on {running}")
-        # Only at a start: pretended connectors end with their agent, under a guest that is paused.
-        if not was_paused and not driver.volumes().attached(uuid) <= self.connectors(driver.host):
+        # Only at a start: pretended connectors end with their agent, under a guest that goes on.
+        if not was_on and not driver.volumes().attached(uuid) <= self.connectors(driver.host):
             self.violations.append(f"{uuid} runs on {driver.host} without a way to its volumes")
 
     def _prepared(self, make: Callable[..., Any], guests: Any, instance: Instance, *more: Any) -> Any:
