@@ -13,7 +13,7 @@ SIZE = {"type": ["integer", "string"], "minimum": 1, "maximum": 2**31 - 1, "patt
 BOOLEAN = {"enum": [*v.BOOLEAN["enum"], None]}
 METADATA = v.mapping(v.TEXT)
 NAMES = {"name": TEXT, "description": TEXT, "display_name": TEXT, "display_description": TEXT}
-NOTHING = {"type": ["object", "null", "string"], "maxProperties": 0, "maxLength": 0}  # the body of some actions
+NOTHING = v.obj({}) | {"type": ["object", "null", "string"], "maxLength": 0}  # the body of some actions
 
 
 def names(given: dict[str, Any]) -> dict[str, Any]:
