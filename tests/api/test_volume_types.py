@@ -93,7 +93,7 @@ def test_a_type_gets_no_qos_specs_that_would_not_be_kept(admin, specs, reason):
     assert admin("GET", f"/types/{type_id}")["volume_type"]["qos_specs_id"] is None
 
 
-def test_a_guests_host_is_told_the_limits_of_its_volume(cloud, admin, compute):
+def test_a_guests_host_gets_the_limits_of_its_volume(cloud, admin, compute):
     specs = {"name": "kept", "consumer": "front-end", "write_bytes_sec": "1000", "total_iops_sec": 20}
     qos_id = admin("POST", "/qos-specs", {"qos_specs": specs})["qos_specs"]["id"]
     admin("GET", f"/qos-specs/{qos_id}/associate?vol_type_id={admin.type('limited', volume_backend_name='fake')}")

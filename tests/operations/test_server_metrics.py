@@ -35,7 +35,7 @@ def says(world, monkeypatch, host, counters):
     monkeypatch.setattr(world.machines[host].guests.records, "get", lambda uuid: True)
 
 
-def test_a_reader_of_its_project_gets_samples_and_is_told_of_new_ones(world, server, option):
+def test_a_reader_of_its_project_gets_samples_and_a_change_for_new_ones(world, server, option):
     assert shown(world, server) == {"interval_s": 60, "samples": []}
     option("server_metrics_interval", 1)
     metrics = world.machines["ctl"].metrics
