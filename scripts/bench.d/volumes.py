@@ -3,8 +3,8 @@
     scripts/bench volumes              five alternating rounds (about a minute)
     scripts/bench volumes --runs 9
 
-The client is qemu-io: `qemu-img bench` has no TLS. Plain is qemu-nbd with TLS and no cache, which flushes only when it
-is asked to. Direct is our storage daemon, which flushes every write; ours has the connector before that. The machine
+The client is qemu-io: `qemu-img bench` has no TLS. Plain is a storage daemon with TLS and no cache that flushes only
+when asked. Direct is our storage daemon, which flushes every write; ours has the connector before that. The machine
 should have nothing else to do.
 """
 
@@ -23,15 +23,15 @@ import time  # noqa: E402
 from collections.abc import Callable  # noqa: E402
 from functools import partial  # noqa: E402
 from pathlib import Path  # noqa: E402
+from socket import IPPROTO_TCP, TCP_NODELAY, create_server  # noqa: E402
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from tests.unit.cli.test_up import free_port  # noqa: E402
 from tests.unit.volumes.storage_lab import StorageLab, an_export, does, new_id, until  # noqa: E402
 
 LOADS = {  # bytes, at once, requests, writes
     "read 4 KiB, 1 at once": (4096, 1, 2000, False),
-    "read 4 KiB, 16 at once": (4096, 16, 8000, False),
+    "read 4 KiB, 16 at once": (4096, 16, 4000, False),
     "read 1 MiB, 4 at once": (1 << 20, 4, 256, False),
     "write 4 KiB, 1 at once": (4096, 1, 500, True),
     "write 4 KiB, 16 at once": (4096, 16, 3000, True),
@@ -52,7 +52,7 @@ def rate(way: list[str], size: int, depth: int, count: int, writes: bool) -> flo
 
     def run(commands: str) -> None:
         command = ["qemu-io", "-t", "writeback", *way]
-        done = subprocess.run(command, input=commands, capture_output=True, text=True, check=True)
+        done = subprocess.run(command, input=commands, capture_output=True, text=True, check=True, timeout=60)
         assert "failed" not in done.stdout, done.stdout[-200:]
 
     return count / (seconds(partial(run, "".join(lines))) - seconds(partial(run, "")))
@@ -93,11 +93,16 @@ def rates(lab: StorageLab, runs: int) -> None:
         return ["--object", f"tls-creds-x509,id=tls,endpoint=client,dir={client.folder}", f"json:{json.dumps(node)}"]
 
     disk = lab.directory / "store/volumes/pool" / volume.id / "disk.qcow2"
-    copy, port = shutil.copy(disk, lab.directory / "store/plain.qcow2"), free_port()
-    tls = ["--object", f"tls-creds-x509,id=tls,endpoint=server,dir={server.folder}", "--tls-creds", "tls"]
-    plain = subprocess.Popen(["qemu-nbd", *tls, "-t", "-n", "-f", "qcow2", "-b", "127.0.0.1", "-p", str(port), copy])
+    copy = shutil.copy(disk, lab.directory / "store/plain.qcow2")
+    tls = ["--object", f"tls-creds-x509,id=tls,endpoint=server,dir={server.folder}"]
+    with create_server(("127.0.0.1", 0)) as listener:  # as ours: without TCP_NODELAY each read takes 40 ms
+        listener.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
+        port, server_at = listener.getsockname()[1], f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls"
+        node = f"driver=qcow2,node-name=v,file.driver=file,file.filename={copy},cache.direct=on"
+        words = [*tls, "--blockdev", node, "--nbd-server", server_at, "--export", "nbd,id=e,node-name=v,writable=on"]
+        plain = subprocess.Popen(["qemu-storage-daemon", *words], pass_fds=[listener.fileno()])
     try:
-        ways = [direct(port, ""), direct(connection.target.port, connection.export.name)]
+        ways = [direct(port, "v"), direct(connection.target.port, connection.export.name)]
         until(lambda: not subprocess.run(["qemu-io", "-c", "length", *ways[0]], capture_output=True).returncode)
         ways.append(["-f", "raw", f"nbd+unix://?socket={socket}"])
         print(f"{'requests a second':36} {'plain':>7} {'direct':>7} {'ours':>7}  of plain  of direct")
