@@ -11,7 +11,7 @@ from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 
 # The status of a volume is that of the first of these which one of its attachments has.
-_STATUS = {"attached": "in-use", "attaching": "attaching", "detaching": "detaching", "reserved": "reserved"}
+_STATUS = {"detaching": "detaching", "attached": "in-use", "attaching": "attaching", "reserved": "reserved"}
 MOST = 256  # of one volume
 _FOLLOWS = ("available", *_STATUS.values())  # any other status is an operation's, or an administrator's
 
@@ -58,6 +58,11 @@ def set_status(attachment_id: str, status: str, **columns: Any) -> None:
     if row := VolumeAttachmentRow.one("id", attachment_id):
         VolumeAttachmentRow.change({"id": attachment_id}, status=status, **columns)
         settle(row.volume_id)
+
+
+def announce_detach(volume_id: str) -> None:
+    """From the request on: who waits for `in-use` of a shared volume is not to find it before the detach has begun."""
+    VolumeRow.change({"id": volume_id, "status": "in-use"}, status="detaching", updated_at=now())
 
 
 def complete(attachment_id: str) -> None:
