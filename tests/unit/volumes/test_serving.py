@@ -81,7 +81,8 @@ def write():
 def listed(lab, host: str, target) -> subprocess.CompletedProcess[str]:
     """What that host finds at the port, with its own good certificate."""
     credentials = lab.machines[host].volumes.machine.credentials
-    credentials.certify()
+    if not credentials.folder.exists():
+        credentials.certify()
     tls = ["--object", f"tls-creds-x509,id=t,endpoint=client,dir={credentials.folder}", "--tls-creds", "t"]
     where = ["--tls-hostname", lab.machines["store"].volumes.machine.credentials.name_of("store")]
     command = ["qemu-nbd", "--list", *tls, *where, "-b", target.address, "-p", str(target.port)]
