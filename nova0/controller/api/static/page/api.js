@@ -1,11 +1,23 @@
 // The cloud's APIs, as any client asks them, and who is signed in.
 // The token travels in a header and lives in this tab alone: there is no cookie that another site could make use of.
 import { t } from "./language.js";
-import { stored } from "./view.js";
+import { Shared, stored } from "./view.js";
 
 /** {token, user, project, roles}, or null. */
 export const session = stored("sessionStorage", "session", null);
 export const may = (role) => session.value?.roles.includes(role) ?? false;
+/** Whether the cloud has ended the last session, and not its user. */
+export const hasEnded = new Shared(false);
+
+// Work of many requests must not go on for whoever signs in next: with its session, the request under way fails, and
+// so does each further one at once.
+let untilSignOut = new AbortController();
+session.listen((now) => {
+  hasEnded.set(false);
+  if (now) return;
+  untilSignOut.abort();
+  untilSignOut = new AbortController();
+});
 
 export class ApiError extends Error {
   constructor(status, message, headers) {
@@ -23,7 +35,8 @@ export function address(path, query = {}) {
 }
 
 /** The Response of a success. Throws ApiError, with the status 0 where nothing answered. */
-export async function send(method, path, { query, body, headers, signal, token = session.value?.token } = {}) {
+export async function send(method, path, { query, body, headers, signal = untilSignOut.signal, token = session.value?.token } = {}) {
+  if (token === undefined) throw new ApiError(401, t("Your session has ended. Sign in again."));
   const all = { Accept: "application/json", "OpenStack-API-Version": "compute 2.96" };
   all.Prefer = "wait=0"; // else the show of a server waits a moment for its task to end
   if (token) all["X-Auth-Token"] = token;
@@ -36,7 +49,10 @@ export async function send(method, path, { query, body, headers, signal, token =
     throw unanswered();
   }
   if (answer.ok) return answer;
-  if (answer.status === 401 && token && token === session.value?.token) session.set(null);
+  if (answer.status === 401 && token && token === session.value?.token) {
+    session.set(null);
+    hasEnded.set(true);
+  }
   throw refusal(answer.status, await answer.text(), answer.headers);
 }
 
@@ -119,8 +135,9 @@ export async function signIn({ name, domain, password, passcode }) {
 }
 
 export async function switchProject(id) {
+  const next = await rescoped(session.value.token, id);
   const { token, earlier } = session.value;
-  session.set({ ...(await rescoped(token, id)), earlier: [...earlier, token] });
+  session.set({ ...next, earlier: [...earlier, token] });
 }
 
 /** Takes back every token that this tab was given. */

@@ -1,4 +1,5 @@
 // Questions to the user, and word of what came of their actions.
+import { session } from "./api.js";
 import { t } from "./language.js";
 import { html, Shared, useLayoutEffect, useRef, useState } from "./view.js";
 
@@ -11,7 +12,7 @@ let lastId = 0;
  * the dialog, which keeps what was typed. Without `run` it only tells. `fields` are those of `Field`.
  */
 export function ask(what) {
-  question.set({ id: ++lastId, ...what });
+  if (session.value) question.set({ id: ++lastId, ...what });
 }
 
 /** A line at the bottom. An error stays until it is closed. */
@@ -23,12 +24,13 @@ export function toast(text, isError = false) {
 
 const dismiss = (id) => toasts.set(toasts.value.filter((one) => one.id !== id));
 
-/** For a button: runs `work`, and shows what it throws. */
+/** For a button: runs `work`, and shows what it throws, unless its user has left. */
 export const attempt = (work) => async (event) => {
+  const wasSignedIn = Boolean(session.value);
   try {
     await work(event);
   } catch (error) {
-    toast(error.message, true);
+    if (session.value || !wasSignedIn) toast(error.message, true);
   }
 };
 

@@ -170,6 +170,7 @@ function shown() {
 }
 
 let holds = 0;
+export const isAtWork = () => holds > 0;
 
 /** Runs `work`, and keeps the stream open meanwhile though the tab is hidden. Closing the tab is asked about. */
 export async function holding(work) {
@@ -232,7 +233,7 @@ function restart() {
   connection.set("connecting");
   events.set([]);
   servers.set({});
-  if (!session.value) return;
+  if (!session.value) return changes.set({}); // who waits for a server gives up
   followServers(following.signal);
   follow(following.signal);
 }

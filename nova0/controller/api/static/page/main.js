@@ -1,8 +1,8 @@
 // The frame around the screens. Each screen is a module that is loaded when it is first opened: see docs/page.md.
 import { may, ownProjects, send, session, signOut, switchProject } from "./api.js";
-import { ask, attempt, Dialogs, forgetAll } from "./dialog.js";
+import { ask, attempt, Dialogs, forgetAll, toast } from "./dialog.js";
 import { language, LANGUAGES, setLanguage, t } from "./language.js";
-import { connection, useData } from "./live.js";
+import { connection, isAtWork, useData } from "./live.js";
 import { SignIn } from "./screens/sign_in.js";
 import { html, render, route, stored, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
 
@@ -56,19 +56,37 @@ function changePassword() {
   });
 }
 
+function leave() {
+  function run() {
+    signOut().catch((error) => toast(t("The cloud was not told, and your token lasts until it expires: {message}", error), true));
+    location.hash = "#/";
+  }
+  if (isAtWork()) ask({ title: t("Sign out"), text: t("This tab is still at work. Signing out stops that."), danger: true, run });
+  else run();
+}
+
+async function chooseProject({ target }) {
+  try {
+    if (isAtWork()) throw new Error(t("This tab is still at work in this project. Wait for that, or open another tab."));
+    await switchProject(target.value);
+  } finally {
+    target.value = session.value?.project.id;
+  }
+}
+
 function Account({ user, project }) {
-  const projects = useData([], ownProjects).data ?? [project];
+  const projects = useData(["identity"], ownProjects).data ?? [project];
   const state = connection.use();
   const words = { connecting: t("Connecting"), live: t("Live"), offline: t("No connection: what you see may be old") };
   return html`<header>
     <span class="connection ${state}" role="status">${words[state]}</span>
     <label>${t("Project")}
-      <select value=${project.id} onChange=${attempt((event) => switchProject(event.target.value))}>
+      <select value=${project.id} onChange=${attempt(chooseProject)}>
         ${projects.map((one) => html`<option key=${one.id} value=${one.id}>${one.name}</option>`)}
       </select>
     </label>
     <button class="user" title=${t("Change password")} onClick=${changePassword}>${user.name}</button>
-    <button onClick=${attempt(signOut)}>${t("Sign out")}</button>
+    <button onClick=${leave}>${t("Sign out")}</button>
   </header>`;
 }
 

@@ -1,4 +1,4 @@
-import { signIn } from "../api.js";
+import { hasEnded, signIn } from "../api.js";
 import { Field, useSubmit } from "../dialog.js";
 import { t } from "../language.js";
 import { html, useEffect, useState } from "../view.js";
@@ -24,6 +24,7 @@ export function SignIn({ children }) {
       ${!isSecureContext && html`<p class="problem">
         ${t("This connection is not encrypted: your password can be read on the way. `nova0 up --public ADDR` serves the page by TLS.")}
       </p>`}
+      ${hasEnded.use() && html`<p class="note">${t("Your session has ended. Sign in again.")}</p>`}
       <${Field} name="name" label=${t("User")} autocomplete="username" autocapitalize="none" />
       <${Field} name="password" label=${t("Password")} type="password" autocomplete="current-password" />
       ${needsPasscode && html`<${Field} name="passcode" label=${t("Passcode")} autocomplete="one-time-code" inputmode="numeric" />`}
