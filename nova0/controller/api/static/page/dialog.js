@@ -77,7 +77,12 @@ function Question({ id, title, text, fields = [], confirm, danger, run }) {
   const dialog = useRef();
   const close = () => dialog.current?.close();
   const { submit, busy, problem } = useSubmit(async (values) => {
-    await run(values);
+    try {
+      await run(values);
+    } catch (error) {
+      if (!dialog.current?.open && session.value) toast(`${title}\n${error.message}`, true);
+      throw error;
+    }
     close();
   });
   useLayoutEffect(() => dialog.current.showModal(), []);
@@ -87,7 +92,7 @@ function Question({ id, title, text, fields = [], confirm, danger, run }) {
       ${text && html`<div class="text">${text}</div>`}
       ${fields.filter(Boolean).map((field) => html`<${Field} ...${field} />`)} ${problem}
       <div class="buttons">
-        <button type="button" onClick=${close}>${run ? t("Cancel") : t("Close")}</button>
+        <button type="button" onClick=${close}>${run && !busy ? t("Cancel") : t("Close")}</button>
         ${run && html`<button class=${danger ? "danger" : "primary"} aria-busy=${busy}>${confirm ?? title}</button>`}
       </div>
     </form>

@@ -5,6 +5,7 @@ import { Shared, useEffect, useState } from "./view.js";
 const SILENT_MS = 40_000; // the controller writes every 15 s
 const EVENTS_KEPT = 200;
 const SHOWN_SINGLY = 12; // of more changed servers the list is read
+const AGAIN_MS = [1000, 30_000]; // after a read that has failed: at first, and at most
 const SERVERS_A_PAGE = 250; // so that no answer takes the browser long to read
 
 /** "connecting", "live" or "offline". */
@@ -40,10 +41,16 @@ export function useData(kinds, load, keys = []) {
   const [state, setState] = useState({});
   useEffect(() => {
     let shown = true;
+    let timer;
+    let failures = 0;
     const refresh = coalesced(async () => {
       if (!shown) return;
+      clearTimeout(timer);
       const found = await load().then((data) => ({ data }), (error) => ({ error }));
       if (shown) setState((before) => ({ data: before.data, ...found }));
+      const mayPass = found.error && (!found.error.status || found.error.status === 429 || found.error.status >= 500);
+      if (mayPass) timer = setTimeout(refresh, Math.min(AGAIN_MS[0] * 2 ** failures++, AGAIN_MS[1]));
+      else failures = 0;
     });
     if (connection.value !== "connecting") refresh();
     const stop = changes.listen(({ kind, ids }) => {
