@@ -5,7 +5,7 @@ import { t } from "../language.js";
 import { holding, useData } from "../live.js";
 import { html, Shared, useRef, useState } from "../view.js";
 import { Badge, buttonsColumn, loaded, Meter, Screen, Table } from "../widgets.js";
-import { isDisk, isOwn } from "./server/choices.js";
+import { isDisk, isOwn, marked } from "./server/choices.js";
 
 const SAME = {
   openstack: ["openstack image list --long", "# openstack image create --disk-format qcow2 --file FILE NAME"],
@@ -101,7 +101,7 @@ function Drop() {
 }
 
 function remove(one) {
-  ask({ title: t("Delete this image?"), text: nameOf(one), confirm: t("Delete"), danger: true, run: () => image.delete(`/images/${one.id}`) });
+  ask({ title: t("Delete this image?"), text: marked(one), confirm: t("Delete"), danger: true, run: () => image.delete(`/images/${one.id}`) });
 }
 
 function edit(one) {
@@ -132,7 +132,7 @@ export default function Images() {
   const tone = (one) => (failed(one) ? "bad" : ({ active: "good", saving: "busy", importing: "busy" }[one.status] ?? "idle"));
   const mayChange = (one) => may("admin") || isOwn(one);
   const columns = [
-    { title: t("Name"), cell: nameOf },
+    { title: t("Name"), cell: marked },
     { title: t("Status"), cell: (one) => html`<${Badge} tone=${tone(one)}>${failed(one) ? t("failed") : one.status}<//>` },
     { title: t("Format"), class: "wide", cell: (one) => one.disk_format },
     { title: t("Size"), class: "wide", cell: (one) => bytes(one.size) },

@@ -6,11 +6,11 @@ import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { html, useState } from "../view.js";
 import { Card, loaded, Screen } from "../widgets.js";
-import { bootableImages, imageOptions, isOwn } from "./server/choices.js";
+import { bootableImages, imageOptions, isOwn, marked } from "./server/choices.js";
 
-async function choices() {
+async function choices(imageId) {
   const [images, flavors, networks, { keypairs }] = await Promise.all([
-    bootableImages(),
+    bootableImages(imageId),
     compute.list("/flavors/detail", "flavors"),
     network.list("/networks", "networks"),
     compute.get("/os-keypairs"),
@@ -36,7 +36,8 @@ function freeName(image, all) {
 /** What the user chose, and for the rest the defaults. No stranger's image or network is ever a default. */
 function filled({ images, flavors, networks, keys }, chosen, all) {
   const trusted = images.filter((one) => isOwn(one) || one.visibility === "public");
-  const image = images.find((one) => one.id === chosen.image) ?? trusted.find((one) => one.disk_format !== "iso" && !one.instance_uuid) ?? trusted[0];
+  const usual = trusted.find((one) => one.disk_format !== "iso" && !one.instance_uuid) ?? trusted[0];
+  const image = chosen.image ? images.find((one) => one.id === chosen.image) : usual;
   const fitting = image ? flavors.filter((one) => fits(one, image)) : flavors;
   const own = networks.filter((one) => isOwn(one) && !one["router:external"]);
   const roomy = image?.disk_format === "iso" && fitting.find((one) => one.ram >= 2048 && one.disk >= 10); // for an installer
@@ -98,7 +99,7 @@ function Form({ data, chosen, choose, values: { image, flavor, name, networkId, 
   });
   const choice = (field, label, value, options, more) =>
     html`<${Field} label=${label} value=${value} options=${options} onChange=${(event) => choose(field, event.target.value)} ...${more} />`;
-  const networks = data.networks.map((one) => [one.id, isOwn(one) ? nameOf(one) : t("{name} (another project's)", { name: nameOf(one) })]);
+  const networks = data.networks.map((one) => [one.id, marked(one)]);
   return html`<form class="card" onSubmit=${submit}>
     <${Field} label=${t("Name")} placeholder=${name} value=${chosen.name ?? ""} onInput=${(event) => choose("name", event.target.value)} optional />
     ${choice("image", t("Image"), image?.id ?? "", imageOptions(data.images), {
@@ -122,7 +123,7 @@ function Form({ data, chosen, choose, values: { image, flavor, name, networkId, 
 }
 
 export default function Launch({ words: [imageId] }) {
-  const state = useData(["images", "flavors", "networks", "keypairs"], choices);
+  const state = useData(["images", "flavors", "networks", "keypairs"], () => choices(imageId));
   const all = servers.use().data ?? [];
   const [chosen, setChosen] = useState({ image: imageId });
   const choose = (field, value) => setChosen({ ...chosen, [field]: value });

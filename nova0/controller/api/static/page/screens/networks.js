@@ -5,7 +5,7 @@ import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { html } from "../view.js";
 import { buttonsColumn, Card, loaded, Screen, Table } from "../widgets.js";
-import { isOwn } from "./server/choices.js";
+import { isOwn, marked } from "./server/choices.js";
 import { Topology } from "./topology.js";
 
 const SAME = {
@@ -117,7 +117,7 @@ function Lists({ data }) {
   const rules = groups.flatMap((group) => group.security_group_rules.filter((one) => one.direction === "ingress"));
   const range = ({ port_range_min: least, port_range_max: most }) => (least == null ? t("all") : least === most ? least : `${least}-${most}`);
   const networkColumns = [
-    { title: t("Name"), cell: nameOf },
+    { title: t("Name"), cell: marked },
     { title: t("Range"), cell: ({ id }) => subnets.filter((one) => one.network_id === id).map((one) => one.cidr).join(", ") },
     may("member") && buttonsColumn((one) => [
       isOwn(one) && [t("Delete"), () => confirmDelete(t("Delete this network?"), nameOf(one), () => network.delete(`/networks/${one.id}`))],

@@ -7,7 +7,7 @@ import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
 import { buttonsColumn, Card, Facts, loaded, Menu, Screen, Table, Tabs } from "../../widgets.js";
-import { bootableImages } from "./choices.js";
+import { bootableImages, marked } from "./choices.js";
 import { History } from "./history.js";
 import { Metrics } from "./metrics.js";
 import { offeredFor, rebuild, snapshot } from "./operations.js";
@@ -29,7 +29,7 @@ function CdDrive({ server }) {
   const fromCd = data.boot_order[0] === "cdrom";
   const insert = () => ask({
     title: t("Insert"),
-    fields: [{ name: "image_id", label: t("Image"), options: data.isos.map((one) => [one.id, nameOf(one)]) }],
+    fields: [{ name: "image_id", label: t("Image"), options: data.isos.map((one) => [one.id, marked(one)]) }],
     run: set,
   });
   const medium = data.image_id && nameOf(data.isos.find((one) => one.id === data.image_id) ?? { id: data.image_id });

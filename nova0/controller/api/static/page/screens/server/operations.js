@@ -66,10 +66,11 @@ async function resize([server]) {
 }
 
 export async function rebuild([server], imageId = server.image.id) {
+  const images = await bootableImages(imageId);
   ask({
     title: t("Rebuild"),
     text: t("The disk of {name} is replaced by the image. What is on it now is lost.", server),
-    fields: [{ name: "imageRef", label: t("Image"), options: imageOptions(await bootableImages()), initial: imageId }],
+    fields: [{ name: "imageRef", label: t("Image"), options: [["", ""], ...imageOptions(images)], initial: imageId }],
     danger: true,
     run: (values) => act(server, "rebuild", values),
   });

@@ -6,6 +6,7 @@ import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html } from "../../view.js";
 import { Badge, buttonsColumn, loaded, Table } from "../../widgets.js";
+import { marked } from "./choices.js";
 
 export function Ports({ server }) {
   const state = useData(["networks"], () => Promise.all([
@@ -19,9 +20,11 @@ export function Ports({ server }) {
     const options = (some) => some.map((one) => [one.id, nameOf(one)]);
     const floatingOf = (port) => floating.find((one) => one.port_id === port.id);
     const external = networks.filter((one) => one["router:external"]);
+    const own = networks.filter((one) => one.project_id === server.tenant_id);
+    const shared = networks.filter((one) => one.shared && !own.includes(one)).map((one) => [one.id, marked(one)]);
     const attach = () => ask({
       title: t("Attach a network"),
-      fields: [{ name: "net_id", label: t("Network"), options: options(networks.filter((one) => one.shared || one.project_id === server.tenant_id)) }],
+      fields: [{ name: "net_id", label: t("Network"), options: [...options(own), ...shared] }],
       run: (interfaceAttachment) => compute.post(`/servers/${server.id}/os-interface`, { interfaceAttachment }),
     });
     const detach = (port) => ask({
