@@ -8,6 +8,8 @@ import { Terminal } from "../vendor/xterm/xterm.mjs";
 const PAST_LINES = 100;
 const PIECE = 64; // characters typed at a time: a guest's serial port has a small buffer
 const MOST_UNDRAWN = 4 << 20; // bytes; what a guest writes faster than that is drawn is left out
+const DRAWN_AT_ONCE = 256; // bytes; between two pieces the terminal lets the page go on
+const MOST_REPEATS = 500; // of an escape sequence with a count, which xterm.js carries out however large it is
 
 let styles;
 
@@ -57,6 +59,7 @@ export async function prepare({ url, server, connected, ended }) {
       logLevel: "off", // of what a guest writes wrongly
       linkHandler: { activate: () => terminal.focus() }, // a guest's links lead nowhere
     });
+    for (const final of "bLMSTIZ") terminal.parser.registerCsiHandler({ final }, ([count]) => count > MOST_REPEATS);
     const fit = new FitAddon();
     terminal.loadAddon(fit);
     const sheets = openWithoutStyleElements(terminal, element);
@@ -67,15 +70,20 @@ export async function prepare({ url, server, connected, ended }) {
     const write = (data) => socket.readyState === WebSocket.OPEN && socket.send(data);
     const encoder = new TextEncoder();
     let undrawn = 0;
+    function draw(bytes, done) {
+      let at = 0;
+      for (; at + DRAWN_AT_ONCE < bytes.length; at += DRAWN_AT_ONCE) terminal.write(bytes.subarray(at, at + DRAWN_AT_ONCE));
+      terminal.write(bytes.subarray(at), done);
+    }
     // not before the past is drawn: the terminal would answer the questions that the guest asked then
-    terminal.write(past.replace(/\r?\n/g, "\r\n"), () => terminal.onData((text) => write(encoder.encode(text))));
+    draw(encoder.encode(past.replace(/\r?\n/g, "\r\n")), () => terminal.onData((text) => write(encoder.encode(text))));
     socket.binaryType = "arraybuffer";
     socket.onopen = connected;
     socket.onclose = (event) => ended(event.reason);
     socket.onmessage = ({ data }) => {
       if (undrawn > MOST_UNDRAWN) return;
       undrawn += data.byteLength;
-      terminal.write(new Uint8Array(data), () => (undrawn -= data.byteLength));
+      draw(new Uint8Array(data), () => (undrawn -= data.byteLength));
     };
 
     async function type(text) {
