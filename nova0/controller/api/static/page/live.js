@@ -111,8 +111,20 @@ function followServers(signal) {
       setTimeout(refresh, 3000);
     }
   });
-  const stop = changes.listen(({ kind = "servers", ids }) => {
-    if (kind !== "servers") return;
+  let down = ""; // hosts: their servers' host_status changes with no word of it
+  const lookAtHosts = coalesced(async () => {
+    try {
+      const { services } = await compute.get("/os-services", { binary: "nova-compute" });
+      const before = down;
+      down = services.filter((one) => one.state !== "up").map((one) => one.host).sort().join();
+      if (down !== before) changes.set({ kind: "servers" });
+    } catch (error) {
+      console.info("which hosts are down is not known:", error.message);
+    }
+  });
+  const stop = changes.listen(({ kind: named, ids }) => {
+    if (may("admin") && (named ?? "hosts") === "hosts") lookAtHosts();
+    if ((named ?? "servers") !== "servers") return;
     stale = stale && ids ? new Set([...stale, ...ids]) : null;
     refresh();
   });

@@ -5,7 +5,7 @@ import { events, servers, useData } from "../live.js";
 import { html } from "../view.js";
 import { Card, loaded, Meter, Screen } from "../widgets.js";
 import { hypervisors } from "./admin/hypervisors.js";
-import { ServerLink, Status, taskOf } from "./server/status.js";
+import { neverStarted, ServerLink, Status, taskOf } from "./server/status.js";
 
 const MOST = 8; // lines of a card
 const SAME = {
@@ -37,6 +37,11 @@ function Quota({ absolute: of }) {
     <a href="#/quotas">${t("All quotas")}</a>`;
 }
 
+function remedyOf(server) {
+  if (server.status === "UNKNOWN") return server.fault?.details;
+  return neverStarted(server) ? t("It never started: delete it, and launch another.") : t("Restart it hard, rebuild it, or delete it.");
+}
+
 function wrong(all, hosts, troubles) {
   const line = (who, what, remedy) => html`<li><p class="problem">${who}: ${what}<br /><small>${remedy}</small></p></li>`;
   const link = (server) => html`<${ServerLink} server=${server} />`;
@@ -48,8 +53,8 @@ function wrong(all, hosts, troubles) {
       const server = all.find(({ id }) => id === one.server);
       return line(server ? link(server) : host(one.host), one.what, one.remedy);
     }),
-    ...all.filter((one) => one.status === "ERROR").map((one) =>
-      line(link(one), one.fault?.message ?? "ERROR", t("Restart it hard, rebuild it, or delete it."))),
+    ...all.filter((one) => ["ERROR", "UNKNOWN"].includes(one.status)).map((one) =>
+      line(link(one), one.fault?.message ?? one.status, remedyOf(one))),
   ];
 }
 

@@ -110,6 +110,15 @@ function Snapshots({ server }) {
     ${loaded(state, (rows) => html`<${Table} label=${t("Snapshots")} columns=${columns} rows=${rows} empty=${t("No snapshots yet.")} />`)}`;
 }
 
+/** An action that fails after it was accepted leaves the server as it was, and no other sign. */
+function LastFailure({ id }) {
+  const state = useData([{ kind: "servers", id }], () => compute.get(`/servers/${id}/os-instance-actions`, { limit: 1 }));
+  const last = state.data?.instanceActions[0];
+  return last?.message && html`<p class="problem" role="alert">
+    <a href="#/servers/${id}/history/${last.request_id}">${t("The last action has failed: {action}", last)}</a>
+  </p>`;
+}
+
 function tabsOf(id) {
   const same = (openstack, nova0, python) => ({ openstack: openstack && [openstack], nova0: nova0 && [nova0], python: [python] });
   const own = (path) => `print(cloud.session.get(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1${path}").json())`;
@@ -117,7 +126,7 @@ function tabsOf(id) {
     "": [t("Summary"), Summary, same(`openstack server show ${id}`, "nova0 ps", `print(cloud.compute.get_server("${id}"))`)],
     screen: may("member") && [t("Screen"), Console, same(`openstack console url show ${id}`, `nova0 vnc ${id} --url`, `print(cloud.compute.create_console("${id}", "novnc"))`)],
     serial: may("member") && [t("Serial console"), Console, same(`openstack console url show --serial ${id}`, `# nova0 console ${id}`, `print(cloud.compute.create_console("${id}", "serial"))`)],
-    log: [t("Log"), Log, same(`openstack console log show ${id}`, `nova0 log ${id}`, `print(cloud.compute.get_server_console_output("${id}"))`)],
+    log: may("member") && [t("Log"), Log, same(`openstack console log show ${id}`, `nova0 log ${id}`, `print(cloud.compute.get_server_console_output("${id}"))`)],
     history: [t("Actions"), History, same(`openstack server event list ${id}`, `nova0 trace ${id}`, `print(list(cloud.compute.server_actions("${id}")))`)],
     metrics: [t("Metrics"), Metrics, same(null, null, own(`/servers/${id}/metrics`))],
     ports: [t("Ports"), Ports, same(`openstack port list --server ${id}`, null, `print(list(cloud.network.ports(device_id="${id}")))`)],
@@ -140,7 +149,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
     const actions = html`${first.map(([label, run]) => html`<button key=${label} onClick=${run}>${label}</button>`)}
       <${Menu} label=${t("More")} items=${more} />`;
     return html`<${Screen} title=${server.name} beside=${html`<${Status} server=${server} />`} actions=${actions} same=${same}>
-      ${server.fault && html`<p class="problem">${server.fault.message}</p>`}
+      ${server.fault ? html`<p class="problem">${server.fault.message}</p>` : html`<${LastFailure} id=${id} />`}
       ${troubles.filter((one) => one.server === id).map((one) => html`<p class="problem">${one.what}: ${one.remedy}</p>`)}
       <${Tabs} label=${t("Of this server")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
       <${Tab} key=${current} kind=${current} server=${server} words=${words} />

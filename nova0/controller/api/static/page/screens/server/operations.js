@@ -5,7 +5,7 @@ import { byName, flavorSize } from "../../format.js";
 import { t } from "../../language.js";
 import { holding } from "../../live.js";
 import { bootableImages, imageOptions } from "./choices.js";
-import { hostOf, taskOf } from "./status.js";
+import { hostOf, neverStarted, taskOf } from "./status.js";
 
 const AT_ONCE = 4; // requests of one bulk action: the browser has few connections
 
@@ -138,6 +138,7 @@ function operations() {
 }
 
 function fits({ states, during, when }, server) {
+  if (states && neverStarted(server)) return false;
   return (!states || states.split(" ").includes(server.status)) && (during || !taskOf(server)) && (when?.(server) ?? true);
 }
 
