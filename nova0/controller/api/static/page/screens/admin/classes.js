@@ -92,7 +92,7 @@ function add() {
   const number = (name, label, initial, least = -1) => ({ name, label, initial, type: "number", min: least });
   ask({
     title: t("Make a class"),
-    text: t("Each student gets a project with a network. The same class's name again adds students, and changes no password."),
+    text: t("Each student gets a project with a network. The same class's name again adds students, and changes no password. Those who are there and are named again get these quotas, too."),
     fields: [
       { name: "name", label: t("Name"), placeholder: "os101" },
       { ...number("count", t("Students"), 30, 1), max: MOST },

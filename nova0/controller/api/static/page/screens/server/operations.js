@@ -1,9 +1,10 @@
 // What can be done to servers from the page, and in which states: those of docs/server-actions.md.
-import { compute, may } from "../../api.js";
+import { compute, may, session } from "../../api.js";
 import { ask, attempt, toast } from "../../dialog.js";
 import { byName, flavorSize } from "../../format.js";
 import { t } from "../../language.js";
 import { holding } from "../../live.js";
+import { html } from "../../view.js";
 import { bootableImages, imageOptions } from "./choices.js";
 import { hostOf, neverStarted, taskOf } from "./status.js";
 
@@ -29,12 +30,23 @@ function names(servers) {
 }
 
 function remove(servers) {
+  const count = servers.filter((one) => one.tenant_id !== session.value.project.id).length;
   ask({
     title: servers.length > 1 ? t("Delete {count} servers?", { count: servers.length }) : t("Delete this server?"),
-    text: t("{names}: the disk is deleted, too.", { names: names(servers) }),
+    text: html`<p>${t("{names}: the disk is deleted, too.", { names: names(servers) })}</p>
+      ${count > 0 && html`<p class="problem">${t("Of other projects: {count}", { count })}</p>`}`,
     confirm: t("Delete"),
     danger: true,
     run: () => each(servers, (one) => compute.delete(`/servers/${one.id}`)),
+  });
+}
+
+function revert([server]) {
+  ask({
+    title: t("Revert"),
+    text: t("{name} gets its old disk back. What it has written since the resize or move is lost.", server),
+    danger: true,
+    run: () => act(server, "revertResize"),
   });
 }
 
@@ -115,7 +127,7 @@ function operations() {
     { label: t("Stop"), states: "ACTIVE ERROR", bulk: true, run: plain("os-stop") },
     { label: t("Restart"), states: "ACTIVE", bulk: true, run: plain("reboot", { type: "SOFT" }) },
     { label: t("Confirm"), states: "VERIFY_RESIZE", first: true, run: plain("confirmResize") },
-    { label: t("Revert"), states: "VERIFY_RESIZE", first: true, run: plain("revertResize") },
+    { label: t("Revert"), states: "VERIFY_RESIZE", first: true, run: revert },
     { label: t("Unpause"), states: "PAUSED", first: true, run: plain("unpause") },
     { label: t("Resume"), states: "SUSPENDED", first: true, run: plain("resume") },
     { label: t("Unshelve"), states: "SHELVED SHELVED_OFFLOADED", first: true, run: plain("unshelve") },
