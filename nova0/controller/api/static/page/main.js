@@ -114,6 +114,7 @@ function Frame({ user, project }) {
   const main = useRef();
   useEffect(() => {
     main.current.focus({ preventScroll: true });
+    document.querySelector(".side [aria-current=page]")?.scrollIntoView({ inline: "center" }); // on a phone
     scrollTo(0, 0);
   }, [name, words[0]]);
   const links = (titles) =>

@@ -127,6 +127,7 @@ export default function Launch({ words: [imageId] }) {
   const all = servers.use().data ?? [];
   const [chosen, setChosen] = useState({ image: imageId });
   const choose = (field, value) => setChosen({ ...chosen, [field]: value });
+  if (!may("member")) return html`<h1>${t("Launch a server")}</h1><p class="note">${t("In this project you may only read. Ask an administrator for the role member.")}</p>`;
   return loaded(state, (data) => {
     const values = filled(data, chosen, all);
     return html`<${Screen} title=${t("Launch a server")} same=${sameAs(values)}>

@@ -7,11 +7,11 @@ import { loaded, Screen, Table } from "../widgets.js";
 import { offeredForAll } from "./server/operations.js";
 import { addressesOf, hostOf, ServerLink, Status } from "./server/status.js";
 
-const SAME = {
-  openstack: ["openstack server list --long", "# openstack server start|stop|reboot|delete NAME..."],
-  nova0: ["nova0 ps", "# nova0 start|stop|restart|rm NAME..."],
-  python: ["for server in cloud.compute.servers():", "    print(server.name, server.status)"],
-};
+const same = () => ({
+  openstack: [`openstack server list --long${may("admin") ? " --all-projects" : ""}`, "# openstack server start|stop|reboot|delete NAME..."],
+  nova0: [may("admin") ? "nova0 ps --all" : "nova0 ps", "# nova0 start|stop|restart|rm NAME..."],
+  python: [`for server in cloud.compute.servers(${may("admin") ? "all_projects=True" : ""}):`, "    print(server.name, server.status)"],
+});
 
 async function projectNames() {
   const projects = may("admin") ? await identity.list("/projects", "projects") : [];
@@ -62,7 +62,7 @@ export default function Servers({ words: [id, ...words] }) {
   }, [Boolean(id)]);
   if (id) return loaded(detail, ({ Server }) => html`<${Server} key=${id} id=${id} words=${words} />`);
   const launch = may("member") && html`<a class="button primary" href="#/launch">${t("Launch a server")}</a>`;
-  return html`<${Screen} title=${t("Servers")} actions=${launch} same=${SAME}>
+  return html`<${Screen} title=${t("Servers")} actions=${launch} same=${same()}>
     ${loaded(state, (all) => html`<${List} all=${all} />`)}
   <//>`;
 }

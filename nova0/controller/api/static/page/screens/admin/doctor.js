@@ -2,7 +2,7 @@
 import { nova0 } from "../../api.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
-import { html, useState } from "../../view.js";
+import { html, useEffect, useRef, useState } from "../../view.js";
 import { Badge, Card, loaded, Screen } from "../../widgets.js";
 import { hypervisors } from "./hypervisors.js";
 
@@ -17,7 +17,10 @@ function inTurn(work) {
 
 function Checks({ host }) {
   const [round, setRound] = useState(0);
-  const state = useData([], () => inTurn(() => nova0.get(`/hosts/${encodeURIComponent(host.name)}/doctor`)), [host.state, round]);
+  const shown = useRef(true); // once the screen is left, hosts whose turn has not come are not asked
+  useEffect(() => () => (shown.current = false), []);
+  const look = () => shown.current && nova0.get(`/hosts/${encodeURIComponent(host.name)}/doctor`);
+  const state = useData([], () => inTurn(look), [host.state, round]);
   const lines = (checks) => html`<ul class="lines">
     ${checks.map((one) => html`<li>
       <span><b>${one.name}</b> ${one.text}${one.remedy && html`<br /><small>${one.remedy}</small>`}</span>

@@ -7,7 +7,7 @@ import { html } from "../../view.js";
 import { Badge, Card, loaded } from "../../widgets.js";
 
 const SAMPLES = 60; // that the controller keeps
-const TONES = ["note", "busy"];
+const TONES = ["accent", "busy"];
 
 /** `lines`: [key of the samples, label] each. `least`: the scale's top, unless a sample is higher. */
 function Chart({ title, metrics: { samples, interval_s: step }, lines, least, show }) {
