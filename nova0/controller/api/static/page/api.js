@@ -140,6 +140,14 @@ export async function switchProject(id) {
   session.set({ ...next, earlier: [...earlier, token] });
 }
 
+/** A token has the roles that its user has now, which may be others than at the sign-in. */
+export async function readRoles() {
+  const asked = session.value;
+  const { token } = await identity.get("/auth/tokens", { nocatalog: "" }, { "X-Subject-Token": asked.token });
+  const roles = token.roles.map((role) => role.name);
+  if (asked === session.value && String(roles.toSorted()) !== String(asked.roles.toSorted())) session.set({ ...asked, roles });
+}
+
 /** Takes back every token that this tab was given. */
 export async function signOut() {
   const { token, earlier } = session.value;

@@ -1,5 +1,5 @@
 // One stream of events keeps every screen true: it says what kind of thing has changed, and that is read again.
-import { compute, may, send, session, unlessGone } from "./api.js";
+import { compute, may, readRoles, send, session, unlessGone } from "./api.js";
 import { Shared, useEffect, useState } from "./view.js";
 
 const SILENT_MS = 40_000; // the controller writes every 15 s
@@ -208,6 +208,8 @@ async function follow(signal) {
   let lastId = null;
   while (!signal.aborted) {
     if (!holds) await shown();
+    if (signal.aborted) return;
+    readRoles().catch((error) => console.info("the roles are not read:", error.message)); // a stream ends when they change
     const attempt = new AbortController();
     const end = () => attempt.abort();
     let silence = setTimeout(end, SILENT_MS);

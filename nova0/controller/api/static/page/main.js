@@ -50,7 +50,9 @@ function changePassword() {
       password("password", t("New password"), "new-password"),
     ],
     async run(user) {
-      await send("POST", `identity/v3/users/${session.value.user.id}/password`, { body: { user }, token: null });
+      await send("POST", `identity/v3/users/${session.value.user.id}/password`, { body: { user }, token: null }).catch((error) => {
+        throw /requires authentication/.test(error.message) ? new Error(t("The old password is wrong.")) : error;
+      });
       session.set(null);
     },
   });
@@ -134,7 +136,7 @@ function Frame({ user, project }) {
 function Page() {
   const now = session.use();
   language.use();
-  const shown = now ? html`<${Frame} key=${now.token} ...${now} />` : html`<${SignIn}><${Preferences} /><//>`;
+  const shown = now ? html`<${Frame} key=${now.token + now.roles} ...${now} />` : html`<${SignIn}><${Preferences} /><//>`;
   return html`${shown}<${Dialogs} />`;
 }
 
