@@ -140,7 +140,8 @@ def test_what_a_guest_writes_steers_nothing(server, visit):
     tab.go(f"servers/{server}/serial")
     title = "\x1b]0;taken\x07"
     link = "\x1b]8;;http://localhost:1/\x07link\x1b]8;;\x07"
-    tab.do("Paste text", {"text": f"\n{title}{link} \x1b[38;2;1;2;3mcoloured\x1b[0m {EVIL} end"})
+    endless = "".join(f"x\x1b[2000000000{final}" for final in "bLMSTIZ")  # each says: do this that many times
+    tab.do("Paste text", {"text": f"{endless}\n{title}{link} \x1b[38;2;1;2;3mcoloured\x1b[0m {EVIL} end"})
     rows = tab.main.locator(".xterm-rows")
     expect(rows).to_contain_text(f"link coloured {EVIL} end")
     expect(rows.get_by_text("coloured")).to_have_css("color", "rgb(1, 2, 3)")
