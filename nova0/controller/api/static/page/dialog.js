@@ -1,4 +1,5 @@
 // Questions to the user, and word of what came of their actions.
+import { session } from "./api.js";
 import { t } from "./language.js";
 import { html, Shared, useLayoutEffect, useRef, useState } from "./view.js";
 
@@ -11,7 +12,7 @@ let lastId = 0;
  * the dialog, which keeps what was typed. Without `run` it only tells. `fields` are those of `Field`.
  */
 export function ask(what) {
-  question.set({ id: ++lastId, ...what });
+  if (session.value) question.set({ id: ++lastId, ...what });
 }
 
 /** A line at the bottom. An error stays until it is closed. */
@@ -23,12 +24,13 @@ export function toast(text, isError = false) {
 
 const dismiss = (id) => toasts.set(toasts.value.filter((one) => one.id !== id));
 
-/** For a button: runs `work`, and shows what it throws. */
+/** For a button: runs `work`, and shows what it throws, unless its user has left. */
 export const attempt = (work) => async (event) => {
+  const wasSignedIn = Boolean(session.value);
   try {
     await work(event);
   } catch (error) {
-    toast(error.message, true);
+    if (session.value || !wasSignedIn) toast(error.message, true);
   }
 };
 
@@ -75,7 +77,12 @@ function Question({ id, title, text, fields = [], confirm, danger, run }) {
   const dialog = useRef();
   const close = () => dialog.current?.close();
   const { submit, busy, problem } = useSubmit(async (values) => {
-    await run(values);
+    try {
+      await run(values);
+    } catch (error) {
+      if (!dialog.current?.open && session.value) toast(`${title}\n${error.message}`, true);
+      throw error;
+    }
     close();
   });
   useLayoutEffect(() => dialog.current.showModal(), []);
@@ -85,7 +92,7 @@ function Question({ id, title, text, fields = [], confirm, danger, run }) {
       ${text && html`<div class="text">${text}</div>`}
       ${fields.filter(Boolean).map((field) => html`<${Field} ...${field} />`)} ${problem}
       <div class="buttons">
-        <button type="button" onClick=${close}>${run ? t("Cancel") : t("Close")}</button>
+        <button type="button" onClick=${close}>${run && !busy ? t("Cancel") : t("Close")}</button>
         ${run && html`<button class=${danger ? "danger" : "primary"} aria-busy=${busy}>${confirm ?? title}</button>`}
       </div>
     </form>

@@ -1,10 +1,11 @@
 // One stream of events keeps every screen true: it says what kind of thing has changed, and that is read again.
-import { compute, may, send, session, unlessGone } from "./api.js";
+import { compute, may, readRoles, send, session, unlessGone } from "./api.js";
 import { Shared, useEffect, useState } from "./view.js";
 
 const SILENT_MS = 40_000; // the controller writes every 15 s
 const EVENTS_KEPT = 200;
 const SHOWN_SINGLY = 12; // of more changed servers the list is read
+const AGAIN_MS = [1000, 30_000]; // after a read that has failed: at first, and at most
 const SERVERS_A_PAGE = 250; // so that no answer takes the browser long to read
 
 /** "connecting", "live" or "offline". */
@@ -40,10 +41,16 @@ export function useData(kinds, load, keys = []) {
   const [state, setState] = useState({});
   useEffect(() => {
     let shown = true;
+    let timer;
+    let failures = 0;
     const refresh = coalesced(async () => {
       if (!shown) return;
+      clearTimeout(timer);
       const found = await load().then((data) => ({ data }), (error) => ({ error }));
       if (shown) setState((before) => ({ data: before.data, ...found }));
+      const mayPass = found.error && (!found.error.status || found.error.status === 429 || found.error.status >= 500);
+      if (mayPass) timer = setTimeout(refresh, Math.min(AGAIN_MS[0] * 2 ** failures++, AGAIN_MS[1]));
+      else failures = 0;
     });
     if (connection.value !== "connecting") refresh();
     const stop = changes.listen(({ kind, ids }) => {
@@ -104,8 +111,20 @@ function followServers(signal) {
       setTimeout(refresh, 3000);
     }
   });
-  const stop = changes.listen(({ kind = "servers", ids }) => {
-    if (kind !== "servers") return;
+  let down = ""; // hosts: their servers' host_status changes with no word of it
+  const lookAtHosts = coalesced(async () => {
+    try {
+      const { services } = await compute.get("/os-services", { binary: "nova-compute" });
+      const before = down;
+      down = services.filter((one) => one.state !== "up").map((one) => one.host).sort().join();
+      if (down !== before) changes.set({ kind: "servers" });
+    } catch (error) {
+      console.info("which hosts are down is not known:", error.message);
+    }
+  });
+  const stop = changes.listen(({ kind: named, ids }) => {
+    if (may("admin") && (named ?? "hosts") === "hosts") lookAtHosts();
+    if ((named ?? "servers") !== "servers") return;
     stale = stale && ids ? new Set([...stale, ...ids]) : null;
     refresh();
   });
@@ -170,6 +189,7 @@ function shown() {
 }
 
 let holds = 0;
+export const isAtWork = () => holds > 0;
 
 /** Runs `work`, and keeps the stream open meanwhile though the tab is hidden. Closing the tab is asked about. */
 export async function holding(work) {
@@ -188,6 +208,8 @@ async function follow(signal) {
   let lastId = null;
   while (!signal.aborted) {
     if (!holds) await shown();
+    if (signal.aborted) return;
+    readRoles().catch((error) => console.info("the roles are not read:", error.message)); // a stream ends when they change
     const attempt = new AbortController();
     const end = () => attempt.abort();
     let silence = setTimeout(end, SILENT_MS);
@@ -232,7 +254,7 @@ function restart() {
   connection.set("connecting");
   events.set([]);
   servers.set({});
-  if (!session.value) return;
+  if (!session.value) return changes.set({}); // who waits for a server gives up
   followServers(following.signal);
   follow(following.signal);
 }
