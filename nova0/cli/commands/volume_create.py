@@ -14,9 +14,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="of the new volume")
     parser.add_argument("size", nargs="?", type=int, metavar="GIB", help="its size (default, of a copy: its source's)")
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--image", metavar="IMAGE", help="with the bytes of this image")
-    source.add_argument("--snapshot", metavar="SNAPSHOT", help="with those of this snapshot of a volume")
-    source.add_argument("--volume", metavar="VOLUME", help="with those that this volume has now")
+    source.add_argument("--image", metavar="NAME", help="with the bytes of this image")
+    source.add_argument("--snapshot", metavar="NAME", help="with those of this snapshot of a volume")
+    source.add_argument("--volume", metavar="NAME", help="with those that this volume has now")
     parser.add_argument("--type", metavar="TYPE", help="its volume type (default: the project's, or its source's)")
 
 

@@ -113,7 +113,7 @@ def test_an_absent_controller_does_not_fill_the_log(lab, monkeypatch, caplog):
     lab.net.kill(lab.controller)
     caplog.set_level("INFO")
     machine = lab.host()
-    compute, network = machine.agents()
+    compute, network, _ = machine.agents()
     network.audit()
     for _ in range(10):
         compute.update_available_resource()

@@ -61,7 +61,7 @@
       <target port="0" />
     </serial>
     <input type="tablet" bus="virtio" />
-    <graphics type="vnc">
+    <graphics type="vnc" sharePolicy="ignore">
       <listen type="socket" socket="/var/lib/nova0/instances/6f1d2a3b-0c4d-4e5f-8a9b-0c1d2e3f4a5b/vnc" />
     </graphics>
     <video>
