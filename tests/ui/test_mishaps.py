@@ -112,7 +112,7 @@ def test_no_other_image_takes_the_place_of_the_one_that_was_meant(cloud, visit):
     expect(tab.dialog.locator("select")).to_have_value("")
 
 
-def test_what_has_gone_wrong_with_a_server_is_said(cloud, server, visit):
+def test_what_has_gone_wrong_with_a_server_is_shown(cloud, server, visit):
     """The last of this file: its host stays dead."""
     bad, tab = cloud.rested(cloud.boot("bad"))["id"], visit()
     expect(tab.main).to_contain_text("It never started")

@@ -13,10 +13,9 @@ JSON = True
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="of the new volume")
     parser.add_argument("size", nargs="?", type=int, metavar="GIB", help="its size (default, of a copy: its source's)")
-    source = parser.add_mutually_exclusive_group()
-    source.add_argument("--image", metavar="NAME", help="with the bytes of this image")
-    source.add_argument("--snapshot", metavar="NAME", help="with those of this snapshot of a volume")
-    source.add_argument("--volume", metavar="NAME", help="with those that this volume has now")
+    parser.add_argument("--image", metavar="IMAGE", help="with the bytes of this image")
+    parser.add_argument("--snapshot", metavar="SNAPSHOT", help="with those of this snapshot of a volume")
+    parser.add_argument("--volume", metavar="VOLUME", help="with those that this volume has now")
     parser.add_argument("--type", metavar="TYPE", help="its volume type (default: the project's, or its source's)")
 
 
@@ -26,6 +25,8 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import servers
     from nova0.cli.volumes import volumes
 
+    if sum(map(bool, (args.image, args.snapshot, args.volume))) > 1:
+        raise Failure("one of --image, --snapshot and --volume", code=2)
     if args.size is None and not (args.snapshot or args.volume):
         raise Failure(f"say how many GiB it has: nova0 volume create {servers.typed(args.name)} 10", code=2)
     cloud = Cloud.of(args)
