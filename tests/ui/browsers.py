@@ -12,9 +12,9 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 
 WAIT_MS = 30_000  # an idle machine needs a second; a busy one is no fault
-SCREENS = ("overview", "servers", "launch", "images", "networks", "keys", "quotas")
+SCREENS = ("overview", "servers", "launch", "images", "volumes", "networks", "keys", "quotas")
 ADMIN_SCREENS = ("hosts", "mesh", "doctor", "events", "projects", "users", "classes")
-SERVER_TABS = ("", "screen", "serial", "log", "history", "metrics", "ports", "snapshots")
+SERVER_TABS = ("", "screen", "serial", "log", "history", "metrics", "ports", "volumes", "snapshots")
 expect.set_options(timeout=WAIT_MS)
 
 

@@ -48,6 +48,10 @@ def server(cloud) -> str:
     )
     cloud.ask("POST", f"/v2.1/servers/{uuid}/action", {"createImage": {"name": EVIL}})
     cloud.rested(uuid)
+    disk = made("/volume/v3/volumes", "volume", size=1)
+    until(lambda: cloud.ask("GET", f"/volume/v3/volumes/{disk}")["volume"]["status"] == "available", 20, "it is made")
+    cloud.ask("POST", f"/v2.1/servers/{uuid}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
+    cloud.rested(uuid)
     reason = {"host": "lab1", "binary": "nova-compute", "disabled_reason": EVIL}
     cloud.ask("PUT", "/v2.1/os-services/disable-log-reason", reason)
     return uuid

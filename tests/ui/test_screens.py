@@ -193,6 +193,31 @@ def test_networks_are_made_and_drawn(cloud, visit):
     expect(tab.main.locator("svg circle")).to_have_count(0)
 
 
+def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
+    cloud.running("holder")
+    tab = visit()
+    tab.go("volumes")
+    tab.do("Add a volume", {"name": "data", "size": "1"})
+    data = tab.main.get_by_role("group", name="Volumes").get_by_role("row").filter(has_text="data")
+    tab.do("Attach", {"serverId": "holder"}, data)
+    expect(data).to_contain_text("in-use")
+    tab.do("Take a snapshot", {"name": "then"}, data)
+    data.get_by_role("link", name="holder").click()
+    expect(tab.row("data")).to_contain_text("/dev/vdb")
+    tab.do("Detach")
+    tab.go("volumes")
+    tab.do("Extend", {"size": "2"}, data)
+    expect(data).to_contain_text(re.compile("available.*2 GiB"))
+    tab.do("Revert", within=tab.row("then"))
+    expect(tab.row("then").get_by_role("button", name="Revert")).to_be_visible()
+    tab.do("Make a volume of it", {"name": "copy"})
+    expect(tab.row("copy")).to_contain_text(re.compile("available.*1 GiB"))
+    tab.do("Delete", within=tab.row("then"))
+    expect(tab.row("then")).to_have_count(0)
+    tab.do("Delete", within=data)
+    expect(data).to_have_count(0)
+
+
 def test_keys_are_made_and_a_private_one_is_not_sent(cloud, visit):
     tab = visit("demo")
     tab.go("keys")

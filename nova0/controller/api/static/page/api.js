@@ -37,7 +37,7 @@ export function address(path, query = {}) {
 /** The Response of a success. Throws ApiError, with the status 0 where nothing answered. */
 export async function send(method, path, { query, body, headers, signal = untilSignOut.signal, token = session.value?.token } = {}) {
   if (token === undefined) throw new ApiError(401, t("Your session has ended. Sign in again."));
-  const all = { Accept: "application/json", "OpenStack-API-Version": "compute 2.96" };
+  const all = { Accept: "application/json", "OpenStack-API-Version": "compute 2.96, volume 3.71" };
   all.Prefer = "wait=0"; // else the show of a server waits a moment for its task to end
   if (token) all["X-Auth-Token"] = token;
   if (body !== undefined) all["Content-Type"] = "application/json";
@@ -107,6 +107,7 @@ export const compute = service("v2.1");
 export const identity = service("identity/v3");
 export const image = service("image/v2");
 export const network = service("network/v2.0");
+export const volume = service("volume/v3");
 export const mesh = service("mesh/v1");
 export const nova0 = service("nova0/v1");
 

@@ -12,6 +12,7 @@ const screens = () => ({
   servers: t("Servers"),
   launch: t("Launch"),
   images: t("Images"),
+  volumes: t("Volumes"),
   networks: t("Networks"),
   keys: t("Keys"),
   quotas: t("Quotas"),

@@ -1,4 +1,4 @@
-import { compute, may, network, nova0, session } from "../api.js";
+import { compute, may, network, nova0, session, volume } from "../api.js";
 import { ask, attempt } from "../dialog.js";
 import { mib } from "../format.js";
 import { t } from "../language.js";
@@ -22,6 +22,12 @@ function services(projectId) {
       labels: { network: t("Networks"), port: t("Ports"), router: t("Routers"), floatingip: t("Floating IPs"), security_group: t("Security groups") },
       read: async () => (await network.get(`/quotas/${projectId}/details`)).quota,
       set: (limits) => network.put(`/quotas/${projectId}`, { quota: { ...limits, force: true } }),
+    },
+    {
+      title: t("Volumes"),
+      labels: { volumes: t("Volumes"), snapshots: t("Snapshots"), gigabytes: t("Size of volumes (GiB)") },
+      read: async () => (await volume.get(`/os-quota-sets/${projectId}`, { usage: true })).quota_set,
+      set: (quota_set) => volume.put(`/os-quota-sets/${projectId}`, { quota_set }),
     },
     {
       title: t("Images"),
@@ -56,7 +62,7 @@ export async function editQuotas(project) {
 
 export default function Quotas() {
   const { project } = session.value;
-  const state = useData(["quotas", "servers", "networks", "images"], () => read(project.id), [t("Quotas")]);
+  const state = useData(["quotas", "servers", "networks", "images", "volumes"], () => read(project.id), [t("Quotas")]);
   const same = {
     openstack: ["openstack quota show --usage", "openstack limits show --absolute"],
     nova0: may("admin") ? [`nova0 manage quota ${project.id}`] : null,

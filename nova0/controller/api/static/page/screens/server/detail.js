@@ -7,6 +7,7 @@ import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
 import { buttonsColumn, Card, Facts, loaded, Menu, Screen, Table, Tabs } from "../../widgets.js";
+import { ServerVolumes } from "../volumes.js";
 import { bootableImages, marked } from "./choices.js";
 import { History } from "./history.js";
 import { Metrics } from "./metrics.js";
@@ -130,6 +131,7 @@ function tabsOf(id) {
     history: [t("Actions"), History, same(`openstack server event list ${id}`, `nova0 trace ${id}`, `print(list(cloud.compute.server_actions("${id}")))`)],
     metrics: [t("Metrics"), Metrics, same(null, null, own(`/servers/${id}/metrics`))],
     ports: [t("Ports"), Ports, same(`openstack port list --server ${id}`, null, `print(list(cloud.network.ports(device_id="${id}")))`)],
+    volumes: [t("Volumes"), ServerVolumes, same(`openstack server volume list ${id}`, "nova0 volume list", `print(list(cloud.compute.volume_attachments("${id}")))`)],
     snapshots: [t("Snapshots"), Snapshots, same(`openstack server image create --name NAME ${id}`, `nova0 snapshot ${id} NAME`, `cloud.compute.create_server_image("${id}", "NAME")`)],
   };
 }

@@ -31,9 +31,11 @@ function names(servers) {
 
 function remove(servers) {
   const count = servers.filter((one) => one.tenant_id !== session.value.project.id).length;
+  const volumes = servers.flatMap((one) => one["os-extended-volumes:volumes_attached"]).filter((one) => one?.delete_on_termination).length;
   ask({
     title: servers.length > 1 ? t("Delete {count} servers?", { count: servers.length }) : t("Delete this server?"),
     text: html`<p>${t("{names}: the disk is deleted, too.", { names: names(servers) })}</p>
+      ${volumes > 0 && html`<p class="problem">${t("Volumes that are deleted with them: {count}", { count: volumes })}</p>`}
       ${count > 0 && html`<p class="problem">${t("Of other projects: {count}", { count })}</p>`}`,
     confirm: t("Delete"),
     danger: true,
