@@ -52,7 +52,8 @@ def example(kind):
     """Some value of that annotation."""
     origin, inner = typing.get_origin(kind), typing.get_args(kind)
     if hasattr(kind, "__metadata__"):
-        return next(value for value in (example(kind.__origin__), *SOME) if fits(value, kind))
+        some = [b"x"] if kind.__origin__ is bytes else SOME
+        return next(value for value in (example(kind.__origin__), *some) if fits(value, kind))
     if origin in (typing.Union, types.UnionType):
         return example(inner[0])
     if origin is not None:

@@ -482,9 +482,9 @@ def test_a_node_does_not_offer_what_nobody_would_ask_it_and_says_the_remedy(lab)
 @pytest.mark.design("EN11")
 def test_new_certificates_name_the_topics_of_their_role(lab):
     assert lab.controller_node.identity.certificate.topics == (
-        "compute", "conductor", "images", "network", "notifications", "prices", "user/*",
+        "compute", "conductor", "images", "network", "notifications", "prices", "volume", "user/*",
     )  # fmt: skip
-    assert lab.host.identity.certificate.topics == ("compute", "network", "user/*")
+    assert lab.host.identity.certificate.topics == ("compute", "network", "volume", "user/*")
     settings = lab.settings("lab6", roles=("member",))
     join(settings, lab.token(roles=("member",)))
     assert identity.load(settings.state_dir).certificate.topics == ("user/*",)
@@ -531,9 +531,9 @@ def test_a_certificate_made_again_has_the_topics_of_its_role(lab):
     old = lab.hostile("host of before", surfaces=())
     assert old.identity.certificate.topics == ("*",)
     old.key_rotation.order()
-    assert old.identity.certificate.topics == ("compute", "network", "user/*")
+    assert old.identity.certificate.topics == ("compute", "network", "volume", "user/*")
     kept = msgspec.structs.replace(old.identity.certificate, topics=("*", "billing"))
-    assert renewed_topics(kept) == ("compute", "network", "user/*", "billing")
+    assert renewed_topics(kept) == ("compute", "network", "volume", "user/*", "billing")
 
 
 def test_two_surfaces_say_the_same_of_one_topic():
