@@ -225,6 +225,18 @@ def test_a_project_and_its_user_come_and_go(cloud, visit):
     carol.go("launch")
     carol.click("Launch")
     expect(carol.status).to_have_text("ACTIVE")
+    theirs = {
+        "X-Auth-Token": carol.page.evaluate("import('./nova0/v1/page/api.js').then((api) => api.session.value.token)")
+    }
+
+    def make(kind: str, **wanted) -> str:
+        path = f"/volume/v3/{kind}s"
+        id = cloud.session.post(cloud.url + path, json={kind: wanted}, headers=theirs).json()[kind]["id"]
+        until(lambda: cloud.ask("GET", f"{path}/{id}")[kind]["status"] == "available", 10, f"the {kind}")
+        return id
+
+    make("snapshot", volume_id=make("volume", size=1))
+    others = cloud.ask("POST", "/volume/v3/volumes", {"volume": {"size": 1}})["volume"]["id"]
     tab.do("Role", {"projectId": "team", "roleId": "reader"}, tab.row("carol"))
     expect(tab.row("carol")).to_contain_text("team: reader")
     reader = visit(None).sign_in("carol", password)
@@ -233,10 +245,12 @@ def test_a_project_and_its_user_come_and_go(cloud, visit):
 
     tab.go("projects")
     tab.click("Delete", tab.row("team"))
+    expect(tab.dialog).to_contain_text("volumes")
     tab.answer({"name": "teem"})
     expect(tab.dialog.get_by_role("alert")).to_have_text("That is not its name.")
     tab.answer({"name": "team"})
     expect(tab.row("team")).to_have_count(0)
+    assert [one["id"] for one in cloud.ask("GET", "/volume/v3/volumes?all_tenants=1")["volumes"]] == [others]
     expect(reader.page.get_by_role("button", name="Sign in")).to_be_visible()
 
 

@@ -88,7 +88,7 @@ function service(root) {
     post: (path, body) => json("POST", path, { body }),
     put: (path, body) => json("PUT", path, { body }),
     patch: (path, body, headers) => json("PATCH", path, { body, headers }),
-    delete: (path) => json("DELETE", path),
+    delete: (path, query, headers) => json("DELETE", path, { query, headers }),
     /** All pages of a list. */
     async list(path, key, query = {}, headers) {
       const found = [];
@@ -107,6 +107,7 @@ export const compute = service("v2.1");
 export const identity = service("identity/v3");
 export const image = service("image/v2");
 export const network = service("network/v2.0");
+export const volume = service("volume/v3");
 export const mesh = service("mesh/v1");
 export const nova0 = service("nova0/v1");
 

@@ -1,9 +1,10 @@
 // Giving a project what a first server needs, and taking away all that it has. Both can be repeated when cut short.
-import { compute, image, network, unlessGone } from "../../api.js";
+import { compute, image, network, unlessGone, volume } from "../../api.js";
 import { t } from "../../language.js";
 import { serverWhen, sleep } from "../../live.js";
 
 const GONE_WITHIN_MS = 120_000;
+const LOOK_MS = 300;
 const RANGE = "10.80.0.0/24"; // networks may have each other's
 
 /** A network `private`, and rules that let ssh and ping in: as `nova0 class add` does. */
@@ -31,6 +32,20 @@ async function deleteServers(project_id) {
   }
 }
 
+/** With their snapshots, whatever their status. Before images: one that is being written to a volume can't go. */
+async function deleteVolumes(project_id) {
+  const listed = () => volume.list("/volumes", "volumes", { all_tenants: true, project_id });
+  const version = { "OpenStack-API-Version": "volume 3.23" };
+  const until = performance.now() + GONE_WITHIN_MS;
+  let left = await listed();
+  for (const { id } of left) await volume.delete(`/volumes/${id}`, { cascade: true, force: true }, version).catch(unlessGone);
+  while (left.length) {
+    if (performance.now() > until) throw new Error(t("{name} is not gone yet. Try again later.", { name: left[0].name || left[0].id }));
+    await sleep(LOOK_MS);
+    left = await listed();
+  }
+}
+
 async function deleteImages(owner) {
   const patch = { "Content-Type": "application/openstack-images-v2.1-json-patch" };
   for (const os_hidden of [false, true]) {
@@ -53,6 +68,7 @@ const NETWORK_PATHS = ["floatingips", "routers", "ports", "networks", "subnetpoo
 
 export async function emptyProject(project_id) {
   await deleteServers(project_id);
+  await deleteVolumes(project_id);
   await deleteImages(project_id);
   for (const path of NETWORK_PATHS) {
     for (const { id } of await network.list(`/${path}`, path.split("/").at(-1).replace("-", "_"), { project_id })) {

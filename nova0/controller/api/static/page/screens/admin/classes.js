@@ -130,7 +130,7 @@ function expireNow(members) {
 function reset(name, projects) {
   ask({
     title: t("Reset {name}", { name }),
-    text: t("Servers, images and networks are deleted in: {names}. Each gets a new network. Users, passwords and quotas stay.", { names: projects.map((one) => one.name).join(", ") }),
+    text: t("Servers, volumes, images and networks are deleted in: {names}. Each gets a new network. Users, passwords and quotas stay.", { names: projects.map((one) => one.name).join(", ") }),
     confirm: t("Reset"),
     danger: true,
     run: () => start(t("Reset {name}", { name }), projects, async ({ id }) => {
@@ -148,7 +148,7 @@ function remove(members) {
   ];
   ask({
     title: t("Delete this class?"),
-    text: t("The users and projects of {name} are deleted, with all their servers, images and networks.", members),
+    text: t("The users and projects of {name} are deleted, with all their servers, volumes, images and networks.", members),
     fields: [{ name: "name", label: t("Type its name") }],
     confirm: t("Delete"),
     danger: true,

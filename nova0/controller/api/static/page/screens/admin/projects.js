@@ -26,7 +26,7 @@ function add() {
 function remove(project) {
   ask({
     title: t("Delete this project?"),
-    text: t("All servers, images and networks of {name} are deleted with it.", project),
+    text: t("All servers, volumes, images and networks of {name} are deleted with it.", project),
     fields: [{ name: "name", label: t("Type its name") }],
     confirm: t("Delete"),
     danger: true,
