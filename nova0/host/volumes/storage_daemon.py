@@ -207,11 +207,14 @@ def _answers(connection: socket.socket, count: int, within_s: float) -> list[Any
 
 
 def _mark_of(pid: int) -> str:
+    """Anybody can read a mark and put it on a process: it counts only with the real group that root starts daemons in,
+    or, without root, as our own user."""
+    ours = f"\nUid:\t{os.getuid()}\t" if os.geteuid() else f"\nGid:\t{NO_GROUP}\t"
     try:
         found = _MARK.search(Path(f"/proc/{pid}/cmdline").read_bytes())
+        return found[1].decode() if found and ours.encode() in Path(f"/proc/{pid}/status").read_bytes() else ""
     except OSError:
         return ""
-    return found[1].decode() if found else ""
 
 
 def _probe(process: int, number: int) -> None:
