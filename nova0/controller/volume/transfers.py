@@ -11,7 +11,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import attachments, quotas, types
+from nova0.controller.volume import attachments, quotas, types, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 
@@ -35,6 +35,7 @@ def offer(volume: VolumeRow, name: str | None, no_snapshots: bool) -> tuple[Volu
     """With its key, of which only a hash is kept. Raises BadRequest."""
     if volume.status != "available" or attachments.of_volume(volume.id):
         raise BadRequest(f"Invalid volume: status must be available, and it is {volume.status}.")
+    work.refuse_while_copied(volume)  # a copy that waits for its turn would get what the taker writes
     _snapshots(volume, no_snapshots)
     VolumeTransferRow.delete().where(VolumeTransferRow.volume_id.not_in(_waiting())).execute()
     VolumeRow.change({"id": volume.id}, status=OFFERED, updated_at=now())
