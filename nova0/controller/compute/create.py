@@ -148,6 +148,7 @@ def _disks(
         image = boot_image.ref(wanted.image_id, context)
         if listed := image.properties.get(block_devices.PROPERTY):
             devices = block_devices.with_those_of_image(devices, listed)
+            volumes.check_named_by(image.id, [one for one in devices if one not in wanted.devices], context)
         if not devices or devices[0]["destination_type"] == "local":
             if not (root := volumes.root_on_volume(flavor, image)):
                 return image, devices

@@ -12,6 +12,7 @@ from nova0.controller.api.image.limited import limited
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
+from nova0.controller.compute import block_devices
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Unimplemented
@@ -146,7 +147,7 @@ def upload(request: Request, volume_id: str) -> dict[str, Any]:
 
 def _queued_image(request: Request, row: VolumeRow) -> ImageRow:
     """By the Image API's own rules, as if the caller had made it there."""
-    wanted, own = request.body, (*fields.READ_ONLY, *fields.CHECKS)
+    wanted, own = request.body, (*fields.READ_ONLY, *fields.CHECKS, block_devices.PROPERTY)
     image = ImageRow(id=new_id(), owner=request.project_id, tags=[], container_format="bare")
     kept = row.image_properties.items()
     image.properties = {name: text for name, text in kept if name not in own and not name.startswith(_OF_ITS_IMAGE)}

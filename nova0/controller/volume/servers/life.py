@@ -9,10 +9,11 @@ from typing import Any
 
 from nova0.controller.compute import boot_image, preconditions
 from nova0.controller.context import RequestContext
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.volume import attachments, snapshots, volumes
 from nova0.controller.volume.servers import mappings
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import RootVolume
@@ -33,6 +34,17 @@ def root_on_volume(flavor: Flavor, image: ImageRef) -> Device | None:
     size_gb = flavor.root_gb or max(1, image.min_disk_gb, math.ceil(boot_image.disk_bytes(image.id) / 2**30))
     return {"source_type": "image", "destination_type": "volume", "uuid": image.id, "boot_index": 0,
             "volume_size": size_gb, "delete_on_termination": True}  # fmt: skip
+
+
+def check_named_by(image_id: str, devices: list[Device], context: RequestContext) -> None:
+    """Another project's image names only what is that project's: else its system would be given the volumes of whoever
+    boots it, and by an admin anybody's. Raises BadRequest."""
+    owner = ImageRow.known("id", image_id).owner
+    for device in devices if owner and owner != context.project_id else ():
+        table = VolumeRow if device.get("source_type") == "volume" else VolumeSnapshotRow
+        row = table.one("id", device.get("uuid", ""))
+        if row and row.project_id != owner and context.can_see(row.project_id):
+            raise BadRequest(f"{_INVALID}: image {image_id} names {row.id}, which is another project's than its own.")
 
 
 def root_of(device: Device, context: RequestContext) -> RootVolume:
