@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 
 import pytest
 
 from nova0.controller.conductor import departure
+from nova0.controller.db.image_tables import ImageRow
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS
-from tests.operations.client import HOST
+from tests.operations.client import HOST, until
 from tests.operations.world import CONTROLLER, HOSTS
 
 
@@ -111,6 +113,33 @@ def test_its_image_names_snapshots_of_its_volumes_and_boots_with_copies_of_them(
         (listed[1]["snapshot_id"], 2),
     ]
     world.refused(server, "rebuild", {"imageRef": image}, 400, "snapshots of volumes")
+
+
+def test_an_image_of_a_stranger_does_not_reach_for_the_volumes_of_who_boots_it(world):
+    volume = world.new_volume()
+    snapshot = world.request("POST", "/volume/v3/snapshots", {"snapshot": {"volume_id": volume}}).json()["snapshot"]
+    world.wait_idle()
+    for named in ({"volume_id": volume, "delete_on_termination": True}, {"snapshot_id": snapshot["id"]}):
+        image = world.new_image(block_device_mapping=json.dumps([named]))
+        world.store.write(partial(ImageRow.change, {"id": image}, owner="stranger", visibility="community"))
+        asked = world.create(imageRef=image)
+        assert asked.status == 400 and "another project" in str(asked.body), asked
+
+
+def test_a_rebuild_does_not_write_over_a_root_that_another_server_got_meanwhile(world):
+    kind = {"name": "many", "extra_specs": {"multiattach": "<is> True"}}
+    assert world.request("POST", "/volume/v3/types", {"volume_type": kind}).ok
+    root, other = world.new_volume(imageRef=world.image, volume_type="many"), world.boot()
+    server = world.boot(imageRef="", block_device_mapping_v2=[mapping("volume", root, boot_index=0)])
+    world.do(other, "os-stop")
+    with world.held("prepare") as reached:
+        asked = world.act(server, "rebuild", {"imageRef": world.new_image()})
+        reached()
+        attached = world.attach_volume(other, root)
+        until(lambda: world.outcome(attached) == ("done", None))
+    world.wait_idle()
+    assert world.volume(root)["volume_image_metadata"]["image_id"] == world.image
+    assert "other servers" in world.outcome(asked)[1]
 
 
 def test_it_is_rebuilt_and_rescued_from_the_microversions_that_know_how(world):

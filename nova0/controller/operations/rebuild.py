@@ -30,6 +30,7 @@ from nova0.controller.operations.staged import new_disk_id
 from nova0.controller.quota import check as quota
 from nova0.controller.volume import attachments, volumes, work
 from nova0.controller.volume.servers import exports, life, mappings
+from nova0.controller.volume.tables import VolumeRow
 from nova0.objects import numa
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, RootVolume, disk_on
@@ -65,16 +66,23 @@ def _normalised(request: Request) -> dict[str, Any]:
     return request.body | {"reimages": request.at_least("2.93")}
 
 
+def _root_to_overwrite(uuid: str) -> VolumeRow:
+    """Asked again at the point of no return: volumes change while a rebuild prepares. Raises BadRequest."""
+    volume = mappings.root_of(uuid)
+    work.require(volume, "be rebuilt", "in-use", "error")
+    work.refuse_while_copied(volume)
+    if volume.read_only or len(attachments.of_volume(volume.id)) > 1:
+        raise BadRequest(f"Volume {volume.id} is read-only, or other servers have it too: it can't be written over.")
+    return volume
+
+
 def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, reimages: bool) -> RootVolume | None:
     """What it is to have. Below 2.93 its bytes stay. Raises BadRequest."""
     if not reimages:
         if image.id != row.spec.image_properties.get("image_id"):
             raise BadRequest("Unable to rebuild with a different image for a volume-backed server: that needs 2.93.")
         return row.spec.root_volume
-    volume = mappings.root_of(row.uuid)
-    work.require(volume, "be rebuilt", "in-use", "error")
-    if volume.read_only or len(attachments.of_volume(volume.id)) > 1:
-        raise BadRequest(f"Volume {volume.id} is read-only, or other servers have it too: it can't be written over.")
+    volume = _root_to_overwrite(row.uuid)
     return life.root_with(volumes.image_properties(volumes.usable_image(image.id, volume.size_gb, context)), context)
 
 
@@ -153,7 +161,7 @@ class Rebuild(Replacement):
         networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
         if "reimage" in self.data:
             exports.withdraw_of_server(self.uuid)
-            volumes.reimage(mappings.root_of(self.uuid), self.data["reimage"], server_actions.system_context(old))
+            volumes.reimage(_root_to_overwrite(self.uuid), self.data["reimage"], server_actions.system_context(old))
 
     def await_volume(self) -> Done | RetryAfter:
         if "reimage" not in self.data:  # begun by an earlier version
