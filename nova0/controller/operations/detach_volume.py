@@ -10,12 +10,13 @@ from nova0.controller.conductor.kinds import Rule, Task
 from nova0.controller.conductor.operation import Done, HostSilent
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
-from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.operations.attach_volume import TAKES_VOLUMES, ChangeVolume
 from nova0.controller.operations.staged import close_exports
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings
+from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects.errors import InstanceNotFound
 from nova0.objects.states import VmState
 
@@ -42,8 +43,11 @@ class DetachVolume(ChangeVolume):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
+        """One that the server's delete has overtaken still saves the volume."""
         if row.past_return:
             attachments.remove(row.data["attachment_id"])
+        elif OperationRow.where(f"subject = ? AND kind = 'delete' AND state IN {UNFINISHED}", row.subject):
+            VolumeAttachmentRow.change({"id": row.data["attachment_id"]}, delete_on_termination=False)
         attachments.settle(row.data["volume_id"])
 
     def detach(self) -> Done:
