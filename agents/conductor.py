@@ -320,8 +320,9 @@ class ConductorAgent(ConductorAPI):
 
     @every(5)
     def close_volume_exports(self) -> str:
-        """Hosts that were silent when exports of their volumes were withdrawn close them."""
+        """Hosts that were silent when exports of their volumes were withdrawn close them. Evicted hosts lose theirs."""
         bus, is_down = self.controller.bus, self.controller.liveness.is_down
+        exports.withdraw_of_evicted(self.store, bus.evicted_hosts())
         return f"still owed: {exports.pay(self.store, bus, is_down, self.store.read(exports.owed))}"
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:

@@ -5,13 +5,13 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
 import gevent
 
-from nova0.controller.db.compute_tables import InstanceRow, MigrationRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import Store
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
@@ -25,6 +25,7 @@ TRIES = 8  # of telling a volume's host, while others change that volume or its 
 PAUSE_S = 0.25
 TELL_TIMEOUT_S = 8.0
 CLOSE_TIMEOUT_S = 2.0  # where it is only to close some: it may do that later
+CUT_S = 60.0  # within which an evicted host reports no more
 HIGHEST_ADOPTED = 1 << 50  # a generation that a host names must leave room to count on
 _TAKING_IN = ("preparing", "running", "post-migrating")  # of a live migration whose target may have the guest
 
@@ -86,6 +87,18 @@ def withdraw_of_server(uuid: str, *, host: str | None = None, but: str = "") -> 
     if its := [one.id for one in VolumeAttachmentRow.where("server_id = ?", uuid)]:
         whose = VolumeExportRow.host == host if host else VolumeExportRow.host != but
         withdraw(VolumeExportRow.attachment_id.in_(its) & whose)
+
+
+def withdraw_of_evicted(store: Store, evicted: Mapping[str, tuple[str, float]]) -> None:
+    """A storage daemon would go on letting them in, by the certificate that it was told of. One that has reported since
+    has joined again: after a restart of ours the mesh lists it until it is heard."""
+
+    def out() -> list[str]:
+        rows = HostRow.where("host IN (SELECT host FROM volume_export)", names=("host", "updated_at"))
+        return [row.host for row in rows if row.host in evicted and row.updated_at < evicted[row.host][1] + CUT_S]
+
+    if store.read(out):
+        store.write(lambda: withdraw(VolumeExportRow.host.in_(out())))
 
 
 def _changed(volume_id: str) -> None:
