@@ -12,7 +12,7 @@ from nova0.rpcapi.volume import VolumeAPI
 
 class VolumeAgent(VolumeAPI):
     def __init__(self, machine: ComputeHost) -> None:
-        self._volumes, self._files = machine.volumes, Files(machine.bus)
+        self._volumes, self._bus, self._files = machine.volumes, machine.bus, Files(machine.bus)
 
     def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
         self._volumes.create(volume, source, image)
@@ -36,7 +36,7 @@ class VolumeAgent(VolumeAPI):
         self._volumes.reimage(volume, image)
 
     def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
-        return self._volumes.set_exports(volume, exports)
+        return self._volumes.set_exports(volume, exports, self._bus.store_mismatch())
 
     def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
         self._volumes.make_copy(volume, copy_id, disk_format)

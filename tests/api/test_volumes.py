@@ -2,6 +2,7 @@
 
 import json
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 from compute_cloud import HOST
@@ -11,7 +12,9 @@ from served import image_row
 from volume_requests import V, act, at, becomes, make, messages, shown
 
 from nova0.config import CONF
+from nova0.controller.conductor import signals
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.image import storage
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.errors import NoSpace, VolumeError
@@ -204,6 +207,33 @@ def test_a_source_stays_while_it_is_copied_and_a_forced_delete_ends_the_copy(com
     assert copy not in driver(compute).volumes and id in driver(compute).volumes
 
 
+def test_a_volume_is_not_handed_over_while_its_giver_waits_for_a_copy_of_it(compute, me):
+    """The copy would have what the taker has written by then."""
+    id = make(me, size=1)
+    offer = partial(me.post, f"{V}/os-volume-transfer", {"transfer": {"volume_id": id}})
+    with held(compute, "create") as asked:
+        copy = make(me, until=None, source_volid=id)
+        assert asked.wait(10) and offer().status_code == 400
+    becomes(me, copy, "available")
+    assert offer().status_code == 202
+
+
+def test_an_upload_names_no_snapshots_and_its_failure_no_controller(compute, me, monkeypatch):
+    def full(*words):
+        raise storage.StorageFull("no room")
+
+    monkeypatch.setattr(storage, "check_room", full)
+    id = make(me, size=1)
+    act(me, id, "os-set_image_metadata", metadata={"block_device_mapping": json.dumps([{"volume_id": id}])})
+    with held(compute, "copy_out"):
+        image_id = act(me, id, "os-volume_upload_image", image_name="x").json()["os-volume_upload_image"]["image_id"]
+        image = me.get(f"/image/v2/images/{image_id}").json()
+    becomes(me, id, "available")
+    [text] = messages(me, id)
+    assert "no room" in text and f"on {compute.cloud.controller.bus.host}" not in text
+    assert "block_device_mapping" not in image
+
+
 def test_failures_leave_a_status_and_a_message_without_the_host(compute, me, monkeypatch):
     id = make(me, size=1)
     fails(monkeypatch, compute, "extend", NoSpace("full"))
@@ -238,6 +268,37 @@ def test_a_store_that_is_behind_the_host_catches_up(compute, me):
         make(me, "snapshot", volume_id=id)
     compute.cloud.store.write(lambda: VolumeRow.change({"id": id}, generation=1))
     make(me, "snapshot", volume_id=id)
+
+
+@pytest.mark.parametrize("how", ["revert", "reimage"])
+def test_a_restored_store_does_not_write_over_a_volume_once_more(compute, me, monkeypatch, how):
+    """Its backup was made while that was under way, and the volume has been used since."""
+    id, store, done = make(me, size=1), compute.cloud.store, []
+    snapshot = make(me, "snapshot", volume_id=id)
+    action, body = (
+        ("revert", {"snapshot_id": snapshot}) if how == "revert" else ("os-reimage", {"image_id": compute.image_id})
+    )
+    monkeypatch.setattr(driver(compute), how, lambda *words: done.append(how))
+
+    def once_more():
+        assert act(me, id, action, **body).status_code == 202
+        becomes(me, id, "available")
+
+    once_more()
+    backup = store.read(lambda: VolumeRow.known("id", id).generation)
+    once_more()
+    store.write(lambda: VolumeRow.change({"id": id}, generation=backup))
+    once_more()  # what is asked after the restore is done
+
+    def restore():
+        first = OperationRow.where("subject = ? AND kind = ? ORDER BY id", id, f"volume.{how}")[0]
+        VolumeRow.change({"id": id}, generation=backup, status="reverting" if how == "revert" else "downloading")
+        OperationRow.change({"uuid": first.uuid}, state="ready", step="act", attempt=9, finished_at=None)
+        signals.work_recorded()
+
+    store.write(restore)
+    eventually(lambda: shown(me, id)["status"] in ("available", "error"), 20)
+    assert len(done) == 3 and "restored" in messages(me, id)[0]
 
 
 def test_a_dead_host_ends_work_and_removes_what_was_deleted_when_it_returns(compute, me, monkeypatch):

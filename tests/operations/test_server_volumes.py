@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
-from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 from nova0.objects.errors import InstanceNotFound, VolumeError
 from nova0.objects.metadata import openstack_meta_data
 from tests.operations import checker
@@ -174,6 +176,49 @@ def test_a_host_that_is_cut_off_loses_its_export(world, how):
         world.attach_volume(other, volume)
         until(lambda: world.volume(volume)["status"] == "in-use")
     assert world.exports() == [(volume, target)]
+
+
+def test_a_volume_that_is_being_detached_does_not_go_with_its_server(world):
+    server, volume = world.boot(), world.new_volume()
+    attach(world, server, volume, delete_on_termination=True)
+    with world.held("change_volumes") as reached:
+        asked = world.detach_volume(server, volume)
+        reached()
+        assert (asked.status, world.act(server, "forceDelete").status) == (202, 202)
+        until(lambda: world.sql("SELECT 1 FROM operation WHERE request_id = ? AND cancel <> ''", asked.request_id))
+    assert (world.rested(server)["status"], world.volume(volume)["status"]) == ("gone", "available")
+
+
+def test_an_evicted_host_loses_its_exports(world, monkeypatch):
+    volume, _, server, (host, _) = apart(world)
+    [(reported,)] = world.sql("SELECT updated_at FROM host WHERE host = ?", host)
+    for evicted, left in ((reported - 3600, [(volume, host)]), (reported, [])):  # the first: it has long been back
+        monkeypatch.setattr(world.conductor.controller.bus, "evicted_hosts", partial(dict, {host: ("why", evicted)}))
+        world.conductor.close_volume_exports()
+        assert world.exports() == left
+    monkeypatch.undo()
+    world.do(server, "reboot", {"type": "HARD"})  # it has joined again
+    assert world.exports() == [(volume, host)]
+
+
+def test_a_store_in_doubt_takes_no_volume_from_a_guest_that_it_does_not_know_of(world, monkeypatch):
+    volume, keeper, server, (host, _) = apart(world)
+    attachment, export = (world.store.read(table.get) for table in (VolumeAttachmentRow, VolumeExportRow))
+
+    def restore():
+        attachment.delete_instance()
+        export.delete_instance()
+        VolumeRow.change({"id": volume}, status="available", generation=1)
+
+    world.store.write(restore)
+    monkeypatch.setattr(world.machines[keeper].bus, "store_mismatch", lambda: "it is older")
+    assert cinder(world, "POST", f"/volumes/{volume}/action", {"os-extend": {"new_size": 2}}).status_code == 202
+    world.wait_idle()
+    shown, exports = world.volume(volume), world.exports()
+    monkeypatch.undo()
+    world.store.write(lambda: [row.save(force_insert=True) for row in (attachment, export)])
+    world.do(server, "forceDelete")
+    assert (exports, shown["status"], shown["size"]) == ([(volume, host)], "available", 1)
 
 
 def test_a_silent_keeper_owes_the_close_and_nobody_gets_the_volume_before_it(world):

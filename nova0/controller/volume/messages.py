@@ -15,11 +15,16 @@ LONGEST = 1000
 _WORD = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 
 
-def record(about: VolumeRow | VolumeSnapshotRow, action: str, text: str, request_id: str | None = None) -> None:
-    """`action`: in a few words, such as "create volume". The names of hosts are taken out of `text`."""
+def record(
+    about: VolumeRow | VolumeSnapshotRow, action: str, text: str, request_id: str | None = None, controller: str = ""
+) -> None:
+    """`action`: in a few words, such as "create volume". The names of hosts, and of the `controller`, are taken out
+    of `text`."""
     row = VolumeMessageRow
     text = text[:LONGEST]
-    hosts = {one.host for one in HostRow.select(HostRow.host).where(HostRow.host.in_(_WORD.findall(text)))}
+    hosts = {controller} | {
+        one.host for one in HostRow.select(HostRow.host).where(HostRow.host.in_(_WORD.findall(text)))
+    }
     row.create(
         project_id=about.project_id,
         resource_type="VOLUME" if isinstance(about, VolumeRow) else "VOLUME_SNAPSHOT",

@@ -17,6 +17,7 @@ from nova0.crashpoints import crash_point
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.records import Record, Records
+from nova0.mesh.errors import StoreMismatch
 from nova0.native import offload
 from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import one_line
@@ -154,11 +155,15 @@ class Volumes:
             check = partial(self._refuse_deleted, volume.id)
             driver.reimage(self._admit(volume).volume, self._image(image, check), check)
 
-    def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
+    def set_exports(self, volume: Volume, exports: tuple[Export, ...], doubt: str = "") -> Target | None:
+        """`doubt`: why the store is in doubt. It may not know of a guest, so it opens exports and closes none."""
         with self._errors(volume), self._exports.hold(volume.id):
             if len({export.name for export in exports}) < len(exports):
                 raise VolumeError("two of its exports have one name")
-            return self._driver(self._admit(volume).volume).set_exports(volume.id, exports)
+            driver = self._driver(self._admit(volume).volume)
+            if doubt and any(export not in exports for export in driver.exports(volume.id)):
+                raise StoreMismatch(f"{self.machine.host}: volume {volume.id} keeps its exports: {doubt}")
+            return driver.set_exports(volume.id, exports)
 
     def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
         with self._reading(volume) as driver:

@@ -44,6 +44,7 @@ class VolumeOperation(Operation):
     action: ClassVar[str] = ""  # as a user message calls it
     during: ClassVar[tuple[str, ...]] = ()  # the statuses that are this operation's own
     failed: ClassVar[str] = "error"  # the status that follows them then
+    overwrites: ClassVar[bool] = False  # its `act` destroys the volume's bytes
 
     def order(self) -> Done:
         return Done(commit=self.raise_generation)
@@ -86,6 +87,11 @@ class VolumeOperation(Operation):
         known = newer(error, generation)
         if not known or self.data.get("caught_up"):
             raise error
+        if self.overwrites and self.step == "act":  # the step before has caught up: so this is a backup's operation
+            raise Failed(
+                "The store was restored since this was asked, and the volume has been used meanwhile: it was not "
+                "written over again. An administrator resets its status."
+            )
         self.data["caught_up"] = True
         self.write(lambda: self.raise_generation(known))
 
@@ -125,7 +131,8 @@ class VolumeOperation(Operation):
     def gave_up(self, error: Exception) -> Commit:
         def commit() -> None:
             if about := self.about(self.row):
-                messages.record(about, self.action, _for_its_user(error, self.row.request_id), self.row.request_id)
+                text = _for_its_user(error, self.row.request_id)
+                messages.record(about, self.action, text, self.row.request_id, controller=self.context.bus.host)
 
         return commit
 

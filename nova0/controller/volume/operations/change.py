@@ -10,6 +10,7 @@ from nova0.controller.volume import attachments, scheduler, work
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.create import image_of
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
+from nova0.mesh.errors import StoreMismatch
 from nova0.objects.errors import NoSpace
 
 
@@ -25,7 +26,8 @@ class Change(VolumeOperation):
         return self.call_step(lambda: None, "set_exports", ())
 
     def is_untouched(self, error: Exception) -> bool:
-        return self.step == "order" or (self.step == "close" and isinstance(error, HostSilent))
+        is_silent = self.step == "close" and isinstance(error, HostSilent)
+        return self.step == "order" or is_silent or isinstance(error, StoreMismatch)
 
     def gave_up(self, error: Exception) -> Commit:
         record = super().gave_up(error)
@@ -71,6 +73,7 @@ class Revert(Change):
     kind = "volume.revert"
     action = "revert volume"
     during = ("reverting",)
+    overwrites = True
 
     def act(self) -> Done | RetryAfter:
         def commit() -> None:
@@ -98,6 +101,7 @@ class Reimage(Change):
     kind = "volume.reimage"
     action = "reimage volume"
     during = ("downloading",)
+    overwrites = True
 
     def act(self) -> Done | RetryAfter:
         image = self.context.store.read(lambda: image_of(self.data["from_image"]))
