@@ -37,7 +37,8 @@ KINDS = {
 }
 
 
-SOME = (1, 100, "a", UUID, "10.0.0.1", "10.0.0.0/24", "52:54:00:00:00:01", "ingress", "IPv4")  # for types with a form
+# for types with a form
+SOME = (1, 100, "a", UUID, "0" * 32, "10.0.0.1", "10.0.0.0/24", "52:54:00:00:00:01", "ingress", "IPv4")
 
 
 def fits(value, kind) -> bool:

@@ -88,7 +88,7 @@ function service(root) {
     post: (path, body) => json("POST", path, { body }),
     put: (path, body) => json("PUT", path, { body }),
     patch: (path, body, headers) => json("PATCH", path, { body, headers }),
-    delete: (path, query, headers) => json("DELETE", path, { query, headers }),
+    delete: (path, query) => json("DELETE", path, { query }),
     /** All pages of a list. */
     async list(path, key, query = {}, headers) {
       const found = [];

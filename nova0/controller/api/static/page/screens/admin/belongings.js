@@ -35,10 +35,9 @@ async function deleteServers(project_id) {
 /** With their snapshots, whatever their status. Before images: one that is being written to a volume can't go. */
 async function deleteVolumes(project_id) {
   const listed = () => volume.list("/volumes", "volumes", { all_tenants: true, project_id });
-  const version = { "OpenStack-API-Version": "volume 3.23" };
   const until = performance.now() + GONE_WITHIN_MS;
   let left = await listed();
-  for (const { id } of left) await volume.delete(`/volumes/${id}`, { cascade: true, force: true }, version).catch(unlessGone);
+  for (const { id } of left) await volume.delete(`/volumes/${id}`, { cascade: true, force: true }).catch(unlessGone);
   while (left.length) {
     if (performance.now() > until) throw new Error(t("{name} is not gone yet. Try again later.", { name: left[0].name || left[0].id }));
     await sleep(LOOK_MS);
