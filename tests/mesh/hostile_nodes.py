@@ -57,6 +57,8 @@ def example(kind):
         return next(value for value in (example(kind.__origin__), *some) if fits(value, kind))
     if origin in (typing.Union, types.UnionType):
         return example(inner[0])
+    if origin is typing.Literal:
+        return inner[0]
     if origin is not None:
         if origin is tuple:
             return () if Ellipsis in inner else tuple(map(example, inner))
