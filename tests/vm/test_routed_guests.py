@@ -31,7 +31,8 @@ longest = 0
 while True:
     began = time.monotonic()
     link.send(b".")
-    assert link.recv(1)
+    while (answer := link.recv(1)) != b".":
+        assert answer
     longest = max(longest, time.monotonic() - began)
     if select.select([sys.stdin], [], [], 0.01)[0]:
         assert sys.stdin.readline()
@@ -173,7 +174,8 @@ def test_the_world_sees_the_router_and_reaches_floating_addresses_and_forwarded_
 @pytest.mark.covers("S299")
 def test_connections_through_the_router_and_a_floating_address_outlive_live_migrations(real):
     outgoing = Pulse(real.world, 5000)
-    real.beside("db", f"nc {WORLD} 5000 -e cat")
+    # its new host knows a connection that the guest began only once the guest has sent on it (docs/moving.md)
+    real.beside("db", f"nc {WORLD} 5000 -e sh -c 'while sleep 2; do printf t; done & cat'")
     pulses = {"db": (outgoing, real.external), "web": (Pulse(real.world, 80, real.floating), real.floating)}
     for (name, (pulse, address)), target in zip(pulses.items(), ("lab2", "lab3"), strict=True):
         assert pulse.look()[1] == address
