@@ -11,9 +11,9 @@ from functools import partial
 
 import requests
 
-C, ID, IM, N, P = "/v2.1", "/identity/v3", "/image/v2", "/network/v2.0", "/placement"
+C, ID, IM, N, P, V = "/v2.1", "/identity/v3", "/image/v2", "/network/v2.0", "/placement", "/volume/v3"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPQdPfIpXBhMxQrMqyEWG0NGcqx+N7Wd3NgGLLmHMjfP me"
-NEWEST = {"OpenStack-API-Version": "compute latest, placement latest"}
+NEWEST = {"OpenStack-API-Version": "compute latest, placement latest, volume latest"}
 OWN, ADMIN = "whoever asks", "admin"
 
 # kind -> who, method, path, body, where its id is in the answer (None: it is $new). $KIND is the id of another.
@@ -59,6 +59,24 @@ MADE = {
     "rbac-policies": (OWN, "POST", N + "/rbac-policies", {"rbac_policy": {
         "object_type": "network", "object_id": "$networks", "action": "access_as_shared", "target_tenant": "$new"}},
         "rbac_policy.id"),
+    "routers": (OWN, "POST", N + "/routers", {"router": {"name": "$new"}}, "router.id"),
+    "address-groups": (OWN, "POST", N + "/address-groups", {"address_group": {"name": "$new"}}, "address_group.id"),
+    "policies": (ADMIN, "POST", N + "/qos/policies", {"policy": {"name": "$new"}}, "policy.id"),
+    **dict.fromkeys(("volumes", "os-volumes"), (
+        OWN, "POST", V + "/volumes", {"volume": {"size": 1, "metadata": {"one": "1"}}}, "volume.id")),
+    **dict.fromkeys(("snapshots", "os-snapshots"), (
+        OWN, "POST", V + "/snapshots", {"snapshot": {"volume_id": "$volumes", "metadata": {"one": "1"}}},
+        "snapshot.id")),
+    "attachments": (OWN, "POST", V + "/attachments", {"attachment": {
+        "volume_uuid": "$volumes", "instance_uuid": "$servers"}}, "attachment.id"),
+    "os-volume_attachments": (OWN, "POST", C + "/servers/$servers/os-volume_attachments", {"volumeAttachment": {
+        "volumeId": "$os-volumes"}}, "$os-volumes"),
+    **dict.fromkeys(("volume-transfers", "os-volume-transfer"), (
+        OWN, "POST", V + "/volume-transfers", {"transfer": {"volume_id": "$volumes"}}, "transfer.id")),
+    "types": (ADMIN, "POST", V + "/types", {"volume_type": {"name": "$new", "extra_specs": {"one": "1"}}},
+              "volume_type.id"),
+    "qos-specs": (ADMIN, "POST", V + "/qos-specs", {"qos_specs": {"name": "$new", "total_iops_sec": "9"}},
+                  "qos_specs.id"),
     "agents": (ADMIN, "GET", N + "/agents", None, "agents.0.id"),
     **{kind + "s": (ADMIN, "POST", f"{ID}/{kind}s", {kind: {"name": "$new"}}, kind + ".id")
        for kind in ("domain", "project", "user", "group", "role")},
@@ -99,7 +117,7 @@ GIVEN = {  # kinds that need no request
     "extensions": "binding", "metadefs": "namespace", "os-instance_usage_audit_log": "2026-01-01 00:00:00",
     "port": "22", "binary": "nova-compute", "resources": "VCPU:1", "first": 1,
     "stores": "file",
-    **dict.fromkeys(("tags", "metadata", "properties", "objects", "resource_types"), "one"),
+    **dict.fromkeys(("tags", "metadata", "properties", "objects", "resource_types", "extra_specs"), "one"),
 }  # fmt: skip
 BY_NAME = {  # of a variable or a field, where the part of the path before it does not tell the kind
     "server_id": "servers", "server": "servers", "image_id": "images", "imageRef": "tiny", "flavorRef": "flavors",
@@ -109,6 +127,8 @@ BY_NAME = {  # of a variable or a field, where the part of the path before it do
     "trustor_user_id": "me", "trustee_user_id": "users", "public_key": "key",
     "resource_provider_generation": "generation", "resource_class": "resource_classes", "consumer_id": "consumers",
     "server_uuid": "servers", "binary": "binary", "resources": "resources", "consumer_generation": "first",
+    "volume_id": "volumes", "volume_uuid": "volumes", "volumeId": "volumes", "instance_uuid": "servers",
+    "vol_type_id": "types",
 }  # fmt: skip
 OF_ONESELF = re.compile("/users/{user_id}/(application_credentials|access_rules|credentials)")
 
@@ -161,8 +181,8 @@ class Objects:
 
     def good_body(self, path: str) -> dict:
         """One that a POST there takes, if any is known. Raises NotMade."""
-        if path == N + "/subnets":
-            self.forget()  # its network has that range already
+        if path in (N + "/subnets", V + "/attachments", V + "/volume-transfers"):
+            self.forget()  # its network has that range already, its volume is taken
         bodies = (body for _, _, where, body, _ in MADE.values() if where == path and body)
         return self._filled(next(bodies, {}), _new())
 
@@ -195,6 +215,8 @@ class Objects:
         except (requests.HTTPError, LookupError):
             raise NotMade(f"{kind}: {method} {url}: {answer.status_code} {answer.text[:300]}") from None
         while kind == "servers" and self._sessions[who].get(f"{url}/{found}").json()["server"]["status"] == "BUILD":
+            time.sleep(0.01)
+        while url.endswith(("volumes", "snapshots")) and '"creating"' in self._sessions[who].get(f"{url}/{found}").text:
             time.sleep(0.01)
         if kind == "images" and (turn := next(self._turns) % 3):  # queued, active and staged by turns
             octets = {"Content-Type": "application/octet-stream"}
