@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import ctypes
+import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -9,6 +11,8 @@ import pytest
 
 from tests.faults.processes import Cloud
 from tests.ui.browsers import Tab, chromium
+
+CLONE_NEWNET = 0x40000000
 
 
 class Site(Cloud):
@@ -29,13 +33,26 @@ class Site(Cloud):
 
 
 @pytest.fixture(scope="module")
-def browser():
+def quiet_network():
+    """A network namespace with nothing but loopback, where we may have one. Chromium ends all its requests whenever
+    a link or an address changes, and other tests change the machine's."""
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net") as machines:
+        is_own = libc.unshare(CLONE_NEWNET) == 0
+        if is_own:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        yield
+        assert not is_own or libc.setns(machines.fileno(), CLONE_NEWNET) == 0
+
+
+@pytest.fixture(scope="module")
+def browser(quiet_network):
     with chromium() as opened:
         yield opened
 
 
 @pytest.fixture(scope="module")
-def cloud(request, tmp_path_factory) -> Iterator[Site]:
+def cloud(request, tmp_path_factory, quiet_network) -> Iterator[Site]:
     """With the file's HOSTS, HOST_OPTIONS and OPTIONS."""
     module = request.module
     made = Site(tmp_path_factory.mktemp("ui"), getattr(module, "HOSTS", 1), **getattr(module, "HOST_OPTIONS", {}))

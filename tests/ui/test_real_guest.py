@@ -33,11 +33,11 @@ def lab(switch, capability_cache, tiny_image):  # noqa: F811
 
 
 @pytest.fixture
-def tab(lab, tmp_path):
+def tab(lab, switch, tmp_path):  # noqa: F811
     facts = json.loads(lab.nova0("lab1", "page", "--admin", "--password", "--json"))
     shown = lab.first.run("openssl", "x509", "-in", f"{lab.first.state_dir}/tls/server.pem", "-fingerprint", "-sha256")
     assert facts["fingerprint"].upper() in shown.replace(":", "")
-    with chromium(lab.hosts["lab2"].namespace, tmp_path) as browser:
+    with chromium(switch.host().namespace, tmp_path) as browser:
         opened = Tab(browser, facts["url"], ignore_https_errors=True)
         yield opened.sign_in(facts["user"], facts["password"])
         opened.close()
