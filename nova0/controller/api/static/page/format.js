@@ -16,6 +16,10 @@ export const gib = (count) => bytes(count * 1024 ** 3);
 /** The APIs' times are in UTC, though not all say so. */
 export const date = (text) => new Date(text.replace(" ", "T").replace(/Z?$/, "Z"));
 
+export const EXPIRES_AT = "nova0:expires_at";
+/** As the APIs take an expiry: 2027-03-31T18:00:00Z. */
+export const expiry = (moment) => moment.toISOString().replace(/\.\d+/, "");
+
 const formats = new Map(); // making one takes a millisecond
 
 export function time(text) {
@@ -35,6 +39,8 @@ export const flavorSize = (flavor) =>
   t("{vcpus} vCPU, {ram} memory, {disk} disk", { vcpus: flavor.vcpus, ram: mib(flavor.ram), disk: gib(flavor.disk) });
 
 export const nameOf = (thing) => thing.name || thing.id;
+/** For a choice among them in a form. */
+export const options = (things) => things.map((one) => [one.id, nameOf(one)]);
 export const byName = (things) => things.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b), "en", { numeric: true }));
 
 /** As one word of a command that somebody will paste: whoever chose the name must not choose what it runs. */

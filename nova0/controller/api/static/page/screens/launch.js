@@ -1,7 +1,7 @@
 // One form whose defaults give a server: they are those of `nova0 launch`.
 import { compute, may, network, nova0 } from "../api.js";
 import { Field, useSubmit } from "../dialog.js";
-import { flavorSize, nameOf, quoted } from "../format.js";
+import { EXPIRES_AT, expiry, flavorSize, nameOf, quoted } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { html, useState } from "../view.js";
@@ -93,7 +93,7 @@ function Form({ data, chosen, choose, values: { image, flavor, name, networkId, 
     if (key) server.key_name = key;
     if (user_data) server.user_data = base64(user_data);
     if (count > 1) server.min_count = server.max_count = Number(count);
-    if (hours) server.metadata = { "nova0:expires_at": new Date(Date.now() + hours * 3600e3).toISOString().replace(/\.\d+/, "") };
+    if (hours) server.metadata = { [EXPIRES_AT]: expiry(new Date(Date.now() + hours * 3600e3)) };
     const { id } = (await compute.post("/servers", { server })).server;
     location.hash = count > 1 ? "#/servers" : `#/servers/${id}/${image.disk_format === "iso" ? "screen" : "history"}`;
   });

@@ -1,6 +1,6 @@
 import { may, network, session } from "../api.js";
 import { ask } from "../dialog.js";
-import { byName, nameOf } from "../format.js";
+import { byName, nameOf, options } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { html } from "../view.js";
@@ -29,7 +29,6 @@ async function read() {
   return { networks: byName(seen), subnets, routers: byName(routers), ports, floating, groups: byName(groups) };
 }
 
-const options = (things) => things.map((one) => [one.id, nameOf(one)]);
 const confirmDelete = (title, text, run) => ask({ title, text, confirm: t("Delete"), danger: true, run });
 
 /** Runs `work`; where that fails, what it was to complete is deleted. */

@@ -1,7 +1,7 @@
 // The project's volumes and their snapshots; and those of one server, as a tab of its screen.
 import { compute, may, session, volume } from "../api.js";
 import { ask, attempt } from "../dialog.js";
-import { byName, gib, nameOf, time } from "../format.js";
+import { byName, gib, nameOf, options, time } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { html } from "../view.js";
@@ -18,7 +18,6 @@ const MESSAGES = 3;
 const toneOf = ({ status }) => (status.startsWith("error") ? "bad" : ({ "in-use": "good", available: "idle" }[status] ?? "busy"));
 const status = (one) => html`<${Badge} tone=${toneOf(one)}>${one.status}<//>`;
 const act = (one, action, value) => volume.post(`/volumes/${one.id}/action`, { [action]: value });
-const options = (things) => things.map((one) => [one.id, nameOf(one)]);
 const attach = (serverId, volumeId) => compute.post(`/servers/${serverId}/os-volume_attachments`, { volumeAttachment: { volumeId } });
 const isFree = (one) => one.status === "available" || (one.multiattach && one.status === "in-use");
 const sizeField = (initial, least) => ({ name: "size", label: t("Size (GiB)"), type: "number", min: least, initial });

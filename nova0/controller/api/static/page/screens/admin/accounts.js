@@ -1,16 +1,12 @@
 // What the screens of projects, users and classes share.
 import { identity } from "../../api.js";
 import { ask } from "../../dialog.js";
-import { byName, date, time } from "../../format.js";
+import { byName, date, EXPIRES_AT, expiry, time } from "../../format.js";
 import { t } from "../../language.js";
 import { html } from "../../view.js";
 import { Badge } from "../../widgets.js";
 
-export const EXPIRES_AT = "nova0:expires_at";
-
-/** As the API takes an expiry: 2027-03-31T18:00:00Z. */
-export const written = (moment) => moment.toISOString().replace(/\.\d+/, "");
-export const endOf = (day) => (day ? written(new Date(`${day}T23:59:59`)) : null);
+export const endOf = (day) => (day ? expiry(new Date(`${day}T23:59:59`)) : null);
 export const hasExpired = (one) => Boolean(one[EXPIRES_AT]) && date(one[EXPIRES_AT]) <= new Date();
 
 export async function readAccounts() {

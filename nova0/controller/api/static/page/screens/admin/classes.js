@@ -1,11 +1,12 @@
 // A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/teaching.md).
 import { compute, identity } from "../../api.js";
 import { ask, attempt, toast } from "../../dialog.js";
+import { EXPIRES_AT, expiry } from "../../format.js";
 import { t } from "../../language.js";
 import { holding, servers, useData } from "../../live.js";
 import { html, Shared } from "../../view.js";
 import { buttonsColumn, Card, download, loaded, Menu, Meter, Screen, Table } from "../../widgets.js";
-import { endOf, EXPIRES_AT, grant, newPassword, readAccounts, resetPassword, Standing, update, written } from "./accounts.js";
+import { endOf, grant, newPassword, readAccounts, resetPassword, Standing, update } from "./accounts.js";
 import { emptyProject, seedProject } from "./belongings.js";
 
 const CLASS = "nova0:class";
@@ -123,7 +124,7 @@ function expireNow(members) {
     title: t("Expire now"),
     text: t("Nobody of {name} can sign in any more, and their servers are stopped. Nothing is deleted.", members),
     danger: true,
-    run: () => start(t("Expire now"), everybody(members), expire(written(new Date(Date.now() - 60_000)))),
+    run: () => start(t("Expire now"), everybody(members), expire(expiry(new Date(Date.now() - 60_000)))),
   });
 }
 
@@ -142,7 +143,7 @@ function reset(name, projects) {
 
 function remove(members) {
   const steps = [
-    ...everybody(members).map((one) => () => expire(written(new Date(0)))(one)), // nobody makes more meanwhile
+    ...everybody(members).map((one) => () => expire(expiry(new Date(0)))(one)), // nobody makes more meanwhile
     ...members.projects.map(({ id }) => () => emptyProject(id)),
     ...everybody(members).toReversed().map(([kind, { id }]) => () => identity.delete(`/${kind}s/${id}`)),
   ];

@@ -1,5 +1,6 @@
 import { identity, session } from "../../api.js";
 import { ask } from "../../dialog.js";
+import { options } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html } from "../../view.js";
@@ -18,7 +19,6 @@ async function read() {
 }
 
 function roleFields({ projects, roles }, more = []) {
-  const options = (things) => things.map((one) => [one.id, one.name]);
   return [
     { name: "projectId", label: t("Project"), options: [["", ""], ...options(projects)] },
     { name: "roleId", label: t("Role"), options: [...options(roles), ...more], initial: roles.find((one) => one.name === "member")?.id },

@@ -2,7 +2,7 @@
 import { compute, image, may, nova0, unlessGone } from "../../api.js";
 import { Console } from "../../consoles/console.js";
 import { ask, attempt } from "../../dialog.js";
-import { bytes, flavorSize, nameOf, time } from "../../format.js";
+import { bytes, EXPIRES_AT, flavorSize, nameOf, time } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
@@ -56,7 +56,7 @@ function Summary({ server }) {
     [t("Key"), server.key_name],
     [t("Host"), hostOf(server)],
     [t("Created"), time(server.created)],
-    [t("Expires"), time(server.metadata?.["nova0:expires_at"])],
+    [t("Expires"), time(server.metadata?.[EXPIRES_AT])],
     [t("Locked"), server.locked && (server.locked_reason || t("yes"))],
     [t("Description"), server.description],
     [t("Tags"), server.tags?.join(", ")],

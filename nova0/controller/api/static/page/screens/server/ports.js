@@ -1,7 +1,7 @@
 // A server's ports, and their floating addresses.
 import { compute, may, network } from "../../api.js";
 import { ask, attempt } from "../../dialog.js";
-import { nameOf } from "../../format.js";
+import { nameOf, options } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html } from "../../view.js";
@@ -17,7 +17,6 @@ export function Ports({ server }) {
   ]));
   return loaded(state, ([ports, networks, floating, groups]) => {
     const named = (things, id) => nameOf(things.find((one) => one.id === id) ?? { id });
-    const options = (some) => some.map((one) => [one.id, nameOf(one)]);
     const floatingOf = (port) => floating.find((one) => one.port_id === port.id);
     const external = networks.filter((one) => one["router:external"]);
     const own = networks.filter((one) => one.project_id === server.tenant_id);
