@@ -25,7 +25,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
 from nova0.objects.volume import AttachedVolume
 
-_TRUE = ("yes", "true", "1", "on")  # in properties of servers and images
+TRUE_WORDS = ("yes", "true", "1", "on")  # in properties of servers and images
 
 
 def storage_of(disk: str) -> str:
@@ -41,7 +41,7 @@ def disk_on(storage: str, disk: str) -> str:
 
 def opts_in(metadata: dict[str, str], by_default: bool) -> bool:
     """Whether a server with these properties asks to be evacuated automatically. The name is Masakari's."""
-    return metadata.get("HA_Enabled", str(by_default)).lower() in _TRUE
+    return metadata.get("HA_Enabled", str(by_default)).lower() in TRUE_WORDS
 
 
 class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -140,7 +140,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     def image_says(self, name: str) -> bool:
         """Whether that property of its image is true."""
-        return self.image_properties.get(name, "").lower() in _TRUE
+        return self.image_properties.get(name, "").lower() in TRUE_WORDS
 
     def for_host(self) -> dict[str, Any]:
         """These fields, and none that a class made of this one adds: for its Instance."""

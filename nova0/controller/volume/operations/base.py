@@ -13,10 +13,9 @@ from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilen
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
+from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
-from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
-from nova0.objects.volume import Volume
 from nova0.rpcapi.volume import VolumeAPI
 
 declare(
@@ -33,7 +32,6 @@ declare(
 
 LOOK_S = 1.0  # how often a silent host is looked for
 ASK_S = 8.0  # how long one that is not known to be down is asked in one go
-HIGHEST_ADOPTED = 1 << 50  # a generation that a host names must leave room to count on
 
 
 class VolumeOperation(Operation):
@@ -135,17 +133,6 @@ class VolumeOperation(Operation):
                 messages.record(about, self.action, text, self.row.request_id, controller=self.context.bus.host)
 
         return commit
-
-
-def newer(error: MeshError, generation: int) -> int:
-    """The later generation that a host says it knows, or 0: a store that was restored is behind it."""
-    known = error.data.get("known") if isinstance(error, Stale) else None
-    return known if isinstance(known, int) and generation < known < HIGHEST_ADOPTED else 0
-
-
-def on_the_wire(row: VolumeRow) -> Volume:
-    """As its host is told of it."""
-    return Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=row.size_gb)
 
 
 def _for_its_user(error: Exception, request_id: str) -> str:

@@ -15,7 +15,8 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, work
-from nova0.controller.volume.operations.base import VolumeOperation, newer, on_the_wire
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.volume import Volume

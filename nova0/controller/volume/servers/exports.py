@@ -13,11 +13,12 @@ import gevent
 
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import Store
+from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, MeshError, OutcomeUnknown, Unreachable
 from nova0.objects.errors import InstanceNotFound, Stale, VolumeError, VolumeNotFound
-from nova0.objects.volume import Connection, Export, Target, Volume
+from nova0.objects.volume import Connection, Export, Target
 from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
@@ -26,7 +27,6 @@ PAUSE_S = 0.25
 TELL_TIMEOUT_S = 8.0
 CLOSE_TIMEOUT_S = 2.0  # where it is only to close some: it may do that later
 CUT_S = 60.0  # within which an evicted host reports no more
-HIGHEST_ADOPTED = 1 << 50  # a generation that a host names must leave room to count on
 _TAKING_IN = ("preparing", "running", "post-migrating")  # of a live migration whose target may have the guest
 
 IsDown = Callable[[str], bool]
@@ -90,8 +90,8 @@ def withdraw_of_server(uuid: str, *, host: str | None = None, but: str = "") -> 
 
 
 def withdraw_of_evicted(store: Store, evicted: Mapping[str, tuple[str, float]]) -> None:
-    """A storage daemon would go on letting them in, by the certificate that it was told of. One that has reported since
-    has joined again: after a restart of ours the mesh lists it until it is heard."""
+    """Evicted hosts lose their exports, for their certificates never expire. A host that has reported after its
+    eviction has joined again, and keeps them."""
 
     def out() -> list[str]:
         rows = HostRow.where("host IN (SELECT host FROM volume_export)", names=("host", "updated_at"))
@@ -141,14 +141,13 @@ def _tell(
         if row is not None and row.host:
             if is_down(row.host):
                 raise Unreachable(f"{row.host} is down")
-            volume = Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=row.size_gb)
             try:
-                target = bus.stub(VolumeAPI, row.host, timeout_s=timeout_s).set_exports(volume, exports)
+                target = bus.stub(VolumeAPI, row.host, timeout_s=timeout_s).set_exports(on_the_wire(row), exports)
             except (Stale, Busy, OutcomeUnknown, Unreachable) as error:
                 if tries <= 0:
                     raise
                 if isinstance(error, Stale):
-                    store.write(partial(_catch_up, volume_id, error.data.get("known")))
+                    store.write(partial(_catch_up, volume_id, newer(error, row.generation)))
                 else:
                     gevent.sleep(PAUSE_S)
                 continue
@@ -174,7 +173,6 @@ def _paid(volume_id: str, generation: int) -> None:
         VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == volume_id).execute()
 
 
-def _catch_up(volume_id: str, known: Any) -> None:
+def _catch_up(volume_id: str, known: int) -> None:
     """A store that was restored is behind the host."""
-    if isinstance(known, int) and known < HIGHEST_ADOPTED:
-        VolumeRow.update(generation=known + 1).where(VolumeRow.id == volume_id, VolumeRow.generation < known).execute()
+    VolumeRow.update(generation=known + 1).where(VolumeRow.id == volume_id, VolumeRow.generation < known).execute()

@@ -16,11 +16,10 @@ from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import RootVolume
+from nova0.objects.instance import TRUE_WORDS, RootVolume
 
 ROOT_ON_VOLUME = "nova0:root_on_volume"  # an extra spec of flavors; with _ for : a property of images
 BEING_MADE = ("creating", "downloading")
-_TRUE = ("yes", "true", "1", "on")
 _INVALID = "Block Device Mapping is Invalid"
 
 Device = dict[str, Any]
@@ -29,7 +28,7 @@ Device = dict[str, Any]
 def root_on_volume(flavor: Flavor, image: ImageRef) -> Device | None:
     """The root of a server of these two, where one of them asks for a volume. The flavor has the last word."""
     asked = flavor.extra_specs.get(ROOT_ON_VOLUME, image.properties.get(ROOT_ON_VOLUME.replace(":", "_"), ""))
-    if asked.lower() not in _TRUE or image.is_iso:
+    if asked.lower() not in TRUE_WORDS or image.is_iso:
         return None
     size_gb = flavor.root_gb or max(1, image.min_disk_gb, math.ceil(boot_image.disk_bytes(image.id) / 2**30))
     return {"source_type": "image", "destination_type": "volume", "uuid": image.id, "boot_index": 0,
