@@ -38,6 +38,13 @@ def test_what_takes_long_is_waited_for_once(cloud, begun, monkeypatch):
     assert time.monotonic() - began < 0.5
 
 
+def test_who_prefers_not_to_wait_is_answered_at_once(cloud, begun, monkeypatch):
+    monkeypatch.setattr(long_poll, "HOLD_S", 60.0)
+    with gevent.Timeout(20):
+        shown = cloud.demo.get(begun, headers={"Prefer": "wait=0"})
+    assert shown.json()["server"]["OS-EXT-STS:task_state"]
+
+
 def test_no_more_than_some_looks_are_held(cloud, begun, monkeypatch):
     monkeypatch.setattr(long_poll, "MOST", 1)
     monkeypatch.setattr(long_poll, "HOLD_S", 60.0)

@@ -214,8 +214,9 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
     expect(tab.row("copy")).to_contain_text(re.compile("available.*1 GiB"))
     tab.do("Delete", within=tab.row("then"))
     expect(tab.row("then")).to_have_count(0)
-    tab.do("Delete", within=data)
-    expect(data).to_have_count(0)
+    for volume in (data, tab.row("copy")):
+        tab.do("Delete", within=volume)
+    expect(tab.main).to_contain_text("No volumes yet.")
 
 
 def test_keys_are_made_and_a_private_one_is_not_sent(cloud, visit):
