@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 
 from nova0 import atomic_file
-from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
 from nova0.objects.errors import ImageUnusable, NoSpace, VolumeNotFound
 from nova0.objects.fields import Size, Uuid
 from nova0.objects.volume import CopyFormat, Export, FakeTarget, Pool, Source, Target, Volume
@@ -111,7 +111,7 @@ class FakeVolumeDriver(VolumeDriver):
 
 
 def _refuse_larger(image: Image, volume: Volume) -> None:
-    if image.ref.size > volume.size_gb * GIB:
+    if image.ref.size > volume.size_bytes:
         raise ImageUnusable(f"image {image.ref.name} is larger than {volume.size_gb} GiB: make a larger volume")
 
 

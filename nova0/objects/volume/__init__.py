@@ -16,6 +16,7 @@ Rate = Annotated[int, Meta(ge=0, le=10**15)]  # the most that QEMU takes
 CopyFormat = Literal["raw", "qcow2"]  # of a copy that becomes an image
 PublicKey = Annotated[bytes, Meta(min_length=1, max_length=256)]  # on P-256, as DER
 Der = Annotated[bytes, Meta(min_length=1, max_length=4096)]  # an X.509 certificate
+LUKS_HEADER_BYTES = 2 * 1024**2  # what an encrypted volume takes of its pool beyond its size
 
 
 def tls_name(host: str, public_key: bytes) -> str:
@@ -49,6 +50,12 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     generation: Generation
     backend: PathPart
     size_gb: Size
+    encrypted: bool = False
+
+    @property
+    def size_bytes(self) -> int:
+        """In its pool, whose driver keeps an encrypted volume as it keeps any other."""
+        return self.size_gb * 1024**3 + (LUKS_HEADER_BYTES if self.encrypted else 0)
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True):

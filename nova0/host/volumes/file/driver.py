@@ -99,12 +99,12 @@ class FileVolumeDriver(VolumeDriver):
                 self._from_image(content, volume, new, check)
             elif content is None:
                 with self._qemu_img() as qemu_img:
-                    qemu_img.run(["create", "-q", "-f", "qcow2", qemu_img.name(new), str(volume.size_gb * GIB)])
+                    qemu_img.run(["create", "-q", "-f", "qcow2", qemu_img.name(new), str(volume.size_bytes)])
             elif content.snapshot_id is None:
                 self.copy_out(content.volume_id, "qcow2", new, check)
             else:
                 holder = self._holder(content.volume_id, content.snapshot_id)
-                if int(holder.suffixes[0][1:]) > volume.size_gb * GIB:
+                if int(holder.suffixes[0][1:]) > volume.size_bytes:
                     raise VolumeError("its snapshot is larger: make it at least as large")
                 self._convert(holder, content.snapshot_id, "qcow2", new, check)
         offload(atomic_file.sync_folder, self.folder)
@@ -121,7 +121,7 @@ class FileVolumeDriver(VolumeDriver):
 
     def extend(self, volume: Volume) -> None:
         with self._offline(volume.id) as disk:
-            if _size(disk) < volume.size_gb * GIB:
+            if _size(disk) < volume.size_bytes:
                 self._resize(disk, volume)
 
     def snapshot(self, volume_id: str, snapshot_id: str) -> None:
@@ -224,7 +224,7 @@ class FileVolumeDriver(VolumeDriver):
         base = image.fetch()
         with self._qemu_img() as qemu_img:
             size = overlay.stands_alone(base, disk_format)
-            if size > volume.size_gb * GIB:
+            if size > volume.size_bytes:
                 raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
             qemu_img.run(["convert", "-O", "qcow2", _named(qemu_img, base, disk_format), qemu_img.name(new)], check)
 
@@ -236,9 +236,9 @@ class FileVolumeDriver(VolumeDriver):
 
     def _resize(self, disk: Path, volume: Volume) -> None:
         """Also down: the copy of a snapshot is as large as its volume has become since."""
-        if _size(disk) != volume.size_gb * GIB:
+        if _size(disk) != volume.size_bytes:
             with self._qemu_img() as qemu_img:
-                qemu_img.run(["resize", "-q", "--shrink", _named(qemu_img, disk), str(volume.size_gb * GIB)])
+                qemu_img.run(["resize", "-q", "--shrink", _named(qemu_img, disk), str(volume.size_bytes)])
 
     def _drop(self, volume_id: str, holder: Path, snapshot_id: str) -> None:
         try:
