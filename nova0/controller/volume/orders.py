@@ -18,4 +18,5 @@ def newer(error: MeshError, generation: int) -> int:
 
 def on_the_wire(row: VolumeRow) -> Volume:
     """As its host is told of it."""
-    return Volume(id=row.id, generation=row.generation, backend=row.backend or "", size_gb=row.size_gb)
+    backend, encrypted = row.backend or "", row.key_id is not None
+    return Volume(id=row.id, generation=row.generation, backend=backend, size_gb=row.size_gb, encrypted=encrypted)

@@ -31,9 +31,20 @@ class VolumeRow(Table):
     image_properties = JsonField(default=dict)  # its `volume_image_metadata`
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
+    key_id = CharField(null=True)  # None: it is not encrypted
 
     class Meta:
         table_name = "volume"
+
+
+class VolumeKeyRow(Table):
+    """See `encryption.keys`."""
+
+    id = CharField(primary_key=True, default=new_id)
+    wrapped = CharField()  # by the key-encryption key, which the store never has
+
+    class Meta:
+        table_name = "volume_key"
 
 
 class VolumeSnapshotRow(Table):

@@ -18,6 +18,7 @@ class VolumeTypeRow(Table):
     projects = JsonField(default=list)  # that may use it though it is not public
     qos_id = CharField(null=True)
     created_at = FloatField(default=now)
+    encryption = JsonField(null=True)  # as the API shows it; None: its volumes are not encrypted
 
     class Meta:
         table_name = "volume_type"

@@ -90,11 +90,21 @@ class FakeTarget(msgspec.Struct, frozen=True, kw_only=True, tag="fake"):
 Target = NbdTarget | FakeTarget
 
 
+class VolumeKey(msgspec.Struct, frozen=True, kw_only=True):
+    """Of an encrypted volume, in clear: for memory and the mesh alone."""
+
+    secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
+
+    def __repr__(self) -> str:
+        return "VolumeKey(...)"
+
+
 class Connection(msgspec.Struct, frozen=True, kw_only=True):
-    """What a guest's host needs to reach a volume."""
+    """What a guest's host needs to reach a volume. One with a `key` is reached by a connector, whatever its target."""
 
     export: Export
     target: Target
+    key: VolumeKey | None = None
 
 
 class IoLimits(msgspec.Struct, frozen=True, kw_only=True):

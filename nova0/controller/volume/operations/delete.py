@@ -15,6 +15,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, work
+from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
@@ -66,6 +67,8 @@ class Delete(VolumeOperation):
             notifications.add("snapshot.delete.end", snapshot)
             snapshot.delete_instance()
         self.finish("deleted")
+        if row := VolumeRow.one("id", self.uuid):
+            keys.release(row.key_id)
         VolumeExportRow.delete().where(VolumeExportRow.volume_id == self.uuid).execute()
         VolumeRow.delete().where(VolumeRow.id == self.uuid).execute()
 

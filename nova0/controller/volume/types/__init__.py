@@ -75,6 +75,10 @@ def is_multiattach(row: VolumeTypeRow) -> bool:
     return bool(row.extra_specs.get("multiattach", "").lower().split() == ["<is>", "true"])
 
 
+def is_encrypted(row: VolumeTypeRow) -> bool:
+    return row.encryption is not None
+
+
 def zones(row: VolumeTypeRow) -> list[str]:
     """To which its volumes are confined; none: they may be in any."""
     return [zone.strip() for zone in row.extra_specs.get(ZONES, "").split(",") if zone.strip()]

@@ -1,0 +1,3 @@
+CREATE TABLE "volume_key" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "wrapped" VARCHAR(255) NOT NULL);
+ALTER TABLE "volume" ADD COLUMN "key_id" VARCHAR(255);
+ALTER TABLE "volume_type" ADD COLUMN "encryption" TEXT;
