@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
 import msgspec
 
-from nova0.host.virt.volumes import GuestVolumes
+from nova0.host.virt.volumes import GuestVolumes, VolumeSource
 from nova0.objects.states import PowerState
 from nova0.objects.volume import AttachedVolume
 
@@ -29,6 +28,7 @@ class FakeGuest(msgspec.Struct, gc=False):
     vcpus: int = 1
     memory_mb: int = 0
     volumes: dict[str, str] = {}  # attachment -> volume
+    grown: dict[str, int] = {}  # attachment -> the bytes that it was told of while it ran
     macs: dict[str, str] = {}  # by tap
     # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
     migration: str = ""
@@ -45,7 +45,7 @@ class FakeVolumes(GuestVolumes):
     def attached(self, uuid: str) -> set[str]:
         return set(self.guest(uuid).volumes)
 
-    def attach(self, uuid: str, volume: AttachedVolume, socket: Path) -> None:
+    def attach(self, uuid: str, volume: AttachedVolume, source: VolumeSource) -> None:
         guest = self.guest(uuid)
         if volume.attachment_id not in guest.volumes:
             self.work("attach_volume", guest)
@@ -57,4 +57,20 @@ class FakeVolumes(GuestVolumes):
         if attachment_id in guest.volumes:
             self.work("detach_volume", guest)
             del guest.volumes[attachment_id]
+            self.save()
+
+    def set_source(self, uuid: str, attachment_id: str, source: VolumeSource) -> None:
+        """It opens nothing."""
+
+    def with_keys(self, uuid: str) -> set[str]:
+        return set()
+
+    def drop_key(self, attachment_id: str) -> None:
+        """It holds none."""
+
+    def grow(self, uuid: str, attachment_id: str, size_bytes: int) -> None:
+        guest = self.guest(uuid)
+        if attachment_id in guest.volumes and guest.power in (PowerState.RUNNING, PowerState.PAUSED):
+            self.work("extend_volume", guest)
+            guest.grown[attachment_id] = max(size_bytes, guest.grown.get(attachment_id, 0))
             self.save()

@@ -1,27 +1,57 @@
-"""The contract of a driver whose guests take volumes. Each is a raw disk behind a connector's UNIX NBD socket, and is
-known by the id of its attachment."""
+"""The contract of a driver whose guests take volumes. Each is a raw disk, and is known by the id of its attachment."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from nova0.objects.volume import AttachedVolume
 
 
+@dataclass(frozen=True, kw_only=True)
+class RbdSource:
+    """An image in Ceph, which the hypervisor's own client opens."""
+
+    monitors: tuple[tuple[str, int], ...]  # address and port
+    pool: str
+    image: str
+    user: str  # of cephx, without "client."
+    key: bytes = field(repr=False)
+
+
+VolumeSource = Path | RbdSource  # a path is a connector's UNIX socket: NBD, the export without a name
+
+
 class GuestVolumes(ABC):
-    """`Driver.define` gives a guest all of `Instance.volumes`; these change one that is defined, and it also while it
-    runs. All raise DriverError, InstanceNotFound."""
+    """`Driver.define` gives a guest all of `Instance.volumes`, each at its connector's socket: another source is known
+    only with the connection. These change one that is defined. All raise DriverError, InstanceNotFound."""
 
     @abstractmethod
     def attached(self, uuid: str) -> set[str]:
         """The attachments that the guest has, or its definition."""
 
     @abstractmethod
-    def attach(self, uuid: str, volume: AttachedVolume, socket: Path) -> None:
-        """Where it is missing. For a guest that runs something listens on `socket`."""
+    def attach(self, uuid: str, volume: AttachedVolume, source: VolumeSource) -> None:
+        """Where it is missing, also while it runs: then something answers at `source`."""
 
     @abstractmethod
     def detach(self, uuid: str, attachment_id: str, check: Callable[[], None]) -> None:
         """Returns only when the guest has let go of it. What `check` raises ends the wait for that."""
+
+    @abstractmethod
+    def set_source(self, uuid: str, attachment_id: str, source: VolumeSource) -> None:
+        """For its next start, resume or arrival, where it has that disk. A key is held in memory alone."""
+
+    @abstractmethod
+    def with_keys(self, uuid: str) -> set[str]:
+        """The attachments that it would open directly, and whose keys the hypervisor still has."""
+
+    @abstractmethod
+    def drop_key(self, attachment_id: str) -> None:
+        """One that is not there is no error."""
+
+    @abstractmethod
+    def grow(self, uuid: str, attachment_id: str, size_bytes: int) -> None:
+        """Tell a guest that runs with that disk of the size which the volume has now. Never of a smaller one."""

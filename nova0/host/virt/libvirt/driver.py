@@ -255,7 +255,7 @@ class LibvirtDriver(Driver):
         return DomainConsoles(self.host, self.on_guest, self._owner.uid)
 
     def volumes(self) -> DomainVolumes:
-        return DomainVolumes(self.host, self.on_guest, self._slow)
+        return DomainVolumes(self.host, self._call, self.on_guest, self._slow)
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         element = guest_xml.interface(port, instance.image_properties)

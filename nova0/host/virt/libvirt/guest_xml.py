@@ -13,6 +13,7 @@ from pathlib import Path
 from msgspec import structs
 
 from nova0.host.virt.driver import GuestDisks, disk_name
+from nova0.host.virt.volumes import RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import Instance
@@ -250,14 +251,13 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
                 ET.SubElement(devices[-1], "boot", order=str(2 + volume.boot_index))
 
 
-def volume_disk(volume: AttachedVolume, socket: Path, devices: ET.Element) -> ET.Element:
+def volume_disk(volume: AttachedVolume, source: VolumeSource, devices: ET.Element) -> ET.Element:
     """Under its own name, unless a disk among `devices` has that. Any error pauses the guest: a connector passes on no
     more than that a write failed, and one that has died is started again."""
     taken = {target.get("dev") for target in devices.iterfind("disk[@type='file']/target")}
     disk = ET.Element("disk", type="network", device="disk")
     ET.SubElement(disk, "driver", name="qemu", type="raw", cache="none", error_policy="stop", discard="unmap")
-    source = ET.SubElement(disk, "source", protocol="nbd")
-    ET.SubElement(source, "host", transport="unix", socket=str(socket))
+    disk.append(volume_source(volume.attachment_id, source))
     name = volume.device.replace("vd", "vdz", 1) if volume.device in taken else volume.device
     ET.SubElement(disk, "target", dev=name, bus=volume.bus)
     if volume.read_only:
@@ -271,6 +271,33 @@ def volume_disk(volume: AttachedVolume, socket: Path, devices: ET.Element) -> ET
     _text(disk, "serial", volume.volume_id)
     ET.SubElement(disk, "alias", name=VOLUME + volume.attachment_id)
     return disk
+
+
+def volume_source(attachment_id: str, source: VolumeSource) -> ET.Element:
+    """The key of an RbdSource is in libvirt's secret that has the attachment's id."""
+    if not isinstance(source, RbdSource):
+        element = ET.Element("source", protocol="nbd")
+        ET.SubElement(element, "host", transport="unix", socket=str(source))
+        return element
+    element = ET.Element("source", protocol="rbd", name=f"{source.pool}/{source.image}")
+    for address, port in source.monitors:
+        ET.SubElement(element, "host", name=address, port=str(port))
+    ET.SubElement(ET.SubElement(element, "auth", username=source.user), "secret", type="ceph", uuid=attachment_id)
+    return element
+
+
+def with_source(text: str, attachment_id: str, source: VolumeSource) -> str | None:
+    """A domain whose disk of that attachment has that source; None where it has that already, or no such disk."""
+    domain, new = ET.fromstring(text), volume_source(attachment_id, source)  # noqa: S314  libvirt's own answer
+    disk = domain.find(f"devices/disk/alias[@name='{VOLUME}{attachment_id}']/..")
+    if disk is None or _said(old := disk.findall("source")[0]) == _said(new):
+        return None
+    disk[list(disk).index(old)] = new
+    return ET.tostring(domain, encoding="unicode")
+
+
+def _said(source: ET.Element) -> list[tuple[str, dict[str, str]]]:
+    return [(part.tag, part.attrib) for part in source.iter()]
 
 
 def volumes(text: str) -> dict[str, ET.Element]:

@@ -7,13 +7,12 @@ import xml.etree.ElementTree as ET
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import gevent
 
 from nova0.host.virt.libvirt import guest_xml, libvirt
-from nova0.host.virt.volumes import GuestVolumes
+from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.volume import AttachedVolume
 
@@ -23,21 +22,23 @@ LOOK_S = 0.5
 
 @dataclass
 class DomainVolumes(GuestVolumes):
-    """`on_guest` is the driver's; `slow` is held for calls that a guest can drag out."""
+    """`call` and `on_guest` are the driver's; `slow` is held for calls that a guest can drag out."""
 
     host: str
+    call: Callable[[str, Callable[[Any], Any]], Any]
     on_guest: Callable[[str, str, Callable[[Any], Any]], Any]
     slow: AbstractContextManager[Any]
 
     def attached(self, uuid: str) -> set[str]:
         return set(self.on_guest("looking at", uuid, lambda domain: _of(domain, live=True) | _of(domain, live=False)))
 
-    def attach(self, uuid: str, volume: AttachedVolume, socket: Path) -> None:
+    def attach(self, uuid: str, volume: AttachedVolume, source: VolumeSource) -> None:
         def work(domain: Any) -> None:
+            give_key(domain.connect(), volume.attachment_id, source)
             for live in (True, False) if domain.isActive() else (False,):
                 if volume.attachment_id not in _of(domain, live=live):
                     devices = ET.fromstring(domain.XMLDesc()).findall("devices")[0]  # noqa: S314  libvirt's own
-                    domain.attachDeviceFlags(_text(guest_xml.volume_disk(volume, socket, devices)), _flags(live))
+                    domain.attachDeviceFlags(_text(guest_xml.volume_disk(volume, source, devices)), _flags(live))
 
         with self.slow:
             self.on_guest(f"attaching volume {volume.volume_id} to", uuid, work)
@@ -55,6 +56,62 @@ class DomainVolumes(GuestVolumes):
                     "unmount it there and detach it again, or stop the server first"
                 )
             gevent.sleep(LOOK_S)
+
+    def set_source(self, uuid: str, attachment_id: str, source: VolumeSource) -> None:
+        def work(domain: Any) -> None:
+            give_key(domain.connect(), attachment_id, source)
+            defined = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE)
+            if text := guest_xml.with_source(defined, attachment_id, source):
+                domain.connect().defineXML(text)
+            if not domain.isActive() and domain.hasManagedSaveImage():
+                saved = domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_SAVE_IMAGE_XML_SECURE)
+                if text := guest_xml.with_source(saved, attachment_id, source):
+                    domain.managedSaveDefineXML(text)
+
+        self.on_guest("giving a volume to", uuid, work)
+
+    def with_keys(self, uuid: str) -> set[str]:
+        def work(domain: Any) -> set[str]:
+            direct = {one for one, disk in _of(domain, live=False).items() if disk.find("source/auth") is not None}
+            return {one for one in direct if _secret(domain.connect(), one) is not None}
+
+        return set(self.on_guest("looking at", uuid, work))
+
+    def drop_key(self, attachment_id: str) -> None:
+        def work(conn: Any) -> None:
+            if (secret := _secret(conn, attachment_id)) is not None:
+                secret.undefine()
+
+        self.call(f"dropping the key of attachment {attachment_id}", work)
+
+    def grow(self, uuid: str, attachment_id: str, size_bytes: int) -> None:
+        def work(domain: Any) -> None:
+            if domain.isActive() and (disk := _of(domain, live=True).get(attachment_id)) is not None:
+                name = disk.findall("target")[0].get("dev")
+                if domain.blockInfo(name)[0] < size_bytes:  # QEMU would cut the image down to a smaller one
+                    domain.blockResize(name, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
+
+        with self.slow:
+            self.on_guest("telling a volume's size to", uuid, work)
+
+
+def give_key(conn: Any, attachment_id: str, source: VolumeSource) -> None:
+    """Before QEMU opens that source. libvirt writes such a secret nowhere, shows it to nobody, and loses it when it
+    ends; a QEMU that has it needs it no more."""
+    if isinstance(source, RbdSource):
+        secret = ET.Element("secret", ephemeral="yes", private="yes")
+        ET.SubElement(secret, "uuid").text = attachment_id
+        ET.SubElement(ET.SubElement(secret, "usage", type="ceph"), "name").text = f"nova0-{attachment_id}"
+        conn.secretDefineXML(_text(secret)).setValue(source.key)
+
+
+def _secret(conn: Any, attachment_id: str) -> Any:
+    try:
+        return conn.secretLookupByUUIDString(attachment_id)
+    except libvirt.libvirtError as error:
+        if error.get_error_code() != libvirt.VIR_ERR_NO_SECRET:
+            raise
+        return None
 
 
 def _take(domain: Any, attachment_id: str) -> bool:
