@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from nova0.host.compute.compute_host import ComputeHost
+from nova0.host.volumes.offered import Offered
+from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.surface import every
 from nova0.objects.image import ImageRef
@@ -38,8 +40,11 @@ class VolumeAgent(VolumeAPI):
     def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
         return self._volumes.set_exports(volume, exports, self._bus.store_mismatch())
 
-    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
-        self._volumes.make_copy(volume, copy_id, disk_format)
+    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat, snapshot_id: str | None = None) -> None:
+        self._volumes.make_copy(volume, copy_id, disk_format, snapshot_id)
+
+    def take_copy(self, volume: Volume, copy_id: str, offer: FileOffer, in_place: bool = False) -> None:
+        self._volumes.take_copy(volume, copy_id, Offered(self._files, offer, current_call().progress), in_place)
 
     def offer_copy(self, volume: Volume, copy_id: str, peer: str) -> FileOffer:
         with self._volumes.copy(volume, copy_id) as path:

@@ -50,12 +50,22 @@ class VolumeAPI(Surface):
         returned no write of theirs reaches the volume. None where there are none."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
-    def make_copy(self, volume: Volume, copy_id: Uuid, disk_format: CopyFormat) -> None:
-        """A file with its bytes of this moment, also while it is written: for an image."""
+    def make_copy(
+        self, volume: Volume, copy_id: Uuid, disk_format: CopyFormat, snapshot_id: Uuid | None = None
+    ) -> None:
+        """A file with its bytes of this moment, also while it is written, or with those of that snapshot."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_copy(self, volume: Volume, copy_id: Uuid, peer: Name) -> FileOffer:  # type: ignore[empty-body]
         """Let that host fetch such a copy, once. Never Stale."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
+    def take_copy(self, volume: Volume, copy_id: Uuid, offer: FileOffer, in_place: bool = False) -> None:
+        """It has the bytes of that qcow2 file, then zeroes up to its `size_gb`; or still its own. One that is not there
+        is made. Its snapshots stay. `in_place`: it shares with them what is the same, but is of no use after a failure.
+
+        Its progress is {"percent": ...}. Raises FileIncomplete (a new offer goes on from there; `drop_copy` removes
+        what has come), ImageUnusable for a file that names another or is too large, VolumeError where it has exports."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def drop_copy(self, volume: Volume, copy_id: Uuid) -> None:

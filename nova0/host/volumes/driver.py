@@ -105,9 +105,17 @@ class VolumeDriver(ABC):
     def reimage(self, volume: Volume, image: Image, check: Check) -> None:
         """It has no exports. Its snapshots stay. Raises ImageUnusable."""
 
+    def update(self, volume: Volume, image: Image, check: Check) -> None:
+        """As `reimage` with a qcow2 file of its size, but it may be left half written: so a driver can write only what
+        differs, and the rest stays shared with its snapshots."""
+        self.reimage(volume, image, check)
+
     @abstractmethod
-    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
-        """Write its bytes of this moment into `target`, an empty file of the machine's `owner`."""
+    def copy_out(
+        self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check, snapshot_id: str | None = None
+    ) -> None:
+        """Write its bytes of this moment, or that snapshot's (VolumeNotFound), into `target`, an empty file of the
+        machine's `owner`. The copy is as large as the volume was then."""
 
     @abstractmethod
     def exports(self, volume_id: str) -> tuple[Export, ...]: ...

@@ -83,7 +83,11 @@ class FakeVolumeDriver(VolumeDriver):
     def reimage(self, volume: Volume, image: Image, check: Check) -> None:
         _refuse_larger(image, volume)
 
-    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
+    def copy_out(
+        self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check, snapshot_id: str | None = None
+    ) -> None:
+        if snapshot_id:
+            self._find(volume_id, snapshot_id)
         with open(target, "r+b") as file:
             file.write(_empty_qcow2() if disk_format == "qcow2" else bytes(CLUSTER))
 

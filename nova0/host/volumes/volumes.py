@@ -16,6 +16,7 @@ from nova0 import atomic_file
 from nova0.crashpoints import crash_point
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
 from nova0.native import offload
@@ -83,12 +84,7 @@ class Volumes:
         with self._errors(volume):
             if source and (image or source.volume_id == volume.id):
                 raise VolumeError("it is made of an image or of another volume: name one")
-            driver = self._driver(volume)
-            self._used.set()
-            self.records.note_pool(driver.backend, driver.entry)
-            with self.records.lock:
-                if self.records.get(volume.id) is None:
-                    self.records.put(Record(volume=volume, state="creating"))
+            driver = self._announce(volume)
             with self._bytes.hold(volume.id), contextlib.ExitStack() as stack:
                 if self._admit(volume, whole=False).state == "whole":
                     return
@@ -165,7 +161,7 @@ class Volumes:
                 raise StoreMismatch(f"{self.machine.host}: volume {volume.id} keeps its exports: {doubt}")
             return driver.set_exports(volume.id, exports)
 
-    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
+    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat, snapshot_id: str | None = None) -> None:
         with self._reading(volume) as driver:
             whole = self._copy(volume.id, copy_id)
             if whole.exists():
@@ -181,10 +177,49 @@ class Volumes:
                     raise VolumeError("its copy is not wanted any more")
 
             try:
-                driver.copy_out(volume.id, disk_format, part, check)
+                driver.copy_out(volume.id, disk_format, part, check, snapshot_id)
                 offload(atomic_file.move, part, whole)
             finally:
                 part.unlink(missing_ok=True)
+
+    def take_copy(self, volume: Volume, copy_id: str, offered: Offered, in_place: bool = False) -> None:
+        with self._errors(volume):
+            driver, path = self._announce(volume), self._copy(volume.id, copy_id).with_suffix(".taken")
+            check = partial(self._refuse_deleted, volume.id)
+            with self._bytes.hold(volume.id):
+                self._admit(volume, whole=False)
+                image = offered.image(path, volume, self.machine.owner, check)
+                crash_point("host.volume.fetched")
+                try:
+                    with self._exports.hold(volume.id):
+                        self._fill(driver, volume, image, check, in_place)
+                finally:
+                    offload(path.unlink, missing_ok=True)
+
+    def _fill(self, driver: VolumeDriver, volume: Volume, image: Image, check: Check, in_place: bool) -> None:
+        record = self._admit(volume, whole=False)
+        if record.state != "whole":
+            driver.delete(volume.id)  # it may be whole but for its record, and of another copy
+            driver.create(volume, image, check)
+        else:
+            _refuse_exported(driver, volume)
+            if volume.size_gb < record.volume.size_gb:
+                raise VolumeError(f"it has {record.volume.size_gb} GiB, and can't shrink to {volume.size_gb}")
+            if volume.size_gb > record.volume.size_gb:
+                driver.extend(volume)
+            (driver.update if in_place else driver.reimage)(volume, image, check)
+        crash_point("host.volume.filled")
+        self._note(volume.id, size_gb=volume.size_gb)
+
+    def _announce(self, volume: Volume) -> VolumeDriver:
+        """One that is to be made has a record before it has any byte."""
+        driver = self._driver(volume)
+        self._used.set()
+        self.records.note_pool(driver.backend, driver.entry)
+        with self.records.lock:
+            if self.records.get(volume.id) is None:
+                self.records.put(Record(volume=volume, state="creating"))
+        return driver
 
     @contextlib.contextmanager
     def copy(self, volume: Volume, copy_id: str) -> Iterator[Path]:

@@ -156,7 +156,35 @@ class FileVolumeDriver(VolumeDriver):
         with self._offline(volume.id), self._new_disk(volume) as new:
             self._from_image(image, volume, new, check)
 
-    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
+    def update(self, volume: Volume, image: Image, check: Check) -> None:
+        """An empty overlay on the image, given the disk for a base instead, has what differs."""
+        differences = self._disk(volume.id).with_name("new.qcow2")
+        with self._offline(volume.id) as disk, self._qemu_img() as qemu_img:
+            overlay.stands_alone(image.fetch(), "qcow2")
+            differences.unlink(missing_ok=True)
+            self.machine.owner.file(differences)
+            try:
+                top, wanted = qemu_img.name(differences), _named(qemu_img, image.fetch())
+                base = {**qemu_img.node(disk, "qcow2"), "backing": None, "discard": "unmap", "detect-zeroes": "unmap"}
+                qemu_img.run(["create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", wanted, top, str(volume.size_bytes)])
+                qemu_img.run(["rebase", "-f", "qcow2", "-F", "qcow2", "-b", _named(qemu_img, disk), top], check)
+                both = "json:" + json.dumps({**qemu_img.node(differences, "qcow2"), "backing": base})
+                qemu_img.run(["commit", "-q", "-d", "-t", "writeback", both], check)
+                qemu_img.run(["compare", "-q", wanted, _named(qemu_img, disk)], check)
+            finally:
+                offload(differences.unlink, missing_ok=True)
+
+    def copy_out(
+        self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check, snapshot_id: str | None = None
+    ) -> None:
+        if snapshot_id:
+            holder = self._holder(volume_id, snapshot_id)
+            self._convert(holder, snapshot_id, disk_format, target, check)
+            with self._qemu_img() as qemu_img:  # it is as large as its volume has become since
+                qemu_img.run(
+                    ["resize", "-q", "--shrink", _named(qemu_img, target, disk_format), holder.suffixes[0][1:]]
+                )
+            return
         self.delete_snapshot(volume_id, MOMENT)  # of a copy that was cut short
         self.snapshot(volume_id, MOMENT)
         try:
