@@ -39,6 +39,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
+from nova0.objects.volume import Mirror
 from nova0.rpcapi.compute import ComputeAPI
 
 LOG = logging.getLogger(__name__)
@@ -151,6 +152,12 @@ class ComputeAgent(ComputeAPI):
 
     def change_volumes(self, uuid: str, generation: int) -> None:
         volumes.change(self._guests, uuid, generation)
+
+    def mirror_volume(self, uuid: str, generation: int, mirror: Mirror) -> int:
+        return volumes.mirror(self._guests, uuid, generation, mirror)
+
+    def pivot_volume(self, uuid: str, generation: int, attachment_id: str) -> None:
+        volumes.pivot(self._guests, uuid, generation, attachment_id)
 
     def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
         running.set_admin_password(self._guests, uuid, generation, password)

@@ -24,6 +24,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
+from nova0.objects.volume import Mirror, Percent
 
 
 class ComputeAPI(Surface):
@@ -169,6 +170,16 @@ class ComputeAPI(Surface):
     def change_volumes(self, uuid: Uuid, generation: Generation) -> None:
         """Give the guest the volumes that the store says (`ConductorAPI.instance`), and no others. One that runs is
         seen to let go of each. Raises Stale, InstanceNotFound, VolumeError, DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
+    def mirror_volume(self, uuid: Uuid, generation: Generation, mirror: Mirror) -> Percent:  # type: ignore[empty-body]
+        """Begin it, or say how far it is: 100 only once it is whole. It lasts until `change_volumes` at a later
+        generation. Raises as that does; DriverError for one that has failed."""
+
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def pivot_volume(self, uuid: Uuid, generation: Generation, attachment_id: Uuid) -> None:
+        """Pause the guest, and give it the whole mirror on that attachment for its disk. `change_volumes` lets it go
+        on if the store agrees, and else cuts its power. Raises as `mirror_volume`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:

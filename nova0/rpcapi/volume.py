@@ -65,7 +65,7 @@ class VolumeAPI(Surface):
         is made. Its snapshots stay. `in_place`: it shares with them what is the same, but is of no use after a failure.
 
         Its progress is {"percent": ...}. Raises FileIncomplete (a new offer goes on from there; `drop_copy` removes
-        what has come), ImageUnusable for a file that names another or is too large, VolumeError where it has exports."""
+        what has come), ImageUnusable for a file that names another or is too large, VolumeError while it is in use."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def drop_copy(self, volume: Volume, copy_id: Uuid) -> None:

@@ -18,6 +18,7 @@ from nova0.controller.errors import Conflict, Forbidden
 from nova0.controller.expiry import times as expiry
 from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
+from nova0.controller.volume.migration import holds
 from nova0.objects.states import VmState
 
 MOST_QUEUED = 64  # operations on one server
@@ -44,6 +45,7 @@ def begin_task(
         )
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
         raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting: ask again when they are done.")
+    holds.refuse_server_task(kind, task.name, uuid)
     if task.service_version:
         preconditions.all_hosts_have(task.service_version, f"'{task.name}'")
     if task.quota:

@@ -14,6 +14,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, StartPermissionRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
+from nova0.controller.volume.migration import holds
 from nova0.controller.volume.servers import exports
 from nova0.objects.errors import Stale, StartRefused
 from nova0.objects.states import VmState
@@ -45,6 +46,8 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         under_way = [kind for (kind,) in DATABASE.rows(_UNDER_WAY, (uuid,))]
         if "evacuate" in under_way and DATABASE.rows(_EVACUATING, (uuid,)):
             raise StartRefused(f"{host}: server {uuid} is being evacuated")
+        if "swap_volume" in under_way and holds.is_mirrored(uuid):
+            raise StartRefused(f"{host}: a volume of server {uuid} is being swapped")
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
         # A host that was rebooted may start again what should be running, where it is set to.
         if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):

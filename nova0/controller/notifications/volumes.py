@@ -10,6 +10,8 @@ from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
 def add(event_type: str, row: VolumeRow | VolumeSnapshotRow) -> None:
     """It names no host: members read it."""
+    if isinstance(row, VolumeRow) and row.is_migration_target:
+        return
     payload = {
         "tenant_id": row.project_id,
         "user_id": row.user_id,

@@ -7,6 +7,7 @@ from typing import Any
 
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, Conflict
+from nova0.controller.volume import work
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 
@@ -22,7 +23,7 @@ def of_volume(volume_id: str) -> list[VolumeAttachmentRow]:
 
 def of_server(server_id: str) -> list[VolumeAttachmentRow]:
     """Its block device mappings: not what a client has noted of it through the Block Storage API."""
-    return _oldest_first("server_id = ? AND device IS NOT NULL", server_id)
+    return _oldest_first("server_id = ? AND device IS NOT NULL AND replaces IS NULL", server_id)
 
 
 def is_a_guests(attachment: VolumeAttachmentRow) -> bool:
@@ -37,6 +38,7 @@ def noted(attachment: VolumeAttachmentRow) -> dict[str, Any]:
 
 def reserve(volume: VolumeRow, server_id: str | None, **columns: Any) -> VolumeAttachmentRow:
     """A new attachment. Raises BadRequest where the volume takes none now."""
+    work.refuse_while_migrated(volume)
     others = of_volume(volume.id)
     if volume.status != "available" and not (volume.multiattach and volume.status in _FOLLOWS):
         raise BadRequest(

@@ -19,4 +19,6 @@ def newer(error: MeshError, generation: int) -> int:
 def on_the_wire(row: VolumeRow) -> Volume:
     """As its host is told of it."""
     backend, encrypted = row.backend or "", row.key_id is not None
-    return Volume(id=row.id, generation=row.generation, backend=backend, size_gb=row.size_gb, encrypted=encrypted)
+    return Volume(
+        id=row.id_in_pool, generation=row.generation, backend=backend, size_gb=row.size_gb, encrypted=encrypted
+    )

@@ -32,9 +32,19 @@ class VolumeRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
     key_id = CharField(null=True)  # None: it is not encrypted
+    name_id = CharField(null=True)  # what its pool calls it, once it was migrated
+    migration_status = CharField(null=True)  # migrating, completing, success, error; or target:ID, see `migration`
 
     class Meta:
         table_name = "volume"
+
+    @property
+    def id_in_pool(self) -> str:
+        return str(self.name_id or self.id)
+
+    @property
+    def is_migration_target(self) -> bool:
+        return (self.migration_status or "").startswith("target:")
 
 
 class VolumeKeyRow(Table):
@@ -85,6 +95,9 @@ class VolumeAttachmentRow(Table):
     connector = TextField(null=True)  # JSON, of one that a client made by the Block Storage API: no guest has it
     created_at = FloatField(default=now)
     attached_at = FloatField(null=True)
+    replaces = CharField(
+        null=True
+    )  # during a swap: the attachment whose disk is mirrored to this one, which is none yet
 
     class Meta:
         table_name = "volume_attachment"

@@ -35,6 +35,7 @@ def offer(volume: VolumeRow, name: str | None, no_snapshots: bool) -> tuple[Volu
     """With its key, of which only a hash is kept. Raises BadRequest."""
     if volume.status != "available" or attachments.of_volume(volume.id):
         raise BadRequest(f"Invalid volume: status must be available, and it is {volume.status}.")
+    work.refuse_while_migrated(volume)
     work.refuse_while_copied(volume)  # a copy that waits for its turn would get what the taker writes
     _snapshots(volume, no_snapshots)
     VolumeTransferRow.delete().where(VolumeTransferRow.volume_id.not_in(_waiting())).execute()

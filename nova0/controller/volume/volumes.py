@@ -110,6 +110,7 @@ def image_properties(image: ImageRow) -> dict[str, str]:
 def reimage(row: VolumeRow, image_id: str, context: RequestContext) -> OperationRow:
     """It is `downloading` until it has that image's bytes. Its status is the caller's to check."""
     image = usable_image(image_id, row.size_gb, context)
+    work.refuse_while_migrated(row)
     work.refuse_while_copied(row)
     work.change(row, status="downloading")
     return work.begin("volume.reimage", row, context, from_image=image_id, image=image_properties(image))

@@ -14,6 +14,8 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
+MIGRATING = ("migrating", "completing")
+
 
 def begin(
     kind: str, about: VolumeRow | VolumeSnapshotRow, context: RequestContext, *, supersedes: bool = False, **data: Any
@@ -51,13 +53,26 @@ def change(row: VolumeRow | VolumeSnapshotRow, **columns: Any) -> None:
 
 
 def require(row: VolumeRow | VolumeSnapshotRow, to: str, *statuses: str) -> None:
-    """Raises BadRequest unless it has one of these."""
+    """Raises BadRequest unless it has one of these, and lies still."""
+    refuse_while_migrated(row)
     if row.status not in statuses:
         what = "volume" if isinstance(row, VolumeRow) else "snapshot"
         raise BadRequest(
             f"Invalid {what}: {what.capitalize()} {row.id} status must be {' or '.join(statuses)} to {to}, "
             f"but current status is: {row.status}."
         )
+
+
+def is_migrated(row: VolumeRow) -> bool:
+    """Whether that is under way."""
+    return row.migration_status in MIGRATING or row.is_migration_target
+
+
+def refuse_while_migrated(row: VolumeRow | VolumeSnapshotRow) -> None:
+    """Raises BadRequest."""
+    volume = row if isinstance(row, VolumeRow) else VolumeRow.one("id", row.volume_id)
+    if volume and is_migrated(volume):
+        raise BadRequest(f"Invalid volume: Volume {volume.id} must not be migrating: ask again when that is over.")
 
 
 def refuse_while_copied(row: VolumeRow | VolumeSnapshotRow) -> None:

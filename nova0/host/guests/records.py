@@ -21,11 +21,21 @@ from nova0.native import offload
 from nova0.objects.errors import DriverError
 from nova0.objects.host import LocalAction
 from nova0.objects.instance import Instance
+from nova0.objects.volume import Mirror
 
 LOG = logging.getLogger(__name__)
 
 TOMBSTONES = 10_000  # remembered; a call later than so many deletions is past every retry of the mesh
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+class Mirroring(msgspec.Struct, kw_only=True):
+    """Of a swap, until the store's decision is carried out."""
+
+    mirror: Mirror
+    generation: int  # the last at which it was asked for
+    begun: bool = False
+    paused: bool = False  # the guest, for the pivot
 
 
 class Record(msgspec.Struct, kw_only=True, gc=False):
@@ -39,6 +49,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     started_at: float | None = None  # seconds since the epoch, for show
     bases: dict[str, str] = {}  # disk -> the image under it, for disks that are here though `instance` names another
     attachments: list[str] = []  # of volumes for which a connector may run, whatever `instance` names
+    mirroring: Mirroring | None = None
     journal: list[LocalAction] = []  # what persons did here, until the controller has it
 
     @property

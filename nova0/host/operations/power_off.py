@@ -8,6 +8,7 @@ from contextlib import nullcontext
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.start import start_with_permission
+from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState
 
@@ -64,7 +65,8 @@ def pause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
 def unpause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.unpause."""
     with guests.work_on(uuid, generation):
-        guests.record(uuid, generation)
+        if (mirroring := guests.record(uuid, generation).mirroring) and mirroring.paused:
+            raise DriverError(f"{guests.host}: guest {uuid} is paused until the swap of its volume is decided: wait")
         guests.driver.unpause(uuid)
         return guests.info(uuid)
 

@@ -6,8 +6,12 @@ from functools import partial
 
 from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests
+from nova0.host.guests.records import Mirroring, Record
+from nova0.mesh.errors import Busy
 from nova0.objects.errors import DriverError, Stale
+from nova0.objects.instance import Instance
 from nova0.objects.states import PowerState
+from nova0.objects.volume import Mirror
 
 
 def change(guests: Guests, uuid: str, generation: int) -> None:
@@ -17,6 +21,7 @@ def change(guests: Guests, uuid: str, generation: int) -> None:
         instance = guests.conductor().instance(uuid)
         if (instance.uuid, instance.generation) != (uuid, generation):
             raise Stale(f"{guests.host}: server {uuid} is at generation {instance.generation}, not {generation}")
+        _end_mirror(guests, record, instance)
         state, sockets, had = guests.info(uuid).power_state, guests.volumes.sockets(instance), driver.attached(uuid)
         if state == PowerState.SUSPENDED and had != sockets.keys():
             raise DriverError(f"{guests.host}: guest {uuid} is suspended with other volumes: resume or reboot it")
@@ -35,3 +40,77 @@ def change(guests: Guests, uuid: str, generation: int) -> None:
             crash_point("host.volumes.connected")
         for volume in instance.volumes:
             driver.attach(uuid, volume, sockets[volume.attachment_id])
+
+
+def mirror(guests: Guests, uuid: str, generation: int, wanted: Mirror) -> int:
+    """See ComputeAPI.mirror_volume."""
+    with guests.work_on(uuid, generation):
+        record, mirrors = guests.record(uuid, generation), guests.driver.volumes().mirrors()
+        _running(guests, uuid)
+        mirroring = record.mirroring = record.mirroring or Mirroring(mirror=wanted, generation=generation)
+        if mirroring.mirror.to.attachment_id != wanted.to.attachment_id:
+            raise DriverError(f"{guests.host}: guest {uuid} has not ended an earlier swap: see this host's log")
+        if not mirroring.begun or mirroring.generation != generation:
+            mirroring.generation = generation
+            guests.records.keep(record)
+        if not mirroring.begun:
+            if mirrors.progress(uuid, wanted) is None:
+                guests.volumes.connect(record, [wanted.to])
+                mirrors.begin(uuid, wanted, guests.volumes.connectors.socket(wanted.to.attachment_id))
+            crash_point("host.volumes.mirrored")
+            mirroring.begun = True
+            guests.records.keep(record)
+        if (percent := mirrors.progress(uuid, wanted)) is None:
+            raise DriverError(
+                f"{guests.host}: the mirror of guest {uuid} has failed: see that both pools work and have "
+                "room, and try again"
+            )
+        return percent
+
+
+def pivot(guests: Guests, uuid: str, generation: int, attachment_id: str) -> None:
+    """See ComputeAPI.pivot_volume."""
+    with guests.work_on(uuid, generation):
+        record, mirrors = guests.record(uuid, generation), guests.driver.volumes().mirrors()
+        mirroring, state = record.mirroring, _running(guests, uuid)
+        if mirroring is None or mirroring.mirror.to.attachment_id != attachment_id:
+            raise DriverError(f"{guests.host}: guest {uuid} has no mirror on attachment {attachment_id}")
+        if attachment_id in mirrors.in_use(uuid):
+            return
+        mirroring.generation, mirroring.paused = generation, mirroring.paused or state == PowerState.RUNNING
+        guests.records.keep(record)
+        if state == PowerState.RUNNING:
+            guests.driver.pause(uuid)
+        crash_point("host.volumes.paused")
+        if (found := guests.driver.find(uuid)) and found.disk_error:  # it would be let go on by itself
+            raise DriverError(f"{guests.host}: guest {uuid} waits for a disk that fails: mend that, and try again")
+        mirrors.pivot(uuid, mirroring.mirror)
+        crash_point("host.volumes.pivoted")
+
+
+def _end_mirror(guests: Guests, record: Record, instance: Instance) -> None:
+    """As the store has decided. A guest that has the other volume has written nothing to it alone, and never will."""
+    if (mirroring := record.mirroring) is None:
+        return
+    uuid, mirrors = record.uuid, guests.driver.volumes().mirrors()
+    if instance.generation <= mirroring.generation:
+        raise Busy(f"{guests.host}: a volume of guest {uuid} is being swapped")
+    mirrors.abort(uuid, mirroring.mirror)
+    both, wanted = (
+        {mirroring.mirror.of, mirroring.mirror.to.attachment_id},
+        {one.attachment_id for one in instance.volumes},
+    )
+    if both & wanted and mirrors.in_use(uuid) & both - wanted:
+        guests.driver.cut_power(uuid)
+    elif mirroring.paused and guests.info(uuid).power_state == PowerState.PAUSED:
+        guests.lease.check(uuid)
+        guests.driver.unpause(uuid)
+    record.mirroring = None
+    guests.records.keep(record)
+
+
+def _running(guests: Guests, uuid: str) -> int:
+    state = guests.info(uuid).power_state
+    if state not in (PowerState.RUNNING, PowerState.PAUSED):
+        raise DriverError(f"{guests.host}: guest {uuid} does not run, and so can't mirror a volume: start it")
+    return state

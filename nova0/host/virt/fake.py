@@ -36,7 +36,8 @@ from nova0.relay import End
 LOG = logging.getLogger(__name__)
 STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",
           "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi",
-          "migrate", "change_cdrom", "attach_volume", "detach_volume", "extend_volume")  # fmt: skip
+          "migrate", "change_cdrom", "attach_volume", "detach_volume", "extend_volume",
+          "mirror_volume", "pivot_volume")  # fmt: skip
 NO_SPACE = "paused since its disk found no space: free some on this host, then it goes on by itself"
 DISK_FAILS = "paused by an I/O error of its disk: see this host's kernel log; it is tried again every few minutes"
 MONITOR_S = 0.02

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 
 import msgspec
 
-from nova0.host.virt.volumes import GuestVolumes, VolumeSource
+from nova0.host.virt.volumes import GuestVolumes, Mirrors, VolumeSource
+from nova0.objects.errors import DriverError
 from nova0.objects.states import PowerState
-from nova0.objects.volume import AttachedVolume
+from nova0.objects.volume import AttachedVolume, Mirror
 
 
 class FakeGuest(msgspec.Struct, gc=False):
@@ -29,9 +30,47 @@ class FakeGuest(msgspec.Struct, gc=False):
     memory_mb: int = 0
     volumes: dict[str, str] = {}  # attachment -> volume
     grown: dict[str, int] = {}  # attachment -> the bytes that it was told of while it ran
+    mirrors: dict[str, int] = {}  # attachment that is mirrored -> percent
     macs: dict[str, str] = {}  # by tap
     # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
     migration: str = ""
+
+
+@dataclass
+class FakeMirrors(Mirrors):
+    """Each is whole at the second look."""
+
+    volumes: FakeVolumes
+
+    def begin(self, uuid: str, mirror: Mirror, source: VolumeSource) -> None:
+        guest = self.volumes.guest(uuid)
+        self.volumes.work("mirror_volume", guest)
+        guest.mirrors[mirror.of] = 0
+        self.volumes.save()
+
+    def progress(self, uuid: str, mirror: Mirror) -> int | None:
+        mirrors = self.volumes.guest(uuid).mirrors
+        if mirror.of in mirrors:
+            mirrors[mirror.of] = min(mirrors[mirror.of] + 50, 100)
+            self.volumes.save()
+        return mirrors.get(mirror.of)
+
+    def pivot(self, uuid: str, mirror: Mirror) -> None:
+        guest = self.volumes.guest(uuid)
+        self.volumes.work("pivot_volume", guest)
+        if guest.mirrors.pop(mirror.of, 0) != 100:
+            raise DriverError(f"guest {uuid} has no whole mirror")
+        del guest.volumes[mirror.of]
+        guest.volumes[mirror.to.attachment_id] = mirror.to.volume_id
+        self.volumes.save()
+
+    def abort(self, uuid: str, mirror: Mirror) -> None:
+        self.volumes.guest(uuid).mirrors.pop(mirror.of, None)
+        self.volumes.save()
+
+    def in_use(self, uuid: str) -> set[str]:
+        guest = self.volumes.guest(uuid)
+        return set(guest.volumes) if guest.power in (PowerState.RUNNING, PowerState.PAUSED) else set()
 
 
 @dataclass
@@ -41,6 +80,9 @@ class FakeVolumes(GuestVolumes):
     guest: Callable[[str], FakeGuest]
     work: Callable[[str, FakeGuest], None]
     save: Callable[[], None]
+
+    def mirrors(self) -> FakeMirrors:
+        return FakeMirrors(self)
 
     def attached(self, uuid: str) -> set[str]:
         return set(self.guest(uuid).volumes)

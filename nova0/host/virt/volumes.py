@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from nova0.objects.volume import AttachedVolume
+from nova0.objects.volume import AttachedVolume, Mirror
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,9 +24,36 @@ class RbdSource:
 VolumeSource = Path | RbdSource  # a path is a connector's UNIX socket: NBD, the export without a name
 
 
+class Mirrors(ABC):
+    """A running guest copies a disk to another volume. That goes on without us. All raise as GuestVolumes' do."""
+
+    @abstractmethod
+    def begin(self, uuid: str, mirror: Mirror, source: VolumeSource) -> None:
+        """`source`: of the volume that is written over."""
+
+    @abstractmethod
+    def progress(self, uuid: str, mirror: Mirror) -> int | None:
+        """Percent; 100 only once it is whole. None: there is none, or it has failed."""
+
+    @abstractmethod
+    def pivot(self, uuid: str, mirror: Mirror) -> None:
+        """The disk is of the attachment `mirror.to` from now on, and both volumes have the same bytes."""
+
+    @abstractmethod
+    def abort(self, uuid: str, mirror: Mirror) -> None:
+        """It is over when this returns. One that is not there is no error."""
+
+    @abstractmethod
+    def in_use(self, uuid: str) -> set[str]:
+        """The attachments that its disks are of; none where it does not run."""
+
+
 class GuestVolumes(ABC):
     """`Driver.define` gives a guest all of `Instance.volumes`, each at its connector's socket: another source is known
     only with the connection. These change one that is defined. All raise DriverError, InstanceNotFound."""
+
+    @abstractmethod
+    def mirrors(self) -> Mirrors: ...
 
     @abstractmethod
     def attached(self, uuid: str) -> set[str]:

@@ -13,6 +13,7 @@ from nova0.objects.fields import Address, Generation, HostName, Line, Name, Path
 ExportName = Annotated[str, Meta(pattern=r"\A[0-9a-f]{32}\Z")]  # random; never logged
 DeviceName = Annotated[str, Meta(pattern=r"\A(?:vd|sd|hd)[a-z]{1,2}\Z")]
 Rate = Annotated[int, Meta(ge=0, le=10**15)]  # the most that QEMU takes
+Percent = Annotated[int, Meta(ge=0, le=100)]
 CopyFormat = Literal["raw", "qcow2"]  # of a copy that becomes an image
 PublicKey = Annotated[bytes, Meta(min_length=1, max_length=256)]  # on P-256, as DER
 Der = Annotated[bytes, Meta(min_length=1, max_length=4096)]  # an X.509 certificate
@@ -136,3 +137,11 @@ class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     multiattach: bool = False
     limits: IoLimits = IoLimits()  # of its type's QoS specs
     tag: Name = ""
+
+
+class Mirror(msgspec.Struct, frozen=True, kw_only=True):
+    """A running guest copies its disk of the attachment `of` to another volume, and writes to both."""
+
+    of: Uuid
+    to: AttachedVolume
+    size_gb: Size | None = None  # of the disk, where that volume is larger

@@ -12,6 +12,7 @@ from nova0.controller.compute import instances, preconditions, server_actions
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.operations.attach_volume import ATTACH
 from nova0.controller.operations.detach_volume import DETACH
+from nova0.controller.operations.swap_volume import SWAP
 from nova0.controller.volume import attachments, volumes
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
@@ -72,7 +73,7 @@ def attach(request: Request, server_id: str) -> Answer:
 
 @route("PUT", PATH + "/<volume_id>", needs="member", success=202, body=_UPDATE)
 def update(request: Request, server_id: str, volume_id: str) -> None:
-    """From 2.85 on: whether it is deleted with its server."""
+    """Swap it for another volume. From 2.85 on also: whether it is deleted with its server."""
     given = request.body["volumeAttachment"]
     swaps = given["volumeId"] != volume_id or not request.at_least("2.85")
     if swaps and not request.context.is_admin:
@@ -81,8 +82,6 @@ def update(request: Request, server_id: str, volume_id: str) -> None:
     def closure() -> None:
         server = instances.get(server_id, request.context)
         row = mappings.get(server.uuid, volumes.get(volume_id, request.context).id)
-        if swaps:
-            raise BadRequest("volumeId: nova0 does not swap volumes yet: detach this one, and attach the other.")
         preconditions.check("update a volume of", preconditions.UPDATE, server, request.context)
         shown = _view(request, row)
         for name in ("device", "tag", "serverId", "id"):
@@ -90,6 +89,9 @@ def update(request: Request, server_id: str, volume_id: str) -> None:
                 raise BadRequest(f"The {name} property is not editable and should match: {shown[name]}")
         if "delete_on_termination" in given:
             VolumeAttachmentRow.change({"id": row.id}, delete_on_termination=v.truth(given["delete_on_termination"]))
+        if swaps:
+            wanted = {"volume_id": volume_id, "new_volume_id": given["volumeId"]}
+            server_actions.begin_task(SWAP.name, SWAP, server.uuid, request.context, wanted)
 
     request.store.write(closure)
 

@@ -149,6 +149,8 @@ def _filter(request: Request, table: Any, key: str) -> tuple[str, Test] | None:
     if key == "consumes_quota" and request.at_least("3.65"):
         consumes = values.flag(request, key)
         return "id", lambda _: consumes
+    if key == "migration_status" and of_volumes and request.context.is_admin:
+        return key, lambda status: status == text
     if key in _NOBODY_HAS:
         return "id", lambda _: False
     if key == "host" and of_volumes and request.context.is_admin:

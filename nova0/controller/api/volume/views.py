@@ -64,7 +64,7 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         "attachments": attached,
     }
     if is_admin:
-        shown["migration_status"] = None
+        shown["migration_status"] = row.migration_status
     if request.at_least("3.13"):
         shown["group_id"] = None
     if request.at_least("3.21") and is_admin:
@@ -86,7 +86,7 @@ def _extended(request: Request, row: VolumeRow) -> dict[str, Any]:
         shown["volume_image_metadata"] = row.image_properties
     if request.context.is_admin:
         shown["os-vol-host-attr:host"] = f"{row.host}@{row.backend}#{row.backend}" if row.host else None
-        shown |= {"os-vol-mig-status-attr:migstat": None, "os-vol-mig-status-attr:name_id": None}
+        shown |= {"os-vol-mig-status-attr:migstat": row.migration_status, "os-vol-mig-status-attr:name_id": row.name_id}
     return shown
 
 

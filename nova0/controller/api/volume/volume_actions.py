@@ -19,6 +19,7 @@ from nova0.controller.errors import BadRequest, Conflict, Unimplemented
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, volumes, work
+from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.types import qos
@@ -32,7 +33,7 @@ _STATUSES = ["available", "error", "creating", "deleting", "in-use", "attaching"
 _RESET = {
     "status": {"enum": [*_STATUSES, None]},
     "attach_status": {"enum": ["attached", "detached", None]},
-    "migration_status": v.missing("migration of volumes between pools", "none", "None"),
+    "migration_status": {"enum": ["none", "None", "success", "error", None]},
 }
 _UPLOAD = {
     "image_name": v.NAME,
@@ -42,6 +43,12 @@ _UPLOAD = {
 }
 _UPLOAD_3_1 = {"visibility": {"enum": ["private", "shared", "community", "public", None]}, "protected": values.BOOLEAN}
 _RETYPE = {"new_type": v.NAME, "migration_policy": {"enum": ["never", "on-demand", None]}}
+_MIGRATE = {
+    "host": v.or_null(v.NAME),
+    "force_host_copy": values.BOOLEAN,
+    "lock_volume": values.BOOLEAN,
+    "cluster": v.missing("clusters of volume services"),
+}
 _OF_ITS_IMAGE = ("image_id", "image_name", "signature_verified", "os_glance", "img_signature", "locations")
 
 
@@ -93,6 +100,7 @@ def revert(request: Request, volume_id: str) -> None:
                 f"Volume {row.id} is {row.status} and its snapshot {snapshot.status}: to revert, both must be "
                 "available, and the volume detached."
             )
+        work.refuse_while_migrated(row)
         work.refuse_while_copied(row)
         work.change(row, status="reverting")
         work.change(snapshot, status="restoring")
@@ -164,7 +172,7 @@ def _queued_image(request: Request, row: VolumeRow) -> ImageRow:
 
 @action(action="os-retype", body=v.obj(_RETYPE, ["new_type"]))
 def retype(request: Request, volume_id: str) -> None:
-    """Done when it is answered: no byte moves."""
+    """Done when it is answered, where its pool serves the new type."""
 
     def change(row: VolumeRow) -> None:
         work.require(row, "retype", "available", "in-use")
@@ -178,15 +186,18 @@ def retype(request: Request, volume_id: str) -> None:
         kept = snapshots.of_volume(row.id)
         gigabytes = row.size_gb + sum(one.size_gb for one in kept)
         quotas.check(row.project_id, wanted, volumes=1, snapshots=len(kept), gigabytes=gigabytes, type_only=True)
-        work.change(row, type_id=wanted.id, multiattach=types.is_multiattach(wanted))
         try:
-            scheduler.choose(row, lambda _: True)
+            scheduler.choose(VolumeRow(**row.__data__ | {"type_id": wanted.id}), lambda _: True)
         except NoValidHost as error:
-            raise BadRequest(
-                f"The pool of volume {row.id} does not serve the type {wanted.name}, and nova0 has no migration of "
-                f"volumes between pools yet. {error.message}"
-            ) from None
-        notifications.add("volume.retype", row)
+            if request.body.get("migration_policy") != "on-demand":
+                raise BadRequest(
+                    f"The pool of volume {row.id} does not serve the type {wanted.name}: allow its migration, by "
+                    f"migration_policy on-demand. {error.message}"
+                ) from None
+            targets.begin(row, request.context, request.services.hosts.is_alive, type_id=wanted.id, status="retyping")
+        else:
+            work.change(row, type_id=wanted.id, multiattach=types.is_multiattach(wanted))
+            notifications.add("volume.retype", row)
 
     _on(request, volume_id, change)
 
@@ -214,6 +225,9 @@ def reset_status(request: Request, volume_id: str) -> None:
             for one in attachments.of_volume(row.id):
                 attachments.refuse_if_a_guests(one)
                 attachments.remove(one.id)
+        if migration := request.body.get("migration_status"):
+            work.refuse_while_migrated(row)
+            work.change(row, migration_status=None if migration.lower() == "none" else migration)
         if status := request.body.get("status"):
             work.change(row, status=status)
 
@@ -225,10 +239,20 @@ def force_delete(request: Request, volume_id: str) -> None:
     _on(request, volume_id, lambda row: volumes.delete(row, request.context, force=True))
 
 
-@action(action="os-migrate_volume", needs="admin", also=(501,))
-@action(action="os-migrate_volume_completion", needs="admin", also=(501,))
-def migrate(request: Request, volume_id: str) -> NoReturn:
-    raise Unimplemented("nova0 has no migration of volumes between pools yet.")
+@action(action="os-migrate_volume", needs="admin", body=v.obj(_MIGRATE))
+def migrate(request: Request, volume_id: str) -> None:
+    """Without a `host` the scheduler chooses. Every migration is a copy by the hosts."""
+
+    def change(row: VolumeRow) -> None:
+        status = "maintenance" if v.truth(request.body.get("lock_volume")) and row.status == "available" else None
+        targets.begin(row, request.context, request.services.hosts.is_alive, to=request.body.get("host"), status=status)
+
+    _on(request, volume_id, change)
+
+
+@action(action="os-migrate_volume_completion", needs="admin")
+def complete_migration(request: Request, volume_id: str) -> NoReturn:
+    raise BadRequest(f"Invalid volume: Volume {volume_id} waits for no compute service: a migration ends by itself.")
 
 
 @action(action="os-unmanage", needs="admin", also=(501,))

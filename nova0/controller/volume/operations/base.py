@@ -65,7 +65,9 @@ class VolumeOperation(Operation):
 
     def host(self, name: str, method: str, on_progress: Callable[[Any], None] | None = None) -> Any:
         about = instance_actions.about(self.row)
-        return self.context.bus.stub(VolumeAPI, name, request_id=self.request_id(method), context=about)
+        return self.context.bus.stub(
+            VolumeAPI, name, request_id=self.request_id(method), context=about, on_progress=on_progress
+        )
 
     def tell(self, method: str, *args: Any) -> Any:
         """Ask the volume's host, at the generation that the store has: an attach may raise it at any time. Raises what

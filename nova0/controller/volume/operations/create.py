@@ -37,11 +37,16 @@ class Create(VolumeOperation):
 
 def _source(row: VolumeRow) -> Source | None:
     if row.snapshot_id is None:
-        return None if row.source_volume_id is None else Source(volume_id=row.source_volume_id)
+        return None if row.source_volume_id is None else Source(volume_id=_in_pool(row.source_volume_id))
     snapshot = VolumeSnapshotRow.one("id", row.snapshot_id)
     if snapshot is None:
         raise Failed(f"snapshot {row.snapshot_id} was deleted meanwhile")
-    return Source(volume_id=snapshot.volume_id, snapshot_id=snapshot.id)
+    return Source(volume_id=_in_pool(snapshot.volume_id), snapshot_id=snapshot.id)
+
+
+def _in_pool(volume_id: str) -> str:
+    row = VolumeRow.one("id", volume_id)
+    return row.id_in_pool if row else volume_id
 
 
 def image_of(image_id: str | None) -> ImageRef | None:

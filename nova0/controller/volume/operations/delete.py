@@ -10,7 +10,7 @@ import logging
 
 import msgspec
 
-from nova0.controller.conductor.operation import Done, HostSilent, RetryAfter
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
@@ -20,6 +20,7 @@ from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
+from nova0.objects.errors import Stale
 from nova0.objects.volume import Volume
 
 log = logging.getLogger(__name__)
@@ -54,9 +55,16 @@ class Delete(VolumeOperation):
             log.warning("%s keeps the deleted volume %s, and is asked again: %s", host, self.uuid, error.message)
             self.next_round()
             if known := newer(error, self.data["volume"]["generation"]):
+                if self.data.get("of_migration"):
+                    return Done()
                 self.data["volume"]["generation"] = known + 1
             return RetryAfter(seconds=LOOK_S * 20)
         return Done()
+
+    def _catch_up(self, error: Stale, generation: int) -> None:
+        if self.data.get("of_migration"):
+            raise Failed("The store was restored, and does not know that this became the volume: its bytes are kept.")
+        super()._catch_up(error, generation)
 
     def following(self, step: str) -> str | None:
         return None if step == "await_host" else super().following(step)

@@ -7,7 +7,7 @@ same room. No message here names a host: members read them."""
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from nova0.controller.db.compute_tables import InstanceRow
@@ -28,7 +28,10 @@ Condition = tuple[Callable[[PoolView], bool], str]  # and what to say where it l
 
 
 def choose(
-    volume: VolumeRow, is_alive: Callable[[str], bool], hints: Mapping[str, Any] | None = None
+    volume: VolumeRow,
+    is_alive: Callable[[str], bool],
+    hints: Mapping[str, Any] | None = None,
+    also: Sequence[Condition] = (),
 ) -> tuple[str, str]:
     """(host, backend). A copy stays in the pool of its source, and one that has a pool in that: so this also says
     whether a volume may have the `size_gb` or `type_id` just written. An empty `zone` is any. Raises NoValidHost."""
@@ -36,7 +39,7 @@ def choose(
     if not known:
         raise NoValidHost("No valid host was found. No host keeps volumes: an admin sets volume_backends on one.")
     left = known
-    for holds, why in _conditions(volume, type_, hints or {}):
+    for holds, why in (*also, *_conditions(volume, type_, hints or {})):
         before, left = len(left), [view for view in left if holds(view)]
         if not left:
             raise NoValidHost(f"No valid host was found. Of {before} pool(s) {why}.")

@@ -13,6 +13,7 @@ import gevent
 
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import Store
+from nova0.controller.volume.migration import holds
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
@@ -58,6 +59,8 @@ def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
         raise InstanceNotFound(f"{host}: server {uuid} is not placed there")
     if attachment is None or attachment.server_id != uuid or not attachment.device or attachment.status == "reserved":
         raise VolumeError(f"{host}: server {uuid} has no attachment {attachment_id}")
+    if holds.is_copied(attachment.volume_id):
+        raise VolumeError(f"volume {attachment.volume_id} is being migrated: start the server when that is over")
     table = VolumeExportRow
     withdraw((table.attachment_id == attachment_id) & table.host.not_in(list(hosts)))
     export = table.get_or_none(attachment_id=attachment_id, host=host)

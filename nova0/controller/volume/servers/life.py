@@ -11,7 +11,7 @@ from nova0.controller.compute import boot_image, preconditions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.volume import attachments, snapshots, volumes
+from nova0.controller.volume import attachments, snapshots, volumes, work
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects.flavor import Flavor
@@ -123,4 +123,4 @@ def release_all(uuid: str, context: RequestContext) -> None:
         volume = VolumeRow.one("id", one.volume_id)
         if volume and one.delete_on_termination:
             with suppress(BadRequest):
-                volumes.delete(volume, context, force=volume.status in BEING_MADE)
+                volumes.delete(volume, context, force=volume.status in BEING_MADE or work.is_migrated(volume))

@@ -21,7 +21,7 @@ _DEVICES = [f"vd{letter}" for letter in string.ascii_lowercase[1:]]
 def of_each(uuids: Sequence[str]) -> dict[str, list[VolumeAttachmentRow]]:
     """By server, each in the order of its devices; a server that has none is left out."""
     found: dict[str, list[VolumeAttachmentRow]] = {}
-    condition = f"server_id IN {placeholders(len(uuids))} AND device IS NOT NULL ORDER BY device"
+    condition = f"server_id IN {placeholders(len(uuids))} AND device IS NOT NULL AND replaces IS NULL ORDER BY device"
     for row in VolumeAttachmentRow.where(condition, *uuids) if uuids else ():
         found.setdefault(row.server_id or "", []).append(row)
     return found

@@ -289,7 +289,7 @@ def volume_source(attachment_id: str, source: VolumeSource) -> ET.Element:
 def with_source(text: str, attachment_id: str, source: VolumeSource) -> str | None:
     """A domain whose disk of that attachment has that source; None where it has that already, or no such disk."""
     domain, new = ET.fromstring(text), volume_source(attachment_id, source)  # noqa: S314  libvirt's own answer
-    disk = domain.find(f"devices/disk/alias[@name='{VOLUME}{attachment_id}']/..")
+    disk = _volumes(domain).get(attachment_id)
     if disk is None or _said(old := disk.findall("source")[0]) == _said(new):
         return None
     disk[list(disk).index(old)] = new
@@ -302,12 +302,18 @@ def _said(source: ET.Element) -> list[tuple[str, dict[str, str]]]:
 
 def volumes(text: str) -> dict[str, ET.Element]:
     """A domain's disks that are volumes, by attachment."""
-    return {
-        alias.attrib["name"].removeprefix(VOLUME): disk
-        for disk in ET.fromstring(text).iterfind("devices/disk")  # noqa: S314  libvirt's own answer
-        for alias in disk.iterfind("alias")
-        if alias.attrib["name"].startswith(VOLUME)
-    }
+    return _volumes(ET.fromstring(text))  # noqa: S314  libvirt's own answer
+
+
+def _volumes(domain: ET.Element) -> dict[str, ET.Element]:
+    """Each is known by its source, which names the attachment: its alias outlasts a swap."""
+    found = {}
+    for disk in domain.iterfind("devices/disk"):
+        if any(alias.attrib["name"].startswith(VOLUME) for alias in disk.iterfind("alias")):
+            names = [secret.attrib["uuid"] for secret in disk.iterfind("source/auth/secret")]
+            names += [Path(host.attrib["socket"]).name for host in disk.iterfind("source/host[@socket]")]
+            found[names[0]] = disk
+    return found
 
 
 def _add_disk(devices: ET.Element, path: Path | None, disk_format: str, device: str, bus: str) -> ET.Element:

@@ -12,6 +12,7 @@ from typing import Any
 import gevent
 
 from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt.migration.block_copy import BlockCopies
 from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.volume import AttachedVolume
@@ -28,6 +29,9 @@ class DomainVolumes(GuestVolumes):
     call: Callable[[str, Callable[[Any], Any]], Any]
     on_guest: Callable[[str, str, Callable[[Any], Any]], Any]
     slow: AbstractContextManager[Any]
+
+    def mirrors(self) -> BlockCopies:
+        return BlockCopies(self.host, self.on_guest, self.slow, give_key)
 
     def attached(self, uuid: str) -> set[str]:
         return set(self.on_guest("looking at", uuid, lambda domain: _of(domain, live=True) | _of(domain, live=False)))

@@ -1,0 +1,32 @@
+"""What a server can't do while one of its volumes is migrated or swapped. Everything here runs inside a transaction."""
+
+from __future__ import annotations
+
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import Conflict
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+
+KIND = "volume.migrate"
+_NEVER_HELD = ("delete", "soft_delete", "evacuate", "swap_volume")
+_OF_SERVER = (
+    "migration_status IN ('migrating', 'completing') "
+    "AND id IN (SELECT volume_id FROM volume_attachment WHERE server_id = ? AND device IS NOT NULL)"
+)
+
+
+def is_copied(volume_id: str) -> bool:
+    """Whether it is migrated without a guest's help: then nobody may write to it."""
+    under_way = OperationRow.where(f"subject = ? AND kind = ? AND state IN {UNFINISHED}", volume_id, KIND)
+    return any(not one.data["mirrored_by"] for one in under_way)
+
+
+def is_mirrored(uuid: str) -> bool:
+    """Whether a swap is at work on that server, and has not decided: a new guest would leave the mirror behind."""
+    return bool(VolumeAttachmentRow.where("server_id = ? AND replaces IS NOT NULL AND status <> 'reserved'", uuid))
+
+
+def refuse_server_task(kind: str, name: str, uuid: str) -> None:
+    """Raises Conflict."""
+    for volume in VolumeRow.where(_OF_SERVER, uuid, names=("id",)) if kind not in _NEVER_HELD else ():
+        if kind != "reboot" or is_copied(volume.id):
+            raise Conflict(f"Cannot '{name}' instance {uuid} while its volume {volume.id} is being migrated.")

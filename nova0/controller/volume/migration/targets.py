@@ -1,0 +1,148 @@
+"""The beginning, the decision and the end of a migration. Everything here runs inside a transaction.
+
+The target is a volume of its own, of no project, as in Cinder: so it is counted in its pool, exported and deleted as
+any other. At the decision the two rows exchange their places. At the end the target's row is deleted, with whichever
+place it has then."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from nova0.controller.conductor import signals
+from nova0.controller.conductor.operation import Failed
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.hosts import zones
+from nova0.controller.volume import attachments, scheduler, snapshots, types, work
+from nova0.controller.volume.encryption import keys
+from nova0.controller.volume.migration import holds
+from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume.tables import VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.objects.errors import NoValidHost
+from nova0.objects.states import VmState
+
+NO_PROJECT = "migration"
+RUNS = (VmState.ACTIVE, VmState.PAUSED)
+RESTS = (VmState.STOPPED, VmState.SHELVED, VmState.SHELVED_OFFLOADED)
+LEAP = 1 << 20  # generations: a store that is restored from before the decision is told Stale by the new place
+
+
+def begin(
+    row: VolumeRow,
+    context: RequestContext,
+    is_alive: Callable[[str], bool],
+    *,
+    to: str | None = None,
+    type_id: str | None = None,
+    status: str | None = None,
+) -> None:
+    """`to`: HOST[@POOL[#POOL]]; None: where the scheduler says, in its zone. `type_id`: that which it has afterwards.
+    `status`: that which it shows meanwhile. Raises BadRequest."""
+    work.require(row, "migrate", "available", "in-use")
+    work.refuse_while_copied(row)
+    kept = snapshots.of_volume(row.id)
+    for snapshot in kept:
+        work.require(snapshot, "migrate with its volume", "available")
+        work.refuse_while_copied(snapshot)
+    if busy := work.under_way(row.id):
+        raise BadRequest(f"Invalid volume: Volume {row.id} is at {busy[0].kind}: ask again when that is over.")
+    mirrored_by = _running_server(row)
+    wanted = VolumeRow(project_id=row.project_id, type_id=type_id or row.type_id, zone="" if to else row.zone)
+    wanted.size_gb = row.size_gb + sum(one.size_gb for one in kept)
+    try:
+        host, backend = scheduler.choose(wanted, is_alive, also=list(_conditions(row, to, is_alive)))
+    except NoValidHost as error:
+        raise BadRequest(f"Volume {row.id} can't be migrated. {error.message}") from None
+    target = VolumeRow.create(
+        project_id=NO_PROJECT,
+        user_id=context.user_id,
+        name=f"migration of {row.id}",
+        size_gb=row.size_gb,
+        type_id=wanted.type_id,
+        zone=zones.zone_of(host),
+        host=host,
+        backend=backend,
+        key_id=keys.share(row.key_id),
+        migration_status=f"target:{row.id}",
+    )
+    work.change(row, migration_status="migrating", status=status or row.status)
+    work.begin(holds.KIND, row, context, target=target.id, mirrored_by=mirrored_by, retype=type_id is not None)
+
+
+def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool]) -> Iterator[scheduler.Condition]:
+    known = pools.everything(is_alive)
+    own = next((view for view in known if (view.host, view.pool.backend) == (row.host, row.backend)), None)
+    if own is None or not own.alive:
+        raise BadRequest(f"Invalid volume: the pool of volume {row.id} is not up: an admin sees why in `nova0 agents`.")
+    if to:
+        named = [view.name for view in known if to in (view.host, view.service, view.name)]
+        if not named:
+            raise BadRequest(f"Invalid host: No available service named {to}: see `openstack volume service list`.")
+        if named == [own.name]:
+            raise BadRequest("Invalid host: Destination host must be different than the current host.")
+        yield lambda view: view.name in named, "none is the one named"
+    yield lambda view: view.name != own.name, "none is another than its own"
+    if own.pool.driver != "fake":
+        yield lambda view: view.pool.driver != "fake", "none keeps bytes: the fake back end does not"
+
+
+def _running_server(row: VolumeRow) -> str | None:
+    """That whose guest is to mirror it. What a client has noted through the Block Storage API writes nothing."""
+    its = [one for one in attachments.of_volume(row.id) if attachments.is_a_guests(one)]
+    if not its:
+        return None
+    if row.multiattach:
+        raise BadRequest(f"Invalid volume: Volume {row.id} is multiattach and in use: detach it to migrate it.")
+    server = InstanceRow.known("uuid", its[0].server_id)
+    busy = server.vm_state in RESTS and OperationRow.where(f"subject = ? AND state IN {UNFINISHED}", server.uuid)
+    if server.vm_state not in (*RUNS, *RESTS) or server.task_state or busy or its[0].status != "attached":
+        raise BadRequest(
+            f"Invalid volume: Volume {row.id} is of server {server.uuid}, which is "
+            f"{server.task_state or ('busy' if busy else server.vm_state)}: wait, or stop that server."
+        )
+    if server.vm_state in RUNS and its[0].read_only:
+        raise BadRequest(f"Invalid volume: Volume {row.id} is read-only: stop server {server.uuid} to migrate it.")
+    return server.uuid if server.vm_state in RUNS else None
+
+
+def show_progress(target_id: str, stage: str, percent: int) -> None:
+    """In the target's metadata."""
+    if target := VolumeRow.one("id", target_id):
+        properties = {"stage": stage, "progress": f"{percent}%"}
+        if target.properties != properties:
+            work.change(target, properties=properties)
+
+
+def decide(volume_id: str, target_id: str) -> None:
+    """The target is whole, and nobody writes to either: from now on it is the volume. Raises Failed."""
+    row, target = VolumeRow.one("id", volume_id), VolumeRow.one("id", target_id)
+    if row is None or target is None or (row.migration_status, target.status) != ("migrating", "creating"):
+        raise Failed("The volume or its copy in the other pool was deleted or lost meanwhile.")
+    generation = max(row.generation, target.generation) + LEAP
+    there, here = ({"host": one.host, "backend": one.backend, "zone": one.zone, "name_id": one.id_in_pool,
+                    "type_id": one.type_id, "generation": generation} for one in (target, row))  # fmt: skip
+    multiattach = types.is_multiattach(types.of(target.type_id))
+    work.change(row, **there, multiattach=multiattach, migration_status="completing")
+    work.change(target, **here)
+    VolumeExportRow.update(volume_id=row.id).where(VolumeExportRow.volume_id == target.id).execute()
+    VolumeExportDebtRow.insert(volume_id=row.id).on_conflict_ignore().execute()
+
+
+def end(operation: OperationRow) -> None:
+    """However it went."""
+    row, target = VolumeRow.one("id", operation.subject), VolumeRow.one("id", operation.data["target"])
+    if row:
+        status = attachments.resting_status(row.id) if row.status in ("maintenance", "retyping") else row.status
+        work.change(row, status=status, migration_status="success" if row.migration_status == "completing" else "error")
+    if target and target.status != "deleting":
+        work.change(target, status="deleting")
+        follow_with(operation, "volume.delete", target.id, of_migration=True)
+
+
+def follow_with(operation: OperationRow, kind: str, subject: str, **data: object) -> None:
+    """Work that nobody waits for."""
+    signals.work_recorded()
+    whose = {"request_id": operation.request_id, "user_id": operation.user_id, "project_id": NO_PROJECT}
+    OperationRow.create(kind=kind, subject=subject, subject_kind="volume", data=data, **whose)
