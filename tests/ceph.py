@@ -1,4 +1,4 @@
-"""A Ceph cluster for tests, of Debian's programs: one monitor and one OSD on a sparse file, on free ports of loopback.
+"""A Ceph cluster for tests, of Debian's programs: one monitor and one OSD on a sparse file, on free ports.
 `Gateway` is an S3 server on it. Any user may run them; they end with the tests, however those end."""
 
 from __future__ import annotations
@@ -11,17 +11,19 @@ import subprocess
 import tempfile
 import time
 import uuid
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 _CONF = """[global]
 fsid = {fsid}
 mon host = {address}
-public addr = 127.0.0.1
-auth cluster required = none
-auth service required = none
-auth client required = none
-ms mon client mode = crc
+public addr = {host}
+auth cluster required = {auth}
+auth service required = {auth}
+auth client required = {auth}
+auth allow insecure global id reclaim = false
+keyring = {folder}/keyring
 run dir = {folder}
 admin socket =
 crash dir = {folder}
@@ -45,7 +47,13 @@ osd crush chooseleaf type = 0
 osd class update on start = false
 rgw data = {folder}
 rgw thread pool size = 8
+{more}
 """
+_USERS = {
+    "mon.": 'caps mon = "allow *"\n',
+    "client.admin": 'caps mon = "allow *"\ncaps osd = "allow *"\n',
+    "osd.0": 'caps mon = "allow profile osd"\ncaps osd = "allow *"\n',
+}
 
 
 def is_installed() -> bool:
@@ -53,33 +61,49 @@ def is_installed() -> bool:
 
 
 class Cluster:
-    """Started. `conf` is what clients need; there are no keys."""
+    """Started. `conf` is what clients need; with `cephx` it names the keyring of client.admin. It listens on `host`.
+    `inside`: the words that run a program in the network namespace that has this address. `more`: lines of `conf`."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self, cephx: bool = False, host: str = "127.0.0.1", inside: Sequence[str] = (), more: str = ""
+    ) -> None:
+        self.host, self.port, self._inside = host, _free_port(), tuple(inside)
         self.folder = Path(tempfile.mkdtemp(prefix="nova0-ceph-"))
         self.conf, self._daemons = self.folder / "ceph.conf", []
         atexit.register(self.remove)
         fsid, osd, monmap = str(uuid.uuid4()), str(uuid.uuid4()), self.folder / "monmap"
-        port = _free_port()
-        address = f"[v2:127.0.0.1:{port}]"
-        self.conf.write_text(_CONF.format(fsid=fsid, address=address, folder=self.folder))
+        address, keyring = f"[v2:{host}:{self.port}]", self.folder / "keyring"
+        auth, more = ("cephx", more) if cephx else ("none", f"ms mon client mode = crc\n{more}")
+        self.conf.write_text(
+            _CONF.format(fsid=fsid, address=address, folder=self.folder, host=host, auth=auth, more=more)
+        )
+        keyring.write_text("".join(f"[{name}]\nkey = {_new_key()}\n{caps}" for name, caps in _USERS.items()))
         (self.folder / "osd").mkdir()
         self.run("monmaptool", "--create", "--addv", "a", address, "--fsid", fsid, monmap)
-        self.run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap)
-        _await_port(port, self.daemon("ceph-mon", "-i", "a", "--public-addrv", address))
+        self.run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap, "--keyring", keyring)
+        self.monitor = self.daemon("ceph-mon", "-i", "a", "--public-addrv", address)
+        if not inside:
+            _await_port(self.port, self.monitor, host)
         self.run("ceph", "osd", "new", osd)
         self.run("ceph-osd", "-i", "0", "--mkfs", "--osd-uuid", osd, "--no-mon-config")
-        self.daemon("ceph-osd", "-i", "0")  # clients wait for it by themselves
+        self.osd = self.daemon("ceph-osd", "-i", "0")  # clients wait for it by themselves
+
+    def pool(self, name: str) -> str:
+        """Make one for images; what follows `NAME:rbd:` in `volume_backends`."""
+        self.run("ceph", "osd", "pool", "create", name, "1")
+        self.run("rbd", "pool", "init", name)
+        return f"{name}:{self.conf}"
 
     def run(self, program: str, *words: Any) -> str:
         """One of Ceph's programs (ceph, rbd, radosgw-admin); what it prints."""
-        done = subprocess.run([program, "-c", self.conf, *words], capture_output=True, text=True, timeout=180)
+        command = [*self._inside, program, "-c", self.conf, *words]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=180)
         assert done.returncode == 0, f"{program}: {done.stderr}"
         return done.stdout
 
     def daemon(self, program: str, *words: Any) -> subprocess.Popen:
         with open(self.folder / f"{program}.out", "ab") as out:
-            words = ("setpriv", "--pdeathsig=KILL", program, "-c", self.conf, "-f", *words)
+            words = (*self._inside, "setpriv", "--pdeathsig=KILL", program, "-c", self.conf, "-f", *words)
             self._daemons.append(subprocess.Popen(words, stdout=out, stderr=out, cwd="/"))
         return self._daemons[-1]
 
@@ -122,6 +146,12 @@ class Gateway:
         return {"s3_url": self.url, "s3_bucket": bucket} | keys
 
 
+def _new_key() -> str:
+    return subprocess.run(
+        ["ceph-authtool", "--gen-print-key"], capture_output=True, text=True, check=True
+    ).stdout.strip()
+
+
 def _kill(process: subprocess.Popen) -> None:
     process.kill()
     process.wait()
@@ -133,11 +163,11 @@ def _free_port() -> int:
         return probe.getsockname()[1]
 
 
-def _await_port(port: int, process: subprocess.Popen) -> None:
+def _await_port(port: int, process: subprocess.Popen, host: str = "127.0.0.1") -> None:
     deadline = time.monotonic() + 180
     while True:
         with socket.socket() as probe:
-            if not probe.connect_ex(("127.0.0.1", port)):
+            if not probe.connect_ex((host, port)):
                 return
         assert process.poll() is None and time.monotonic() < deadline, f"it does not get ready: {process.args}"
         time.sleep(0.05)

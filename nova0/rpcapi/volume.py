@@ -6,7 +6,7 @@ from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
 from nova0.objects.fields import Name, Uuid
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Targets, Volume
 
 
 class VolumeAPI(Surface):
@@ -45,7 +45,7 @@ class VolumeAPI(Surface):
         """It has that image's bytes, or still its own. Raises VolumeError where it has exports; ImageUnusable."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
-    def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
+    def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Targets | None:
         """It has these and no others. Those that go are closed hard first, and seen to be closed: once this has
         returned no write of theirs reaches the volume. None where there are none."""
 

@@ -81,6 +81,8 @@ class Connectors:
             if isinstance(connection.target, FakeTarget):
                 self._pretended.add(attachment_id)
                 return None
+            if not isinstance(connection.target, NbdTarget):
+                raise VolumeError("no connector leads to Ceph")
             path = self.socket(attachment_id)
             if len(os.fsencode(path)) > MOST_SOCKET_PATH:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")

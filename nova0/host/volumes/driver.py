@@ -13,7 +13,7 @@ from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.credentials import Credentials
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
 
 GIB = 1024**3
 Check = Callable[[], None]  # called at least every second of long work: what it raises ends that
@@ -113,5 +113,5 @@ class VolumeDriver(ABC):
     def exports(self, volume_id: str) -> tuple[Export, ...]: ...
 
     @abstractmethod
-    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> Target | None:
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> Targets | None:
         """See VolumeAPI.set_exports."""

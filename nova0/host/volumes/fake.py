@@ -11,7 +11,7 @@ from nova0 import atomic_file
 from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
 from nova0.objects.errors import ImageUnusable, NoSpace, VolumeNotFound
 from nova0.objects.fields import Size, Uuid
-from nova0.objects.volume import CopyFormat, Export, FakeTarget, Pool, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, FakeTarget, Pool, Source, Volume
 
 TOTAL_GB = 100_000
 CLUSTER = 512
@@ -90,7 +90,7 @@ class FakeVolumeDriver(VolumeDriver):
     def exports(self, volume_id: str) -> tuple[Export, ...]:
         return self.volumes[volume_id].exports
 
-    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> Target | None:
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> FakeTarget | None:
         self.volumes[volume_id].exports = exports
         self._keep(volume_id)
         return FakeTarget(host=self.machine.host) if exports else None

@@ -23,7 +23,7 @@ from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, Vol
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
 
 LOG = logging.getLogger(__name__)
 UPKEEP_S = 0.25
@@ -155,7 +155,7 @@ class Volumes:
             check = partial(self._refuse_deleted, volume.id)
             driver.reimage(self._admit(volume).volume, self._image(image, check), check)
 
-    def set_exports(self, volume: Volume, exports: tuple[Export, ...], doubt: str = "") -> Target | None:
+    def set_exports(self, volume: Volume, exports: tuple[Export, ...], doubt: str = "") -> Targets | None:
         """`doubt`: why the store is in doubt. It may not know of a guest, so it opens exports and closes none."""
         with self._errors(volume), self._exports.hold(volume.id):
             if len({export.name for export in exports}) < len(exports):

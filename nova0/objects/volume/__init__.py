@@ -16,6 +16,7 @@ Rate = Annotated[int, Meta(ge=0, le=10**15)]  # the most that QEMU takes
 CopyFormat = Literal["raw", "qcow2"]  # of a copy that becomes an image
 PublicKey = Annotated[bytes, Meta(min_length=1, max_length=256)]  # on P-256, as DER
 Der = Annotated[bytes, Meta(min_length=1, max_length=4096)]  # an X.509 certificate
+CephKey = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9+/]{16,254}={0,2}\Z")]  # base64, as Ceph prints it; never logged
 LUKS_HEADER_BYTES = 2 * 1024**2  # what an encrypted volume takes of its pool beyond its size
 
 
@@ -87,7 +88,39 @@ class FakeTarget(msgspec.Struct, frozen=True, kw_only=True, tag="fake"):
     host: HostName
 
 
-Target = NbdTarget | FakeTarget
+class Monitor(msgspec.Struct, frozen=True, kw_only=True):
+    """Of Ceph."""
+
+    address: Address
+    port: PortNumber
+
+
+class RbdTarget(msgspec.Struct, frozen=True, kw_only=True, tag="rbd"):
+    """A raw image in Ceph, and the cephx user of one export, who reaches nothing else. It needs no ceph.conf."""
+
+    monitors: Annotated[tuple[Monitor, ...], Meta(min_length=1, max_length=16)]
+    pool: PathPart
+    image: PathPart
+    user: PathPart  # without "client."
+    key: CephKey
+
+    def __repr__(self) -> str:
+        return f"RbdTarget({self.pool}/{self.image} as {self.user})"
+
+
+class RbdTargets(msgspec.Struct, frozen=True, kw_only=True, tag="rbds"):
+    """By export. Only the controller gets them all."""
+
+    targets: Annotated[dict[ExportName, RbdTarget], Meta(max_length=4096)]
+
+
+Target = NbdTarget | RbdTarget | FakeTarget  # of one export
+Targets = NbdTarget | RbdTargets | FakeTarget  # of all exports of a volume
+
+
+def target_of(export: Export, targets: Targets | None) -> Target | None:
+    """What that export's host may know."""
+    return targets.targets.get(export.name) if isinstance(targets, RbdTargets) else targets
 
 
 class Connection(msgspec.Struct, frozen=True, kw_only=True):

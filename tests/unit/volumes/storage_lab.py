@@ -17,7 +17,7 @@ import gevent
 from msgspec.structs import replace
 
 from nova0.host.volumes import removal
-from nova0.objects.volume import Connection, Export, Volume
+from nova0.objects.volume import Connection, Export, Volume, target_of
 from nova0.rpcapi.volume import VolumeAPI
 from tests.slowness import slowness
 from tests.unit.host.lab import Lab
@@ -84,7 +84,7 @@ class StorageLab(Lab):
 
     def export(self, volume: Volume, *exports: Export) -> list[Connection]:
         target = self.api.set_exports(self.next(volume), exports)
-        return [Connection(export=export, target=target) for export in exports]
+        return [Connection(export=export, target=target_of(export, target)) for export in exports]
 
     def connect(self, connection: Connection, attachment_id: str = "") -> Path:
         host = connection.export.host

@@ -18,7 +18,7 @@ from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebt
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, MeshError, OutcomeUnknown, Unreachable
 from nova0.objects.errors import InstanceNotFound, Stale, VolumeError, VolumeNotFound
-from nova0.objects.volume import Connection, Export, Target
+from nova0.objects.volume import Connection, Export, Targets, target_of
 from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
@@ -36,7 +36,7 @@ def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, at
     """See ConductorAPI.volume_connection. Why it fails may reach a member, and so does not name the volume's host."""
     volume_id, name = store.write(partial(_grant, host, uuid, attachment_id))
     try:
-        exports, target = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
+        exports, targets = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
     except MeshError as error:
         log.warning("%s can't reach volume %s: %s", host, volume_id, error.message)
         what = "does not answer" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
@@ -45,7 +45,7 @@ def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, at
             "and the controller's log"
         ) from error
     export = next((one for one in exports if one.name == name), None)
-    if export is None or target is None:
+    if export is None or (target := target_of(export, targets)) is None:
         raise VolumeError(f"volume {volume_id} was taken from server {uuid} meanwhile")
     return Connection(export=export, target=target)
 
@@ -132,7 +132,7 @@ def pay(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) -> i
 
 def _tell(
     store: Store, bus: Bus, is_down: IsDown, volume_id: str, timeout_s: float, tries: int
-) -> tuple[tuple[Export, ...], Target | None]:
+) -> tuple[tuple[Export, ...], Targets | None]:
     """The exports that the volume has now, and where. Raises MeshError."""
     while True:
         tries -= 1

@@ -26,7 +26,7 @@ from nova0.host.volumes.storage_daemon import Refused, Running
 from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable, VolumeError, VolumeNotFound
 from nova0.objects.host import Trouble
-from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, NbdTarget, Pool, Source, Volume
 
 PROGRAMS = {storage_daemon.PROGRAM: storage_daemon.PACKAGE, "qemu-img": "qemu-utils", "setpriv": "util-linux"}
 MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes
@@ -168,7 +168,7 @@ class FileVolumeDriver(VolumeDriver):
         wanted = self._serving(volume_id).wanted
         return wanted.exports if wanted else ()
 
-    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> Target | None:
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> NbdTarget | None:
         return self._serving(volume_id).set(exports)
 
     def _disk(self, volume_id: str) -> Path:
