@@ -152,6 +152,9 @@ class ComputeAgent(ComputeAPI):
     def change_volumes(self, uuid: str, generation: int) -> None:
         volumes.change(self._guests, uuid, generation)
 
+    def extend_volume(self, uuid: str, attachment_id: str, size_gb: int) -> None:
+        volumes.extend(self._guests, uuid, attachment_id, size_gb)
+
     def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
         running.set_admin_password(self._guests, uuid, generation, password)
 

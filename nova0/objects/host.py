@@ -39,8 +39,8 @@ from nova0.objects.volume import Pool
 
 # What a host can do, as a number: one more whenever a feature needs all hosts to have new code. `Task.service_version`
 # has an action wait for it.
-# 0: it does not say. 1: live migration. 2: CD drives. 3: volumes.
-SERVICE_VERSION = 3
+# 0: it does not say. 1: live migration. 2: CD drives. 3: volumes. 4: blank local disks.
+SERVICE_VERSION = 4
 
 # bounds of ours, past what any machine has: a report is kept in the store and read with each choice of a host
 MOST = 1024  # entries of each list and mapping in a report

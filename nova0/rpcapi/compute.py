@@ -171,6 +171,11 @@ class ComputeAPI(Surface):
         seen to let go of each. Raises Stale, InstanceNotFound, VolumeError, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
+    def extend_volume(self, uuid: Uuid, attachment_id: Uuid, size_gb: Count) -> None:
+        """Tell a guest that runs with that attachment of the size to which its pool has grown the volume. Any other
+        finds it at its start. Raises DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
         """By the guest agent, for the image's os_admin_user or root. Raises as `pause`."""
 

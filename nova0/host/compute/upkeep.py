@@ -68,7 +68,10 @@ class Upkeep:
         for record in running:
             let_others()  # there may be ten thousand
             taps = [port.tap for port in record.instance.ports if port.id in loose]
-            cut_off = any(volume.attachment_id not in connected for volume in record.instance.volumes)
+            cut_off = any(
+                volume.attachment_id not in connected and volume.attachment_id not in record.direct
+                for volume in record.instance.volumes
+            )
             if taps or cut_off or record.uuid in self._broken or not guests.driver.intact(record.uuid):
                 self._mend(record, taps)
         self._addresses.look_at(running)

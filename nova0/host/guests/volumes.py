@@ -1,17 +1,26 @@
-"""The connectors through which this host's guests reach their volumes. The caller holds the instance's lock."""
+"""How this host's guests reach their volumes: through a connector, or directly. The caller holds the instance's
+lock."""
 
 from __future__ import annotations
 
+import base64
+import binascii
+import logging
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from nova0.host.guests.records import Record, Records
 from nova0.host.virt.driver import Driver
+from nova0.host.virt.volumes import RbdSource, VolumeSource
 from nova0.host.volumes.connectors import Connectors
+from nova0.mesh.errors import MeshError
+from nova0.objects import fields
 from nova0.objects.errors import VolumeError
 from nova0.objects.instance import Instance
-from nova0.objects.volume import AttachedVolume
+from nova0.objects.volume import AttachedVolume, Connection, RbdTarget
 from nova0.rpcapi.conductor import ConductorAPI
+
+LOG = logging.getLogger(__name__)
 
 
 class Volumes:
@@ -27,24 +36,73 @@ class Volumes:
         return {volume.attachment_id: self.connectors.socket(volume.attachment_id) for volume in instance.volumes}
 
     def missing(self, record: Record) -> list[AttachedVolume]:
-        """Those of its volumes for which no connector runs."""
-        connected = self.connectors.connected() if record.instance.volumes else ()
-        return [volume for volume in record.instance.volumes if volume.attachment_id not in connected]
+        """Those of its volumes that need a connector, and for which none runs."""
+        reached = (*self.connectors.connected(), *record.direct) if record.instance.volumes else ()
+        return [volume for volume in record.instance.volumes if volume.attachment_id not in reached]
 
-    def connect(self, record: Record, volumes: Iterable[AttachedVolume]) -> None:
-        """By the controller's word, which takes each from any other host. The record names a connector before it runs,
-        so a delete finds it. Raises VolumeError, InstanceNotFound, and the mesh's errors."""
+    def connect(self, record: Record, volumes: Iterable[AttachedVolume]) -> dict[str, VolumeSource]:
+        """By the controller's word, which takes each from any other host; the guest's definition follows. The record
+        names a connector or a key before it is there, so a delete finds it. Returns the sources by attachment. Raises
+        VolumeError, InstanceNotFound, DriverError, and the mesh's errors."""
+        sources: dict[str, VolumeSource] = {}
         for volume in volumes:
-            connection = self._conductor().volume_connection(record.uuid, volume.attachment_id)
-            if volume.attachment_id not in record.attachments:
-                record.attachments = [*record.attachments, volume.attachment_id]
+            id = volume.attachment_id
+            connection = self._conductor().volume_connection(record.uuid, id)
+            direct = self._direct(volume, connection)
+            if id in record.direct and not direct:
+                self._drop_key(record, id)
+            if id not in record.attachments or (direct and id not in record.direct):
+                record.attachments = list(dict.fromkeys([*record.attachments, id]))
+                record.direct = sorted({*record.direct, id}) if direct else record.direct
                 self._records.keep(record)
-            if self.connectors.connect(volume.attachment_id, connection) is None and not self._driver.simulated:
+            if direct:
+                self.connectors.disconnect(id)
+            elif self.connectors.connect(id, connection) is None and not self._driver.simulated:
                 raise VolumeError(f"volume {volume.volume_id} is of the fake back end: a real guest can't have it")
+            sources[id] = direct or self.connectors.socket(id)
+            self._driver.volumes().set_source(record.uuid, id, sources[id])
+        return sources
+
+    def connect_missing(self, record: Record, *, renew: bool = False) -> None:
+        """Before a start that needs no permission: a hypervisor that was started again has lost its keys. With `renew`
+        those that it has are asked for, too, and will do where no answer comes. Raises as `connect`."""
+        held = self._driver.volumes().with_keys(record.uuid) if record.direct else set()
+        connected = self.connectors.connected() if record.instance.volumes else ()
+        for volume in record.instance.volumes:
+            if volume.attachment_id in connected or (volume.attachment_id in held and not renew):
+                continue
+            try:
+                self.connect(record, [volume])
+            except MeshError as error:
+                if volume.attachment_id not in held:
+                    raise
+                LOG.warning("server %s keeps its key of volume %s: %s", record.uuid, volume.volume_id, error.message)
 
     def disconnect(self, record: Record, keep: Iterable[AttachedVolume] = ()) -> None:
         """For disks that its guest does not use. The record is the caller's to keep."""
         kept = {volume.attachment_id for volume in keep}
         for attachment_id in {*record.attachments, *(one.attachment_id for one in record.instance.volumes)} - kept:
             self.connectors.disconnect(attachment_id)
+            if attachment_id in record.direct:
+                self._drop_key(record, attachment_id)
         record.attachments = [one for one in record.attachments if one in kept]
+
+    def _drop_key(self, record: Record, attachment_id: str) -> None:
+        self._driver.volumes().drop_key(attachment_id)
+        record.direct = [one for one in record.direct if one != attachment_id]
+        self._records.keep(record)
+
+    def _direct(self, volume: AttachedVolume, connection: Connection) -> RbdSource | None:
+        """None for one that needs a connector. The forms of its fields were checked where it was decoded."""
+        target = connection.target
+        if not isinstance(target, RbdTarget) or connection.key is not None:
+            return None
+        refused = f"{self._driver.host}: volume {volume.volume_id}: its host names"
+        if not all(fields.one_machines(monitor.address) for monitor in target.monitors):
+            raise VolumeError(f"{refused} a monitor at no machine's address: an administrator mends its ceph.conf")
+        try:
+            key = base64.b64decode(target.key, validate=True)
+        except binascii.Error:
+            raise VolumeError(f"{refused} a key that is none of Ceph's: an administrator looks at that host") from None
+        monitors = tuple((monitor.address, monitor.port) for monitor in target.monitors)
+        return RbdSource(monitors=monitors, pool=target.pool, image=target.image, user=target.user, key=key)

@@ -43,7 +43,7 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
                     f"({error.message}); nothing was started"
                 ) from error
         try:
-            guests.volumes.connect(record, guests.volumes.missing(record))
+            guests.volumes.connect_missing(record)
         except MeshError as error:
             raise StartRefused(
                 f"{guests.host}: its volumes are out of reach until the controller and their hosts answer "

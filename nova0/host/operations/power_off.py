@@ -41,7 +41,7 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
         if state in (*OFF, PowerState.SUSPENDED) or (hard and found and found.generation < generation):
             start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
             return guests.info(uuid)
-        guests.volumes.connect(record, guests.volumes.missing(record))
+        guests.volumes.connect_missing(record, renew=hard)
         is_off = not hard and state == PowerState.RUNNING and shut_down(guests, uuid, generation, SOFT_REBOOT_S)
         guests.lease.check(uuid)
         if is_off:

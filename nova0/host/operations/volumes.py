@@ -6,7 +6,9 @@ from functools import partial
 
 from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests
-from nova0.objects.errors import DriverError, Stale
+from nova0.host.guests.records import checked_uuid
+from nova0.host.virt.volumes import VolumeSource
+from nova0.objects.errors import DriverError, NotSupported, Stale
 from nova0.objects.states import PowerState
 
 
@@ -27,11 +29,25 @@ def change(guests: Guests, uuid: str, generation: int) -> None:
         guests.unplug_others(record, instance)
         record.instance = instance
         guests.records.keep(record)
+        sources: dict[str, VolumeSource] = dict(sockets)
         if state not in (*OFF, PowerState.SUSPENDED):
             missing = guests.volumes.missing(record)
-            guests.volumes.connect(
+            sources |= guests.volumes.connect(
                 record, [volume for volume in instance.volumes if volume in missing or volume.attachment_id not in had]
             )
             crash_point("host.volumes.connected")
         for volume in instance.volumes:
-            driver.attach(uuid, volume, sockets[volume.attachment_id])
+            driver.attach(uuid, volume, sources[volume.attachment_id])
+
+
+def extend(guests: Guests, uuid: str, attachment_id: str, size_gb: int) -> None:
+    """See ComputeAPI.extend_volume."""
+    with guests.locks.hold(checked_uuid(uuid)):
+        record, found = guests.records.get(uuid), guests.driver.find(uuid)
+        its = [one for one in record.instance.volumes if one.attachment_id == attachment_id] if record else []
+        if not its or found is None or found.power_state in OFF:
+            return
+        if found.power_state == PowerState.SUSPENDED or its[0].read_only:
+            why = "has it read-only" if its[0].read_only else "is suspended"
+            raise NotSupported(f"{guests.host}: guest {uuid} {why}, and can't be told of a volume's size: reboot it")
+        guests.driver.volumes().grow(uuid, attachment_id, size_gb * 1024**3)

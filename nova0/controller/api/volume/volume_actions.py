@@ -20,6 +20,7 @@ from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, volumes, work
 from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.types import qos
 from nova0.objects.errors import NoValidHost
@@ -61,12 +62,14 @@ def extend(request: Request, volume_id: str) -> None:
                 f"(current: {row.size_gb}, extended: {size_gb})."
             )
         attached = attachments.of_volume(row.id)
-        if attached and not _extends_online(row):
+        if attached and (row.key_id or not _extends_online(row)):
+            why = "and encrypted" if row.key_id else "and its pool extends only volumes that are not"
             raise Conflict(
-                f"Volume {row.id} is in use, and its pool extends only volumes that are not: detach it (openstack "
+                f"Volume {row.id} is in use, {why}: detach it (openstack "
                 f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
                 "disk, make a larger volume from a snapshot."
             )
+        growth.refuse_until_told(row)
         work.refuse_while_copied(row)
         before = row.size_gb
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)

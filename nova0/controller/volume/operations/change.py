@@ -9,6 +9,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import attachments, scheduler, work
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.create import image_of
+from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.mesh.errors import StoreMismatch
 from nova0.objects.errors import NoSpace
@@ -58,7 +59,11 @@ class Extend(Change):
         return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
-        return self.call_step(self.rest, "extend")
+        def commit() -> None:
+            self.rest()
+            growth.tell_guests(self.stored(), self.row)
+
+        return self.call_step(commit, "extend")
 
     def is_untouched(self, error: Exception) -> bool:
         return super().is_untouched(error) or isinstance(error, NoSpace)

@@ -7,6 +7,8 @@ of their own (libvirt-qemu), with few devices, and bounded by control groups whe
 
 from __future__ import annotations
 
+import contextlib
+import hashlib
 import os
 import shutil
 import signal
@@ -17,7 +19,7 @@ import time
 import uuid
 from pathlib import Path
 
-from nova0 import atomic_file
+from nova0 import atomic_file, clock
 from nova0.host.virt.libvirt import confinement
 from nova0.objects.errors import DriverError
 
@@ -54,6 +56,11 @@ listen_tcp = 0
 log_outputs = "3:file:{log}"
 """
 
+# A guest's folder in libvirt's lib/qemu has the master key with which the keys on QEMU's command line, and so in its
+# log, are wrapped. It lies in memory, outside the daemon's namespace, for guests outlive a daemon; these stay on disk.
+MEMORY = Path("/dev/shm")  # noqa: S108  a folder of ours in it, whose owner is checked
+LASTING = ("save", "nvram", "snapshot", "checkpoint", "dump", "ram")
+
 # directory below state_dir/libvirt -> where libvirtd looks for it
 PLACES = {
     "run": "/run/libvirt",
@@ -66,7 +73,7 @@ PLACES = {
 # A folder above the state that others may not pass (a home) is covered by an empty one that has the folders guests need
 # in it; /dev is one of our own with the devices guests need, since QEMU's user can't use all that root can.
 _ENTER = """set -e
-home=$1 closed=$2 kvm=$3 user=$4; shift 4
+home=$1 closed=$2 kvm=$3 user=$4 memory=$5 lasting=$6; shift 6
 mount --make-rprivate /
 if [ -n "$closed" ]; then
   mount -t tmpfs -o mode=0711,size=1m passage /mnt
@@ -79,6 +86,7 @@ if [ -n "$closed" ]; then
   done
   umount /mnt
 fi
+if [ -n "$memory" ]; then mkdir -p "$home/memory" "$home/lib/qemu"; mount --bind "$memory" "$home/memory"; fi
 if [ "$kvm" != whole ]; then
   mkdir -p "$home/dev"
   mount -t tmpfs -o mode=0755,size=1m dev "$home/dev"
@@ -99,6 +107,13 @@ if [ "$kvm" != whole ]; then
 fi
 while [ "$1" != -- ]; do mkdir -p "$2"; mount --bind "$home/$1" "$2"; shift 2; done
 shift
+if [ -n "$memory" ]; then
+  mount --bind "$home/memory" /var/lib/libvirt/qemu
+  for folder in $lasting; do
+    mkdir -p "$home/lib/qemu/$folder" "/var/lib/libvirt/qemu/$folder"
+    mount --bind "$home/lib/qemu/$folder" "/var/lib/libvirt/qemu/$folder"
+  done
+fi
 if [ "$kvm" = whole ] && [ -e "$home/no-kvm" ] && [ -e /dev/kvm ]; then
   mount --bind "$home/no-kvm" /dev/kvm
   mount -o remount,bind,ro /dev/kvm
@@ -118,6 +133,7 @@ class OwnDaemon:
         self.socket = self.home / "run" / "libvirt-sock"
         self.logs = self.home / "log"  # its own, and below qemu/ what each guest's QEMU prints
         self._pid_file = self.home / "libvirtd.pid"
+        self._identity = self.home / "host_uuid"  # stable and unlike any other daemon's on this machine
         self.without_kvm = False
 
     @property
@@ -177,9 +193,12 @@ class OwnDaemon:
 
     def stop(self) -> None:
         """End the daemon; guests run on (cut their power before, where they must go)."""
-        pid = self.pid()
-        if pid is None:
-            return
+        if (pid := self.pid()) is not None:
+            self._end(pid)
+        if self._identity.exists() and not self._has_guests():
+            shutil.rmtree(self._memory(), ignore_errors=True)
+
+    def _end(self, pid: int) -> None:
         os.kill(pid, signal.SIGTERM)
         deadline = time.monotonic() + STOP_S
         while self.pid() is not None:
@@ -203,7 +222,7 @@ class OwnDaemon:
 
     def _settings(self) -> dict[Path, str]:
         """What it is started with, file by file."""
-        identity = self.home / "host_uuid"  # stable and unlike any other daemon's on this machine
+        identity = self._identity
         if not identity.exists():
             self.home.mkdir(parents=True, exist_ok=True)
             atomic_file.write(identity, str(uuid.uuid4()))
@@ -234,7 +253,36 @@ class OwnDaemon:
         state = self.home.parent
         closed = [str(folder) for folder in (*reversed(state.parents), state) if not folder.stat().st_mode & 0o001]
         kvm = "whole" if not self._makes_devices() else "no" if self.without_kvm else "yes"
-        return [closed[0] if closed else "", kvm, USER]
+        return [closed[0] if closed else "", kvm, USER, self._make_memory(), " ".join(LASTING)]
+
+    def _memory(self) -> Path:
+        """Its name is no other daemon's, and is known before it is made only to root."""
+        digest = hashlib.sha256(self._identity.read_bytes() + clock.boot_id().encode())
+        return MEMORY / f"nova0-libvirt-{digest.hexdigest()[:24]}"
+
+    def _make_memory(self) -> str:
+        """The folder that stands in for lib/qemu; "" while guests run that an earlier version has begun on disk."""
+        folder = self._memory()
+        if not folder.exists() and self._has_guests():
+            return ""
+        try:
+            folder.mkdir(mode=0o700, exist_ok=True)
+            if (status := folder.lstat()).st_uid or not stat.S_ISDIR(status.st_mode):
+                raise PermissionError("it is not root's own")
+            (folder / "qemu").mkdir(exist_ok=True)
+        except OSError as error:
+            raise DriverError(f"{self.host}: {folder}: {error}: remove it, and see that {MEMORY} is a tmpfs") from error
+        return str(folder / "qemu")
+
+    def _has_guests(self) -> bool:
+        for pid_file in self.home.glob("run/qemu/*.pid"):
+            with contextlib.suppress(OSError, ValueError):
+                if (
+                    f"guest={pid_file.stem},".encode()
+                    in Path(f"/proc/{int(pid_file.read_text())}/cmdline").read_bytes()
+                ):
+                    return True
+        return False
 
     def _write_files(self, settings: dict[Path, str]) -> None:
         self.home.chmod(0o700)

@@ -88,7 +88,7 @@ class DomainVolumes(GuestVolumes):
         def work(domain: Any) -> None:
             if domain.isActive() and (disk := _of(domain, live=True).get(attachment_id)) is not None:
                 name = disk.findall("target")[0].get("dev")
-                if domain.blockInfo(name)[0] < size_bytes:  # QEMU would cut the image down to a smaller one
+                if domain.blockInfo(name)[0] <= size_bytes:  # QEMU would cut the image down to a smaller one
                     domain.blockResize(name, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
 
         with self.slow:

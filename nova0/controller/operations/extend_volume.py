@@ -1,0 +1,52 @@
+"""Tell a guest that its volume has grown. The volume's own operation begins one for each attachment, which takes its
+turn after what the server is doing, and so finds it on its present host. A silent host owes it."""
+
+from __future__ import annotations
+
+from nova0.controller.conductor.operation import (
+    Commit,
+    Done,
+    HostSilent,
+    Operation,
+    finish_action,
+    message_of,
+    record_fault,
+)
+from nova0.controller.hosts import debts
+from nova0.controller.volume import messages
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+
+
+class ExtendVolume(Operation):
+    """In `data`: `attachment_id`, `volume_id` and `size_gb`."""
+
+    kind = "extend_volume"
+    notified_as = "volume_extend"
+    steps = ("tell",)
+    survives_reboot = True
+
+    def event(self, step: str) -> str:
+        return "compute_extend_volume"  # clients wait for Nova's name
+
+    def tell(self) -> Done:
+        if host := self._host_that_has_it():
+            self.ask(host, "extend_volume", self.uuid, self.data["attachment_id"], self.data["size_gb"])
+        return Done(commit=lambda: finish_action(self))
+
+    def _host_that_has_it(self) -> str | None:
+        is_attached = self.context.store.read(lambda: VolumeAttachmentRow.one("id", self.data["attachment_id"]))
+        return self.instance().host if is_attached else None
+
+    def gave_up(self, error: Exception) -> Commit:
+        host, is_silent = self.instance().host, isinstance(error, HostSilent)
+
+        def commit() -> None:
+            record_fault(self.uuid, message_of(error), host)
+            if host and is_silent:
+                debts.owe(host, "extend_volume", self.uuid, self.data["attachment_id"], self.data["size_gb"])
+            if volume := VolumeRow.one("id", self.data["volume_id"]):
+                when = "when its host answers again" if is_silent else "after a hard reboot"
+                text = f"The volume has {self.data['size_gb']} GiB, and server {self.uuid} sees that only {when}."
+                messages.record(volume, "extend volume", text, self.row.request_id)
+
+        return commit

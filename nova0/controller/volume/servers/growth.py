@@ -1,0 +1,36 @@
+"""Guests learn that their volume has grown. Everything here runs inside a transaction."""
+
+from __future__ import annotations
+
+from nova0.controller.conductor import instance_actions
+from nova0.controller.context import RequestContext
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import Conflict
+from nova0.controller.hosts import debts
+from nova0.controller.volume import attachments
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+
+KIND = "extend_volume"  # of the server's operation, and the name of the call to its host
+
+
+def tell_guests(volume: VolumeRow, grew_by: OperationRow) -> None:
+    context = RequestContext(request_id=grew_by.request_id, user_id=grew_by.user_id, project_id=volume.project_id)
+    for one in _of_guests(volume):
+        data = {"attachment_id": one.id, "volume_id": volume.id, "size_gb": volume.size_gb}
+        instance_actions.begin(KIND, str(one.server_id), context, data)
+
+
+def refuse_until_told(volume: VolumeRow) -> None:
+    """QEMU sets an image to the size that it is told: a late word of an earlier size would cut it. Raises Conflict."""
+    for one in _of_guests(volume):
+        telling = OperationRow.where(f"subject = ? AND kind = ? AND state IN {UNFINISHED}", one.server_id, KIND)
+        owed = [debt for debt in debts.of_server(str(one.server_id)) if debt.method == KIND]
+        if any(row.data["attachment_id"] == one.id for row in telling) or any(one.id in d.arguments for d in owed):
+            raise Conflict(
+                f"Server {one.server_id} has not yet been told of the last size of volume {volume.id}: ask again "
+                "when it has, or detach the volume."
+            )
+
+
+def _of_guests(volume: VolumeRow) -> list[VolumeAttachmentRow]:
+    return [one for one in attachments.of_volume(volume.id) if attachments.is_a_guests(one)]
