@@ -100,9 +100,9 @@ class ComputeAgent(ComputeAPI):
     def offer_disk(self, uuid: str, copy: str, peer: str) -> FileOffer:
         return disks.offer(self._guests, self._files, uuid, copy, peer)
 
-    def receive_disk(self, instance: Instance, disk_format: str, offer: FileOffer | None) -> None:
+    def receive_disk(self, instance: Instance, disk_format: str, offer: FileOffer | None, device: str = "") -> None:
         progress = current_call().progress  # it is called from the greenlets of the stream
-        disks.receive(self._guests, self._files, instance, disk_format, offer, progress)
+        disks.receive(self._guests, self._files, instance, disk_format, offer, progress, device)
 
     def link_disk(self, instance: Instance, host: str, disk: str) -> None:
         disks.link(self._guests, instance, host, disk)

@@ -204,6 +204,7 @@ class MigrationMode(msgspec.Struct, frozen=True, kw_only=True):
 
     run: bool = True  # it is not paused, and is to run when it has arrived
     block: bool = True  # its root disk is sent; else both hosts have it on shared storage
+    blanks: bool = False  # it has swap or ephemeral disks, which are always sent
     post_copy: bool = False  # forced to complete, it runs at its target before all its memory is there
 
 

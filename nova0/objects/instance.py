@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -25,6 +25,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.network import Port
 from nova0.objects.volume import AttachedVolume
 
+MOST_BLANK_DISKS = 8  # of one server
 TRUE_WORDS = ("yes", "true", "1", "on")  # in properties of servers and images
 
 
@@ -89,6 +90,32 @@ class RootVolume(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 _NO_ORIGIN = RootVolume()
 
 
+class BlankDisk(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Swap or an ephemeral disk: a file on its guest's host, made empty but for that format."""
+
+    device: Annotated[str, msgspec.Meta(pattern=r"\Avd[b-z]\Z")]
+    guest_format: Literal["swap", "ext2", "ext3", "ext4"]
+    size_mb: Annotated[int, msgspec.Meta(ge=0, le=1 << 41)]  # of swap: at most its flavor's, and with 0 just that
+    tag: Name = ""
+
+    @property
+    def is_swap(self) -> bool:
+        return self.guest_format == "swap"
+
+    @property
+    def serial(self) -> str:
+        return f"local-{self.device}"
+
+    def beside(self, disk: str) -> str:
+        """Its own id, by that of the root disk with which it comes and goes."""
+        return blank_prefix(disk) + self.device[-1].encode().hex()
+
+
+def blank_prefix(disk: str) -> str:
+    """The ids of the blank disks beside that root disk, less their last two digits. None is on shared storage."""
+    return disk_on("", disk) + "b1"
+
+
 class GuestCpu(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A guest's processor: one of the hypervisor's models ("": none by name), and the features that it must have."""
 
@@ -106,6 +133,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     config_drive: bool = False
     launch_index: Count = 0  # its place among those made by one request, from 0
     disk: DiskId = ""  # which of the server's files is its root disk: a rebuild or a move makes another
+    blanks: Annotated[tuple[BlankDisk, ...], msgspec.Meta(max_length=MOST_BLANK_DISKS + 1)] = ()  # see `blank_disks`
     rescue: Rescue | None = None
     cdrom: Cdrom | None = None  # None: it has no drive
     files: dict[Name, Base64] = {}  # its personality: path in the guest -> content
@@ -125,6 +153,20 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def made_of(self) -> list[ImageRef]:
         """Its image, kernel and ramdisk, as far as it has them."""
         return [part for part in (self.image, self.origin.kernel, self.origin.ramdisk) if part]
+
+    @property
+    def blank_disks(self) -> list[BlankDisk]:
+        """As its guest has them: swap follows the flavor, through a resize and its revert."""
+        swap_mb = self.flavor.swap_mb
+        return [
+            msgspec.structs.replace(one, size_mb=min(one.size_mb or swap_mb, swap_mb)) if one.is_swap else one
+            for one in self.blanks
+            if swap_mb or not one.is_swap
+        ]
+
+    @property
+    def ephemeral_disks(self) -> list[BlankDisk]:
+        return [one for one in self.blanks if not one.is_swap]
 
     @property
     def medium(self) -> ImageRef | None:

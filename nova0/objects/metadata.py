@@ -124,9 +124,12 @@ def openstack_meta_data(instance: Instance, version: str, random_seed: bytes | N
             for port in instance.ports
             if port.mac in instance.device_tags
         ] + [
-            {"type": "disk", "bus": "none", "address": "none", "serial": volume.volume_id, "tags": [volume.tag]}
-            for volume in instance.volumes
-            if volume.tag
+            {"type": "disk", "bus": "none", "address": "none", "serial": serial, "tags": [tag]}
+            for serial, tag in (
+                *((blank.serial, blank.tag) for blank in instance.blank_disks),
+                *((volume.volume_id, volume.tag) for volume in instance.volumes),
+            )
+            if tag
         ]
     if version >= "2020-10-14":
         dedicated = numa.wanted(instance.flavor, instance.image_properties).dedicated
@@ -182,6 +185,9 @@ def ec2_meta_data(instance: Instance, version: str) -> dict[str, Any]:
         data["block-device-mapping"] = {"ami": "vda", "root": "/dev/vda"} | {
             f"ebs{number}": f"/dev/{volume.device}" for number, volume in enumerate(instance.volumes)
         }
+        data["block-device-mapping"] |= {
+            f"ephemeral{number}": f"/dev/{one.device}" for number, one in enumerate(instance.ephemeral_disks)
+        } | {one.guest_format: f"/dev/{one.device}" for one in instance.blank_disks if one.is_swap}
         if instance.image and instance.image.kernel:
             data["kernel-id"] = ec2_image_id(instance.image.kernel.id, "aki")
         if instance.image and instance.image.ramdisk:

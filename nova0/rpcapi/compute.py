@@ -94,9 +94,10 @@ class ComputeAPI(Surface):
         """Let that host fetch such a copy, once. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER)
-    def receive_disk(self, instance: Instance, disk_format: Word, offer: FileOffer | None) -> None:
-        """Make a copy the root disk `instance.disk`, grown to its flavor. Without an offer it is one that was exported
-        here. Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
+    def receive_disk(self, instance: Instance, disk_format: Word, offer: FileOffer | None, device: Word = "") -> None:
+        """Make a copy the root disk `instance.disk`, grown to its flavor, or the ephemeral disk `device` beside it.
+        Without an offer it is one that was exported here.
+        Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def link_disk(self, instance: Instance, host: HostName, disk: DiskId) -> None:
@@ -109,8 +110,8 @@ class ComputeAPI(Surface):
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def drop_disk(self, uuid: Uuid, generation: Generation, disk: DiskId) -> None:
-        """Remove that disk or copy, and end what calls of lower generations still do. Never Stale: ids of disks are not
-        used again. Raises DriverError."""
+        """Remove that disk or copy with the blank ones beside it, and end what calls of lower generations still do.
+        Never Stale: ids of disks are not used again. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece], mode: MigrationMode) -> None:

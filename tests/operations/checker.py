@@ -9,8 +9,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from nova0.host.virt.driver import config_drive_name, disk_name
-from nova0.objects.instance import storage_of
+from nova0.objects.instance import BlankDisk, storage_of
 from nova0.objects.network import tap_name
 from tests.operations.client import Client, until
 
@@ -199,6 +201,8 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
             for disk in (*disks[uuid], *[boots] * (server["host"] == host))
             for name in (disk_name, config_drive_name)
         }
+        blanks = msgspec.convert(server.get("blanks", []), list[BlankDisk])
+        files |= {disk_name(blank.beside(disk)) for blank in blanks for disk in disks[uuid]}
         yield from _differ(f"disks of {uuid}", {one.name for one in folder.glob(f"instances/{uuid}/disk*")} - files, [])
         for disk in disks[uuid]:
             yield from _data(cloud, cloud.disk(host, uuid, disk), server)

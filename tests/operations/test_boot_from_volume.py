@@ -68,7 +68,7 @@ def test_a_bad_mapping_leaves_nothing(world):
         ([first | {"boot_index": 2}], {}, "Boot sequence"),
         ([first], {"imageRef": ""}, "Boot sequence"),
         ([first | {"disk_bus": "scsi"}], {}, "disk_bus"),
-        ([{"source_type": "blank", "destination_type": "local", "guest_format": "swap"}], {}, "swap"),
+        ([{"source_type": "blank", "destination_type": "local", "guest_format": "swap"}], {}, "no room for that swap"),
     ):
         asked = world.create(block_device_mapping_v2=devices, **more)
         assert asked.status == 400 and words in json.dumps(asked.body), asked

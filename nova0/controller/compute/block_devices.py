@@ -1,11 +1,12 @@
 """What a boot says of its disks, checked and brought into one form. Plain data: no store.
 
-A server's one local disk is its root, made of its image. All others are volumes.
+Local disks are a server's root, made of its image, and blank ones. All others are volumes.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from nova0.controller.errors import BadRequest
@@ -17,7 +18,8 @@ _BAD_ORDER = f"{_INVALID}: Boot sequence for the instance and image/block device
 # What a mapping may say and hosts do not follow -> the only word that is true
 _OPTIONS: dict[str, Any] = {"device_type": "disk", "disk_bus": "virtio", "guest_format": None}
 _OF_LOCAL: dict[str, Any] = {"device_name": "vda", "tag": None, "volume_size": 0, "volume_type": None}
-_TEXTS = ("uuid", "source_type", "destination_type", "device_name", "tag", "volume_type")
+_BLANK_FORMATS = ("swap", "ext2", "ext3", "ext4")
+_TEXTS = ("uuid", "guest_format", "source_type", "destination_type", "device_name", "tag", "volume_type")
 
 Device = dict[str, Any]
 
@@ -69,7 +71,11 @@ def _ordered(devices: list[Device]) -> list[Device]:
 def _of_v1(device: Device) -> Device:
     source = "snapshot" if device.get("snapshot_id") else "volume" if device.get("volume_id") else "blank"
     is_root = str(device.get("device_name")).removeprefix("/dev/") == "vda"
+    virtual = str(device.get("virtual_name")) if source == "blank" else ""
+    if source == "blank" and not (_truth(device.get("no_device")) or re.fullmatch("swap|ephemeral[0-9]+", virtual)):
+        raise BadRequest(f"{_INVALID}: it names no volume, no snapshot, and no virtual_name swap or ephemeralN.")
     return device | {
+        **({"guest_format": "swap"} if virtual == "swap" else {}),
         "source_type": source,
         "destination_type": "local" if source == "blank" else "volume",
         "uuid": device.get(f"{source}_id"),
@@ -97,8 +103,12 @@ def _one(given: Device, field: str) -> Device:
     }
     if source != "blank" and not (device["uuid"] and isinstance(device["uuid"], str)):
         raise BadRequest(f"{field}: source_type {source} needs the {source}'s uuid.")
-    for name, only in (_OPTIONS | (_OF_LOCAL if destination == "local" else {})).items():
-        if (given | device).get(name) not in (None, "", only) and (source, destination) != ("blank", "local"):
+    options = _OPTIONS | (_OF_LOCAL if destination == "local" else {})
+    if (source, destination) == ("blank", "local"):
+        device["guest_format"] = given.get("guest_format") or "ext4"
+        options = {name: options[name] for name in ("device_type", "disk_bus", "volume_type")}
+    for name, only in options.items():
+        if (given | device).get(name) not in (None, "", only):
             raise BadRequest(f"{field}.{name}: nova0 has no choice of that yet; leave it out.")
     (_check_local if destination == "local" else _check_volume)(device, field)
     return {name: value for name, value in device.items() if value or name in ("boot_index", "delete_on_termination")}
@@ -106,10 +116,13 @@ def _one(given: Device, field: str) -> Device:
 
 def _check_local(device: Device, field: str) -> None:
     if device["source_type"] == "blank":
-        raise BadRequest(f"{field}: nova0 makes no swap or blank local disks yet: say destination_type volume.")
-    if device["source_type"] != "image":
+        if device["guest_format"] not in _BLANK_FORMATS:
+            raise BadRequest(f"{field}.guest_format: a blank local disk is one of {', '.join(_BLANK_FORMATS)}.")
+        if device["boot_index"] >= 0 or device["volume_size"] < 0:
+            raise BadRequest(f"{field}: {_INVALID}: a blank local disk has no boot_index, and no size below 0.")
+    elif device["source_type"] != "image":
         raise BadRequest(f"{field}: a {device['source_type']} can't become a local disk: say destination_type volume.")
-    if device["boot_index"] != 0:
+    elif device["boot_index"] != 0:
         raise BadRequest(f"{field}: a local disk from an image must be the root: boot_index 0.")
 
 

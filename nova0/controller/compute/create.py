@@ -30,6 +30,7 @@ from nova0.controller.flavors import flavors
 from nova0.controller.hosts import zones
 from nova0.controller.network import groups, requested
 from nova0.controller.quota import check
+from nova0.controller.volume.servers import blank_disks
 from nova0.controller.volume.servers import life as volumes
 from nova0.objects import fields, numa
 from nova0.objects.flavor import Flavor
@@ -89,6 +90,7 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
             image=image,
             root_volume=origin if isinstance(origin, RootVolume) else None,
             block_devices=devices,
+            blanks=blank_disks.of_boot(devices, flavor),
             cdrom=Cdrom.for_image(image) if image else None,
             keypair=keypair(context, wanted.key_name),
             files=files(context.project_id, wanted.personality),

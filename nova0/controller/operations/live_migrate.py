@@ -144,7 +144,7 @@ class LiveMigrate(Move):
         if forced and not host:
             raise BadRequest("force: name the host that is to be forced.")
         block = "auto" if body["block_migration"] == "auto" else v.truth(body["block_migration"])
-        if not block and not (storage_of(row.spec.disk) or row.spec.root_volume):
+        if not block and (row.spec.blank_disks or not (storage_of(row.spec.disk) or row.spec.root_volume)):
             raise BadRequest(
                 f"block_migration: the server's disk on {row.host} is not on shared storage: say true or auto "
                 "(openstack server migrate --block-migration)."
@@ -157,6 +157,7 @@ class LiveMigrate(Move):
             "forced": forced,
             "run": row.vm_state == VmState.ACTIVE,
             "block": block,
+            "blanks": bool(row.spec.blank_disks),
         }
 
     @classmethod
@@ -172,8 +173,8 @@ class LiveMigrate(Move):
 
     @property
     def mode(self) -> MigrationMode:
-        data = self.data
-        return MigrationMode(run=data["run"], block=not data.get("links"), post_copy=data.get("post_copy", False))
+        said = {name: self.data.get(name, False) for name in ("run", "blanks", "post_copy")}
+        return MigrationMode(block=not self.data.get("links"), **said)
 
     def schedule(self) -> Done | RetryAfter:
         """Among the hosts that can run its guest as it is; first those that have its disk."""

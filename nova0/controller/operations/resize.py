@@ -6,8 +6,10 @@ nothing else is held.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
+import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
@@ -15,13 +17,17 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.compute import create
 from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
-from nova0.controller.conductor.operation import Done, Failed, RetryAfter, set_instance
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.operations.move import Move
+from nova0.controller.operations.staged import TRANSFER_TIMEOUT_S
+from nova0.controller.volume.servers import blank_disks
+from nova0.mesh.errors import FileIncomplete
+from nova0.objects.flavor import Flavor
 from nova0.objects.states import TaskState, VmState
 
 declare([cfg.BoolOpt("allow_resize_to_same_host", default=True, help="A resize may choose the host the server is on.")])
@@ -31,8 +37,10 @@ HAS_A_HOST = Awaited(status=400, until="target")
 
 
 class Resize(Move):
+    """In `data`: how many ephemeral disks it `carries`, and has `carried`."""
+
     kind = "resize"
-    steps = ("begin", "schedule", "power_off", "export", "transfer", "define", "switch", "start", "finish")
+    steps = ("begin", "schedule", "power_off", "export", "transfer", "carry", "define", "switch", "start", "finish")
     actions = (
         ServerAction(
             name="resize",
@@ -55,9 +63,14 @@ class Resize(Move):
             )
         create.check_fit(new, row.spec.origin)
         data = cls.recorded(row, context, "resize", new)
+        data["spec"]["blanks"] = msgspec.to_builtins(blank_disks.of_resize(row, new))
         if "OS-DCF:diskConfig" in body:
             data["spec"]["disk_config"] = body["OS-DCF:diskConfig"]
         return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host]}
+
+    @classmethod
+    def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
+        return super().recorded(row, context, migration_type, flavor) | {"carries": len(row.spec.ephemeral_disks)}
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
@@ -78,6 +91,25 @@ class Resize(Move):
     def transferred(self) -> None:
         migrations.set_status(self.data["migration"], "post-migrating")
         set_instance(self.uuid, task_state=TaskState.RESIZE_FINISH)
+
+    def following(self, step: str) -> str | None:
+        following = super().following(step)
+        return "define" if following == "carry" and not self.data.get("carries") else following
+
+    def carry(self) -> Done | RetryAfter:
+        """One of its ephemeral disks each time, as the root's two steps do. Swap is made anew."""
+        row, source, at = self.instance(), self.data["source"], self.data.get("carried", 0)
+        blank = row.spec.ephemeral_disks[at]
+        copy, ask = blank.beside(self.data["disk"]), partial(self.ask, timeout_s=TRANSFER_TIMEOUT_S)
+        try:
+            disk_format = ask(source, "export_disk", self.uuid, row.generation, blank.beside(row.spec.disk), copy)
+            offer = None if self.target == source else ask(source, "offer_disk", self.uuid, copy, self.target)
+            ask(self.target, "receive_disk", self.planned()[0], disk_format, offer, blank.device)
+        except (HostSilent, FileIncomplete) as error:
+            return self.again(error)
+        self.data["carried"] = at + 1
+        self.next_round()
+        return Done(next="carry" if at + 1 < self.data["carries"] else "define")
 
     def switched(self, old: InstanceRow) -> None:
         super().switched(old)

@@ -20,12 +20,13 @@ from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.prepare import fetch_medium, redefine, remember
 from nova0.host.virt.driver import config_drive_name, disk_name
+from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
 from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale
 from nova0.objects.fields import STRIDE
-from nova0.objects.instance import Instance
+from nova0.objects.instance import Instance, blank_prefix
 
 
 def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> str:
@@ -57,12 +58,22 @@ def offer(guests: Guests, files: Files, uuid: str, copy: str, peer: str) -> File
 
 
 def receive(
-    guests: Guests, files: Files, instance: Instance, disk_format: str, offered: FileOffer | None, progress: Progress
+    guests: Guests,
+    files: Files,
+    instance: Instance,
+    disk_format: str,
+    offered: FileOffer | None,
+    progress: Progress,
+    device: str = "",
 ) -> None:
     """See ComputeAPI.receive_disk."""
     uuid, driver = instance.uuid, guests.driver
     if disk_format != driver.export_format:
         raise ImageUnusable(f"{guests.host}: the {driver.name} driver takes no {disk_format} disk: name another host")
+    sizes = {one.device: (one.beside(instance.disk), one.size_mb // 1024) for one in instance.ephemeral_disks}
+    if device and device not in sizes:
+        raise BadArguments(f"{guests.host}: server {uuid} has no ephemeral disk {device}", field="device")
+    id, size_gb = sizes.get(device, (instance.disk, instance.flavor.root_gb))
     shown = -1
 
     def watch(done: int, size: int) -> None:
@@ -74,7 +85,7 @@ def receive(
 
     with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
         remember(guests, instance)
-        copy, disk = transfer(guests, uuid, instance.disk), guests.disk(uuid, instance.disk)
+        copy, disk = transfer(guests, uuid, id), guests.disk(uuid, id)
         if disk.exists():
             return
         if not copy.exists():
@@ -83,7 +94,7 @@ def receive(
             fetch_offered(files, offered, copy, watch)
         crash_point("host.receive.fetched")
         driver.owner().file(copy)
-        driver.grow_disk(copy, instance.flavor.root_gb)
+        driver.grow_disk(copy, size_gb)
         driver.owner().folder(disk.parent)
         offload(atomic_file.move, copy, disk)
 
@@ -114,6 +125,10 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
             raise Stale(f"{guests.host}: that has become the root disk of {uuid} since: it is kept")
         for name in (disk_name(disk), config_drive_name(disk)):
             offload((guests.files(uuid) / name).unlink, missing_ok=True)
+        blanks = f"{blank_prefix(disk)}??"
+        copies = (path for end in ("", ".out", ".part") for path in guests.transfers.glob(f"{uuid}-{blanks}{end}"))
+        for path in (*guests.files(uuid).glob(disk_name(blanks)), *copies):
+            offload(path.unlink, missing_ok=True)
         if guests.shared.has(disk):
             offload(guests.disk(uuid, disk).unlink, missing_ok=True)
         if record is not None and guests.records.deleted_at_generation(uuid) < record.generation:

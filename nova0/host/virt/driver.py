@@ -22,7 +22,7 @@ from nova0.host.virt.volumes import GuestVolumes
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
-from nova0.objects.instance import Instance
+from nova0.objects.instance import BlankDisk, Instance
 from nova0.objects.network import Port
 from nova0.objects.states import PowerState
 from nova0.trace import spans
@@ -76,6 +76,10 @@ class GuestDisks:
     blank: bool = False  # its root disk is to be made empty, where it is not there
     shared: Path | None = None  # the folder on shared storage that has its root disk, which needs no base then
     volumes: dict[str, Path] = field(default_factory=dict)  # by attachment: the socket, which is there at each start
+
+    def of(self, instance: Instance, blank: BlankDisk) -> Path:
+        """The file of that swap or ephemeral disk."""
+        return self.directory / disk_name(blank.beside(instance.disk))
 
     def root(self, instance: Instance) -> Path:
         """The file of its root disk."""

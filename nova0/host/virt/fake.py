@@ -156,6 +156,8 @@ class FakeDriver(Driver):
             self.owner().folder(folder)
         if disks.shared:  # another host links to it
             disks.root(instance).touch(0o600)
+        for blank in instance.blank_disks:
+            disks.of(instance, blank).touch(0o600)
         self._all[instance.uuid] = made
         self._save()
 

@@ -6,6 +6,7 @@ import string
 from collections.abc import Sequence
 
 from nova0.controller.db.base_table import placeholders
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Forbidden, NotFound
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
@@ -15,7 +16,7 @@ from nova0.objects.volume import AttachedVolume
 
 SERVICE_VERSION = 3  # of hosts that take volumes
 ROOT = "vda"
-_DEVICES = [f"vd{letter}" for letter in string.ascii_lowercase[1:]]
+DEVICES = [f"vd{letter}" for letter in string.ascii_lowercase[1:]]
 
 
 def of_each(uuids: Sequence[str]) -> dict[str, list[VolumeAttachmentRow]]:
@@ -62,10 +63,11 @@ def for_host(rows: Sequence[VolumeAttachmentRow]) -> tuple[AttachedVolume, ...]:
 def free_device(uuid: str) -> str:
     """The first, as a guest names its disks whatever was asked for. Raises Forbidden."""
     taken = {row.device for row in attachments.of_server(uuid)}
-    for device in _DEVICES:
+    taken |= {one.device for one in InstanceRow.known("uuid", uuid).spec.blanks}
+    for device in DEVICES:
         if device not in taken:
             return device
-    raise Forbidden(f"The maximum allowed number of disk devices ({len(_DEVICES) + 1}) has been exceeded.")
+    raise Forbidden(f"The maximum allowed number of disk devices ({len(DEVICES) + 1}) has been exceeded.")
 
 
 def turn_all(uuid: str, status: str) -> None:

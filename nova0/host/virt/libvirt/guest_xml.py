@@ -9,6 +9,7 @@ import re
 import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
 from pathlib import Path
+from string import ascii_lowercase
 
 from msgspec import structs
 
@@ -173,7 +174,7 @@ def _devices(
     devices.extend([interface(port, properties) for port in instance.ports])
     if "q35" in board or board.startswith("virt"):
         ET.SubElement(devices, "controller", type="pci", model="pcie-root")
-        for _ in range(PCIE_PORTS + len(instance.ports) + len(instance.volumes)):
+        for _ in range(PCIE_PORTS + len(instance.ports) + len(instance.volumes) + len(instance.blank_disks)):
             ET.SubElement(devices, "controller", type="pci", model="pcie-root-port")
     if instance.image_says("hw_qemu_guest_agent"):
         ET.SubElement(ET.SubElement(devices, "channel", type="unix"), "target", type="virtio", name=AGENT_CHANNEL)
@@ -233,6 +234,11 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
             ET.SubElement(root, "backingStore")
     if root is not None and _disks_say_order(instance) and not rescue:
         ET.SubElement(root, "boot", order="2" if drive and drive.boots_first else "1")
+    for blank in instance.blank_disks:
+        name = _own_name(blank.device, devices)
+        added = _add_disk(devices, disks.of(instance, blank), "qcow2", "disk", "virtio")
+        added.findall("target")[0].set("dev", name)
+        _text(added, "serial", blank.serial)
     if disks.config_drive is not None:
         _add_disk(devices, disks.config_drive, "raw", "cdrom", cdrom_bus)
     if drive:  # on a bus on which its CD can be changed
@@ -254,12 +260,10 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
 def volume_disk(volume: AttachedVolume, source: VolumeSource, devices: ET.Element) -> ET.Element:
     """Under its own name, unless a disk among `devices` has that. Any error pauses the guest: a connector passes on no
     more than that a write failed, and one that has died is started again."""
-    taken = {target.get("dev") for target in devices.iterfind("disk[@type='file']/target")}
     disk = ET.Element("disk", type="network", device="disk")
     ET.SubElement(disk, "driver", name="qemu", type="raw", cache="none", error_policy="stop", discard="unmap")
     disk.append(volume_source(volume.attachment_id, source))
-    name = volume.device.replace("vd", "vdz", 1) if volume.device in taken else volume.device
-    ET.SubElement(disk, "target", dev=name, bus=volume.bus)
+    ET.SubElement(disk, "target", dev=_own_name(volume.device, devices), bus=volume.bus)
     if volume.read_only:
         ET.SubElement(disk, "readonly")
     elif volume.multiattach:
@@ -271,6 +275,11 @@ def volume_disk(volume: AttachedVolume, source: VolumeSource, devices: ET.Elemen
     _text(disk, "serial", volume.volume_id)
     ET.SubElement(disk, "alias", name=VOLUME + volume.attachment_id)
     return disk
+
+
+def _own_name(device: str, devices: ET.Element) -> str:
+    taken = {target.get("dev") for target in devices.iterfind("disk[@type='file']/target")}
+    return device.replace("vd", "vdz", 1) if device in taken else device
 
 
 def volume_source(attachment_id: str, source: VolumeSource) -> ET.Element:
@@ -321,7 +330,7 @@ def _add_disk(devices: ET.Element, path: Path | None, disk_format: str, device: 
     if path is not None:
         ET.SubElement(disk, "source", file=str(path))
     ET.SubElement(
-        disk, "target", dev=next(prefix + letter for letter in "abcd" if prefix + letter not in taken), bus=bus
+        disk, "target", dev=next(prefix + letter for letter in ascii_lowercase if prefix + letter not in taken), bus=bus
     )
     if device == "cdrom":
         ET.SubElement(disk, "readonly")

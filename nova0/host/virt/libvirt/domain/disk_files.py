@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from nova0 import atomic_file
-from nova0.host.disk import copies, overlay, ownership
+from nova0.host.disk import blank, copies, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.libvirt import guest_xml
@@ -21,8 +21,8 @@ _DATA_FILE = 1 << 2
 
 
 def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
-    """The disk that it boots from, unless that is there, and its console log. Raises DriverError, NoSpace,
-    ImageUnusable, OSError."""
+    """The disk that it boots from and its blank ones, unless they are there, and its console log. Raises DriverError,
+    NoSpace, ImageUnusable, OSError."""
     root = disks.root(instance)
     owner.folder(disks.directory)
     if instance.image and (instance.rescue or not (disks.base or disks.blank)) and not root.exists():
@@ -38,6 +38,10 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
     for path in (boots, disks.base):
         if path and path.exists():
             owner.file(path)
+    for one in instance.blank_disks:
+        if not (path := disks.of(instance, one)).exists():
+            blank.make(path, one, "swap" if one.is_swap else f"ephemeral{instance.ephemeral_disks.index(one)}")
+        owner.file(path)
     owner.file(disks.directory / guest_xml.CONSOLE_LOG)
 
 

@@ -116,7 +116,9 @@ class PeerToPeer(LiveMigration):
                 until_its_end.callback(path.unlink, missing_ok=True)
                 relays.spawn(self._carry, listener, name, ends[name], broken, before_finish)
             until_its_end.callback(relays.kill)
-            job = gevent.spawn(wrap_errors(Exception, on_domain), partial(_migrate, paths, mode))
+            job = gevent.spawn(
+                wrap_errors(Exception, on_domain), partial(_migrate, paths, mode, _sent(sending.instance, mode))
+            )
             # Apart, for libvirt answers no question while it ends a QEMU, which may take seconds.
             watching = gevent.spawn(wrap_errors(Exception, _watch), lambda: sending.monitor(on_domain(_progress)))
             until_its_end.callback(watching.kill)
@@ -237,7 +239,7 @@ class PeerToPeer(LiveMigration):
     def _folder(self, uuid: str) -> Path:
         return self._driver.state_dir / "instances" / uuid
 
-    def _prepare(self, receiving: Receiving, xml: bytes, cookie: bytes) -> tuple[dict[str, str], bytes]:
+    def _prepare(self, receiving: Receiving, xml: bytes, cookie: bytes) -> tuple[rpc.Parameters, bytes]:
         instance = receiving.instance
         whole = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE
         ours = self._driver.on_guest("taking in", instance.uuid, lambda domain: domain.XMLDesc(whole))
@@ -245,7 +247,8 @@ class PeerToPeer(LiveMigration):
         if receiving.mode.block:
             self._fit(instance, receiving.disk, incoming_xml.disk_bytes(cookie, ROOT))
         paths = {name: sockets.checked(self._folder(instance.uuid) / name) for name in (MEMORY, DISK)}
-        return {"destination_xml": domain, **_addresses(paths, receiving.mode)}, incoming_xml.cookie(cookie)
+        said = _addresses(paths, _sent(instance, receiving.mode))
+        return {"destination_xml": domain, **said}, incoming_xml.cookie(cookie)
 
     def _fit(self, instance: Instance, disk: Path, size: int) -> None:
         if not instance.flavor.root_gb and size > shutil.disk_usage(disk.parent).free:
@@ -296,16 +299,21 @@ def _ends_first(process: int, job: gevent.Greenlet) -> bool:
         ended.kill()
 
 
-def _addresses(paths: dict[str, Path], mode: MigrationMode) -> dict[str, str]:
-    disk = {"disks_uri": f"unix://{paths[DISK]}", "migrate_disks": ROOT} if mode.block else {}
+def _sent(instance: Instance, mode: MigrationMode) -> list[str]:
+    """The names of the disks that are copied."""
+    return [ROOT] * mode.block + [blank.device for blank in instance.blank_disks]
+
+
+def _addresses(paths: dict[str, Path], disks: list[str]) -> rpc.Parameters:
+    disk: rpc.Parameters = {"disks_uri": f"unix://{paths[DISK]}", "migrate_disks": disks} if disks else {}
     return {"migrate_uri": f"unix://{paths[MEMORY]}", **disk}
 
 
-def _migrate(paths: dict[str, Path], mode: MigrationMode, domain: Any) -> None:
+def _migrate(paths: dict[str, Path], mode: MigrationMode, disks: list[str], domain: Any) -> None:
     """On a real thread, as all that follow."""
     options = CONF.libvirt
     domain.migrateSetMaxDowntime(options.live_migration_downtime)
-    parameters: dict[str, Any] = {**_addresses(paths, mode), **({"migrate_disks": [ROOT]} if mode.block else {})}
+    parameters: dict[str, Any] = dict(_addresses(paths, disks))
     if options.live_migration_bandwidth:
         parameters["bandwidth"] = options.live_migration_bandwidth
     flags = rpc.flags_of(mode) | (rpc.AUTO_CONVERGE if options.live_migration_permit_auto_converge else 0)

@@ -26,6 +26,8 @@ _STRING = 7
 _NUMBER_BYTES = {1: 4, 2: 4, 3: 8, 4: 8, 5: 8, 6: 4}  # of a typed parameter, by its type
 _HEAD = struct.Struct(">7I")
 
+Parameters = dict[str, str | list[str]]  # one with a list is said once for each
+
 # virDomainMigrateFlags
 LIVE, PEER2PEER, PAUSED, NON_SHARED_DISK, CHANGE_PROTECTION = 1, 1 << 1, 1 << 5, 1 << 6, 1 << 8
 UNSAFE, ABORT_ON_ERROR, AUTO_CONVERGE, POSTCOPY = 1 << 9, 1 << 12, 1 << 13, 1 << 15
@@ -36,6 +38,7 @@ def flags_of(mode: MigrationMode) -> int:
     """UNSAFE: libvirt knows only some file systems as shared, and the target has linked the very file. It takes no
     PAUSED beside POSTCOPY: there the target's filter adds that."""
     disk, arrival = NON_SHARED_DISK if mode.block else UNSAFE, POSTCOPY if mode.post_copy else PAUSED
+    disk |= NON_SHARED_DISK if mode.blanks else 0
     return LIVE | PEER2PEER | ABORT_ON_ERROR | disk | arrival
 
 
@@ -95,7 +98,7 @@ class TargetFilter:
     def __init__(
         self,
         name: str,
-        prepare: Callable[[bytes, bytes], tuple[dict[str, str], bytes]],
+        prepare: Callable[[bytes, bytes], tuple[Parameters, bytes]],
         finish: Callable[[bytes], bytes],
         mode: MigrationMode,
         may_run: Callable[[], bool] = lambda: False,
@@ -188,6 +191,7 @@ def _opaque(value: bytes) -> bytes:
     return _number(len(value)) + value + bytes(-len(value) % 4)
 
 
-def _parameters(texts: dict[str, str]) -> bytes:
-    each = (_opaque(name.encode()) + _number(_STRING) + _opaque(text.encode()) for name, text in texts.items())
+def _parameters(given: Parameters) -> bytes:
+    texts = [(name, text) for name, some in given.items() for text in ([some] if isinstance(some, str) else some)]
+    each = (_opaque(name.encode()) + _number(_STRING) + _opaque(text.encode()) for name, text in texts)
     return _number(len(texts)) + b"".join(each)

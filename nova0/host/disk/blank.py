@@ -1,0 +1,47 @@
+"""Swap and ephemeral disks, made with an empty file system by the host's own tools."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from nova0 import atomic_file
+from nova0.native import offload
+from nova0.objects.errors import DriverError, NoSpace
+from nova0.objects.instance import BlankDisk
+
+TIMEOUT_S = 120
+
+
+def make(path: Path, blank: BlankDisk, label: str) -> None:
+    """A qcow2 that is never half there. Raises DriverError, NoSpace, OSError."""
+    # Not in the guest's own folder, where the hypervisor's user could leave a link.
+    with tempfile.TemporaryDirectory(prefix=".new-", dir=path.parent.parent) as aside:
+        raw, fresh = Path(aside) / "raw", Path(aside) / path.name
+        raw.touch(0o600)
+        os.truncate(raw, blank.size_mb * 1024**2)
+        if blank.is_swap:
+            _run("util-linux", "mkswap", "-L", label, raw)
+        else:
+            _run("e2fsprogs", "mke2fs", "-q", "-F", "-t", blank.guest_format, "-L", label, raw)
+        _run("qemu-utils", "qemu-img", "convert", "-f", "raw", "-O", "qcow2", raw, fresh)
+        offload(atomic_file.move, fresh, path)
+
+
+def _run(package: str, name: str, *words: str | Path) -> None:
+    program = shutil.which(name, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
+    if program is None:
+        raise DriverError(f"making a blank disk: no {name} here: install {package}")
+    try:
+        done = subprocess.run(
+            [program, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S
+        )
+    except subprocess.TimeoutExpired:
+        raise DriverError(f"making a blank disk: {name} took more than {TIMEOUT_S} s: ask for a smaller one") from None
+    if "No space left" in done.stderr:
+        raise NoSpace("making a blank disk: no space left: free space or set state_path to a larger disk")
+    if done.returncode:
+        raise DriverError(f"making a blank disk: {name}: {done.stderr.strip()[-300:]}")
