@@ -95,9 +95,10 @@ class ComputeAPI(Surface):
         """Let that host fetch such a copy, once. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER)
-    def receive_disk(self, instance: Instance, disk_format: Word, offer: FileOffer | None) -> None:
-        """Make a copy the root disk `instance.disk`, grown to its flavor. Without an offer it is one that was exported
-        here. Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
+    def receive_disk(self, instance: Instance, disk_format: Word, offer: FileOffer | None, device: Word = "") -> None:
+        """Make a copy the root disk `instance.disk`, grown to its flavor, or the ephemeral disk `device` beside it.
+        Without an offer it is one that was exported here.
+        Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def link_disk(self, instance: Instance, host: HostName, disk: DiskId) -> None:
@@ -110,8 +111,8 @@ class ComputeAPI(Surface):
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def drop_disk(self, uuid: Uuid, generation: Generation, disk: DiskId) -> None:
-        """Remove that disk or copy, and end what calls of lower generations still do. Never Stale: ids of disks are not
-        used again. Raises DriverError."""
+        """Remove that disk or copy with the blank ones beside it, and end what calls of lower generations still do.
+        Never Stale: ids of disks are not used again. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece], mode: MigrationMode) -> None:
@@ -180,6 +181,11 @@ class ComputeAPI(Surface):
     def pivot_volume(self, uuid: Uuid, generation: Generation, attachment_id: Uuid) -> None:
         """Pause the guest, and give it the whole mirror on that attachment for its disk. `change_volumes` lets it go
         on if the store agrees, and else cuts its power. Raises as `mirror_volume`."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
+    def extend_volume(self, uuid: Uuid, attachment_id: Uuid, size_gb: Count) -> None:
+        """Tell a guest that runs with that attachment of the size to which its pool has grown the volume. Any other
+        finds it at its start. Raises DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
