@@ -85,7 +85,9 @@ class ConductorAgent(ConductorAPI):
 
     def volume_connection(self, uuid: str, attachment_id: str) -> Connection:
         bus, is_down = self.controller.bus, self.controller.liveness.is_down
-        return exports.connection(self.store, bus, is_down, self._host(), uuid, attachment_id)
+        return exports.connection(
+            self.store, bus, is_down, self.controller.services.state_dir, self._host(), uuid, attachment_id
+        )
 
     def report(self, state: HostState) -> None:
         host = self._host()

@@ -6,7 +6,7 @@ from nova0.host.compute.compute_host import ComputeHost
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.surface import every
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, Source, Target, Volume, VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
 
 
@@ -14,8 +14,10 @@ class VolumeAgent(VolumeAPI):
     def __init__(self, machine: ComputeHost) -> None:
         self._volumes, self._bus, self._files = machine.volumes, machine.bus, Files(machine.bus)
 
-    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
-        self._volumes.create(volume, source, image)
+    def create(
+        self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
+    ) -> None:
+        self._volumes.create(volume, source, image, key)
 
     def delete(self, volume: Volume) -> None:
         self._volumes.delete(volume)
@@ -32,8 +34,8 @@ class VolumeAgent(VolumeAPI):
     def revert(self, volume: Volume, snapshot_id: str) -> None:
         self._volumes.revert(volume, snapshot_id)
 
-    def reimage(self, volume: Volume, image: ImageRef) -> None:
-        self._volumes.reimage(volume, image)
+    def reimage(self, volume: Volume, image: ImageRef, key: VolumeKey | None = None) -> None:
+        self._volumes.reimage(volume, image, key)
 
     def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
         return self._volumes.set_exports(volume, exports, self._bus.store_mismatch())

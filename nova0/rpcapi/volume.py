@@ -6,7 +6,7 @@ from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
 from nova0.objects.fields import Name, Uuid
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Target, Volume, VolumeKey
 
 
 class VolumeAPI(Surface):
@@ -17,8 +17,11 @@ class VolumeAPI(Surface):
     served_by = HOST
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
-    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
-        """Empty, or with the bytes of one of the two. It is there whole or not at all. Raises ImageUnusable."""
+    def create(
+        self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
+    ) -> None:
+        """Empty, or with the bytes of one of the two. It is there whole or not at all. `key`: of an encrypted one
+        that is no copy; the host does not keep it. Raises ImageUnusable."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def delete(self, volume: Volume) -> None:
@@ -41,7 +44,7 @@ class VolumeAPI(Surface):
         """It has that snapshot's bytes again, and keeps its size. Raises VolumeError where it has exports."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
-    def reimage(self, volume: Volume, image: ImageRef) -> None:
+    def reimage(self, volume: Volume, image: ImageRef, key: VolumeKey | None = None) -> None:
         """It has that image's bytes, or still its own. Raises VolumeError where it has exports; ImageUnusable."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)

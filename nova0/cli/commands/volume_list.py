@@ -32,7 +32,8 @@ def run(args: argparse.Namespace) -> int:
     rows = []
     for one in found:
         ids = [one["volume_id"]] if args.snapshots else [each["server_id"] or "-" for each in one["attachments"]]
-        more = [*([] if args.snapshots else [one["volume_type"]]), ", ".join(names.get(id, id) for id in ids) or "-"]
+        kind = f"{one.get('volume_type')}{' (encrypted)' if one.get('encrypted') else ''}"
+        more = [*([] if args.snapshots else [kind]), ", ".join(names.get(id, id) for id in ids) or "-"]
         made = age(host_view.age_s(one["created_at"].partition(".")[0] + "Z"))
         rows.append([name_of(one), one["status"], f"{one['size']} GiB", *more, made])
     columns = ["NAME", "STATUS", "SIZE", *(["VOLUME"] if args.snapshots else ["TYPE", "SERVER"]), "AGE"]

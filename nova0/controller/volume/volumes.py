@@ -12,6 +12,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, messages, quotas, snapshots, types, work
+from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
 DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing")
@@ -66,6 +67,11 @@ def create(
         raise BadRequest(f"Availability zone '{zone}' is invalid.")
     row.type_id, row.multiattach = kind.id, types.is_multiattach(kind)
     quotas.check(row.project_id, kind, volumes=1, gigabytes=row.size_gb)
+    if snapshot_id is None and source_volume_id is None:
+        row.key_id = keys.promise() if types.is_encrypted(kind) else None
+    else:
+        types.refuse_other_encryption(kind, row.key_id)
+        row.key_id = keys.share(row.key_id)
     row = VolumeRow.create(**row.__data__)
     work.begin("volume.create", row, context, from_image=image_id, hints=hints or {})
     return row
@@ -82,7 +88,7 @@ def _inherit(row: VolumeRow, source: VolumeRow | VolumeSnapshotRow, volume: Volu
         raise BadRequest(
             f"Invalid input received: Volume must be in the availability zone of its source, {volume.zone}."
         )
-    row.zone, row.type_id = volume.zone, volume.type_id
+    row.zone, row.type_id, row.key_id = volume.zone, volume.type_id, volume.key_id
     row.bootable, row.image_properties = source.bootable, source.image_properties
 
 

@@ -62,6 +62,10 @@ class QemuImg(ExitStack):
         status = os.fstat(descriptor)
         if not stat.S_ISREG(status.st_mode) or status.st_uid != self._owner.uid:
             raise DriverError(f"{path} is no file of the hypervisor's user: see who changed it")
+        return self.passed(descriptor)
+
+    def passed(self, descriptor: int) -> str:
+        """The name of a file that the caller keeps open."""
         self._descriptors.append(descriptor)
         return f"/proc/self/fd/{descriptor}"
 

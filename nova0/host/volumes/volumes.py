@@ -16,6 +16,7 @@ from nova0 import atomic_file
 from nova0.crashpoints import crash_point
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.encryption import container
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
 from nova0.native import offload
@@ -23,11 +24,12 @@ from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, Vol
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volume, VolumeKey
 
 LOG = logging.getLogger(__name__)
 UPKEEP_S = 0.25
 COPIES = "volume-copies"  # below state_path
+CONTAINER = "container"  # there, in place of a copy's id
 
 Fetch = Callable[[ImageRef, Callable[[int], None]], Path]
 
@@ -79,7 +81,9 @@ class Volumes:
             found.append(Trouble(what=one_line(f"{path} can't be read"), remedy="put it back from a backup"))
         return found
 
-    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
+    def create(
+        self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
+    ) -> None:
         with self._errors(volume):
             if source and (image or source.volume_id == volume.id):
                 raise VolumeError("it is made of an image or of another volume: name one")
@@ -96,7 +100,8 @@ class Volumes:
                 if source:
                     stack.enter_context(self._bytes.hold(source.volume_id))
                     self._refuse_unfit(source, volume)
-                driver.create(volume, self._image(image, check) if image else source, check)
+                content = source or stack.enter_context(self._content(volume, image, key, check))
+                driver.create(volume, content, check)
                 crash_point("host.volume.made")
                 self._note(volume.id, size_gb=volume.size_gb)
 
@@ -149,11 +154,14 @@ class Volumes:
             _refuse_exported(driver, volume)
             driver.revert(self._admit(volume).volume, snapshot_id, partial(self._refuse_deleted, volume.id))
 
-    def reimage(self, volume: Volume, image: ImageRef) -> None:
+    def reimage(self, volume: Volume, image: ImageRef, key: VolumeKey | None = None) -> None:
         with self._alone(volume) as driver:
             _refuse_exported(driver, volume)
             check = partial(self._refuse_deleted, volume.id)
-            driver.reimage(self._admit(volume).volume, self._image(image, check), check)
+            known = self._admit(volume).volume
+            with self._content(known, image, key, check) as content:
+                assert content is not None
+                driver.reimage(known, content, check)
 
     def set_exports(self, volume: Volume, exports: tuple[Export, ...], doubt: str = "") -> Target | None:
         """`doubt`: why the store is in doubt. It may not know of a guest, so it opens exports and closes none."""
@@ -201,6 +209,17 @@ class Volumes:
     def _drop_copies(self, volume_id: str, copy_id: str) -> None:
         for path in (self.machine.state_dir / COPIES).glob(f"{volume_id}.{copy_id}.*"):
             offload(path.unlink, missing_ok=True)
+
+    def _content(
+        self, volume: Volume, image: ImageRef | None, key: VolumeKey | None, check: Check
+    ) -> contextlib.AbstractContextManager[Image | None]:
+        """What its driver is to write."""
+        if volume.encrypted != (key is not None):
+            raise VolumeError("it is written with a key if it is encrypted, and only then")
+        clear = self._image(image, check) if image else None
+        if key is None:
+            return contextlib.nullcontext(clear)
+        return container.of(volume, key, clear, self._copy(volume.id, CONTAINER), self.machine.owner, check)
 
     def _image(self, image: ImageRef, check: Check) -> Image:
         return Image(image, lambda: self._fetch(image, lambda percent: check()))
@@ -251,6 +270,8 @@ class Volumes:
         record = self.records.get(source.volume_id)
         if record is None or record.state != "whole" or record.volume.backend != volume.backend:
             raise VolumeNotFound(f"its source {source.volume_id} is not in the pool {volume.backend}")
+        if record.volume.encrypted != volume.encrypted:
+            raise VolumeError("it is encrypted if its source is, and only then")
         if not source.snapshot_id and record.volume.size_gb > volume.size_gb:
             raise VolumeError(f"its source has {record.volume.size_gb} GiB: make it at least as large")
 

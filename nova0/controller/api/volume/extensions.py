@@ -12,6 +12,7 @@ from nova0.controller.api.volume.service import route
 _EXTENSIONS = {  # alias -> name, what it gives
     "OS-SCH-HNT": ("SchedulerHints", "Hints for the choice of a volume's pool."),
     "capabilities": ("Capabilities", "What a back end can do."),
+    "encryption": ("VolumeTypeEncryption", "Volume types whose volumes are encrypted."),
     "os-admin-actions": ("AdminActions", "Resetting a status, and deleting by force."),
     "os-availability-zone": ("AvailabilityZones", "Zones that keep volumes."),
     "os-extended-services": ("ExtendedServices", "Why a service is disabled."),
@@ -29,6 +30,7 @@ _EXTENSIONS = {  # alias -> name, what it gives
     "os-vol-image-meta": ("VolumeImageMetadata", "The properties of a volume's image."),
     "os-vol-tenant-attr": ("VolumeTenantAttribute", "A volume's project."),
     "os-volume-actions": ("VolumeActions", "Actions on volumes."),
+    "os-volume-encryption-metadata": ("VolumeEncryptionMetadata", "How a volume is encrypted."),
     "os-volume-transfer": ("VolumeTransfer", "Giving a volume to another project."),
     "os-volume-type-access": ("VolumeTypeAccess", "Private volume types."),
     "qos-specs": ("Qos_specs_manage", "Limits of volumes' disks."),

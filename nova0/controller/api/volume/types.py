@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Callable
-from typing import Any, NoReturn
+from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
 from nova0.controller.db.identity_tables import ProjectRow
-from nova0.controller.errors import BadRequest, Conflict, NotFound, Unimplemented
+from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.volume import quotas, types
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
 
@@ -154,26 +154,6 @@ def remove_access(request: Request, type_id: str) -> None:
         row.projects = [one for one in row.projects if one != project_id]
 
     _change(request, type_id, change)
-
-
-@route("GET", "/types/<type_id>/encryption", needs="admin")
-def encryption(request: Request, type_id: str) -> dict[str, Any]:
-    """No type has any."""
-    _read(request, type_id)
-    return {}
-
-
-@route("GET", "/types/<type_id>/encryption/<key>", needs="admin")
-@route("DELETE", "/types/<type_id>/encryption/<key>", needs="admin")
-def encryption_item(request: Request, type_id: str, key: str) -> NoReturn:
-    raise NotFound(f"Volume type encryption for type {_read(request, type_id).id} does not exist.")
-
-
-@route("POST", "/types/<type_id>/encryption", needs="admin", also=(501,), body=v.obj({}, extra=True))
-@route("PUT", "/types/<type_id>/encryption/<key>", needs="admin", also=(501,), body=v.obj({}, extra=True))
-def encrypt(request: Request, type_id: str, key: str = "") -> NoReturn:
-    _read(request, type_id)
-    raise Unimplemented("nova0 has no encrypted volumes yet.")
 
 
 @route("GET", "/default-types", needs="admin", since="3.62")

@@ -57,7 +57,7 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         "metadata": row.properties | ({} if row.read_only is None else {"readonly": str(row.read_only)}),
         "user_id": row.user_id,
         "bootable": "true" if row.bootable else "false",
-        "encrypted": False,
+        "encrypted": row.key_id is not None,
         "replication_status": None,
         "consistencygroup_id": None,
         "multiattach": row.multiattach,
@@ -75,6 +75,8 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         shown["cluster_name"] = None
     if request.at_least("3.63"):
         shown["volume_type_id"] = row.type_id
+    if request.at_least("3.64") and row.key_id:
+        shown["encryption_key_id"] = row.key_id
     if request.at_least("3.65"):
         shown["consumes_quota"] = True
     return shown

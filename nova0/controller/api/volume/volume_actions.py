@@ -61,9 +61,12 @@ def extend(request: Request, volume_id: str) -> None:
                 f"(current: {row.size_gb}, extended: {size_gb})."
             )
         attached = attachments.of_volume(row.id)
-        if attached and not _extends_online(row):
+        if attached and (row.key_id or not _extends_online(row)):
+            why = (
+                "encrypted volumes are extended only while they" if row.key_id else "its pool extends only volumes that"
+            )
             raise Conflict(
-                f"Volume {row.id} is in use, and its pool extends only volumes that are not: detach it (openstack "
+                f"Volume {row.id} is in use, and {why} are not: detach it (openstack "
                 f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
                 "disk, make a larger volume from a snapshot."
             )
@@ -123,6 +126,10 @@ def reimage(request: Request, volume_id: str) -> None:
 def upload(request: Request, volume_id: str) -> dict[str, Any]:
     def change(row: VolumeRow) -> dict[str, Any]:
         work.require(row, "upload", "available", *(["in-use"] if v.truth(request.body.get("force")) else []))
+        if row.key_id:
+            raise BadRequest(
+                f"Invalid volume: Volume {row.id} is encrypted, and an image would have its bytes in clear: clone it."
+            )
         image = _queued_image(request, row)
         work.change(row, status="uploading")
         data: dict[str, Any] = {"image_id": image.id, "format": image.disk_format, "source": row.host, "copy": new_id()}
@@ -171,6 +178,7 @@ def retype(request: Request, volume_id: str) -> None:
         wanted = types.find(request.body["new_type"], request.context)
         if wanted.id == row.type_id:
             raise BadRequest(f"Invalid input received: New volume type must be different from {wanted.name}.")
+        types.refuse_other_encryption(wanted, row.key_id)
         if types.is_multiattach(wanted) != row.multiattach and attachments.of_volume(row.id):
             raise BadRequest("Invalid volume: multiattach changes only while a volume is available: detach it first.")
         if qos.limits_of(wanted.id) != qos.limits_of(row.type_id) and attachments.of_volume(row.id):

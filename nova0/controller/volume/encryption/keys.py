@@ -10,11 +10,32 @@ from __future__ import annotations
 from nova0.controller.volume.tables import VolumeKeyRow
 
 
+def promise() -> str:
+    """The id of a row for a new key. The conductor fills it, since only that has the key-encryption key."""
+    made: str = VolumeKeyRow.create(wrapped="").id
+    return made
+
+
+def fill(key_id: str, wrapped: str) -> None:
+    """A key that is there stays."""
+    VolumeKeyRow.change({"id": key_id, "wrapped": ""}, wrapped=wrapped)
+
+
+def wrapped(key_id: str) -> str:
+    """Empty while it is only promised."""
+    return str(VolumeKeyRow.known("id", key_id).wrapped)
+
+
+def any_wrapped() -> str | None:
+    row = VolumeKeyRow.select().where(VolumeKeyRow.wrapped != "").first()
+    return row.wrapped if row else None
+
+
 def share(key_id: str | None) -> str | None:
     """The id of a new row with the same key."""
     if key_id is None:
         return None
-    made: str = VolumeKeyRow.create(wrapped=VolumeKeyRow.known("id", key_id).wrapped).id
+    made: str = VolumeKeyRow.create(wrapped=wrapped(key_id)).id
     return made
 
 
@@ -28,4 +49,4 @@ def are_same(one: str | None, other: str | None) -> bool:
     """Whether bytes that were written with the one are read with the other."""
     if one is None or other is None:
         return one == other
-    return bool(VolumeKeyRow.known("id", one).wrapped == VolumeKeyRow.known("id", other).wrapped)
+    return wrapped(one) == wrapped(other)

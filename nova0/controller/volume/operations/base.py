@@ -13,9 +13,11 @@ from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilen
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
+from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
+from nova0.objects.volume import VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
 
 declare(
@@ -62,6 +64,15 @@ class VolumeOperation(Operation):
 
     def volume(self) -> VolumeRow:
         return self.context.store.read(self.stored)
+
+    def wrapped_key(self) -> str | None:
+        """None: it is not encrypted."""
+        return self.context.store.read(lambda: keys.wrapped(key_id) if (key_id := self.stored().key_id) else None)
+
+    def key(self) -> VolumeKey | None:
+        """For a call, never for `data`. Raises Locked."""
+        wrapped = self.wrapped_key()
+        return wrapping.unwrap(self.context.state_dir, wrapped) if wrapped else None
 
     def host(self, name: str, method: str, on_progress: Callable[[Any], None] | None = None) -> Any:
         about = instance_actions.about(self.row)
@@ -137,7 +148,7 @@ class VolumeOperation(Operation):
 
 def _for_its_user(error: Exception, request_id: str) -> str:
     """What a host says names it, and is for the log."""
-    if isinstance(error, Failed | NoValidHost):
+    if isinstance(error, Failed | NoValidHost | wrapping.Locked):
         return error.message
     if isinstance(error, HostSilent):
         what = "The host that keeps the volume does not answer."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from nova0.controller.conductor.operation import Commit, Done, HostSilent, RetryAfter
@@ -105,7 +106,8 @@ class Reimage(Change):
 
     def act(self) -> Done | RetryAfter:
         image = self.context.store.read(lambda: image_of(self.data["from_image"]))
-        return self.call_step(lambda: self.rest(bootable=True, image_properties=self.data["image"]), "reimage", image)
+        commit = partial(self.rest, bootable=True, image_properties=self.data["image"])
+        return self.call_step(commit, "reimage", image, self.key())
 
     def is_untouched(self, error: Exception) -> bool:
         return False

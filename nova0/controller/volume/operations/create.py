@@ -7,6 +7,7 @@ from nova0.controller.conductor.operation import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
 from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.image import ImageRef
@@ -21,9 +22,13 @@ class Create(VolumeOperation):
 
     def schedule(self) -> Done:
         """In the transaction, so that no two are promised the same space."""
+        store, is_new = self.context.store, self.wrapped_key() == ""
+        wrapped = wrapping.new(self.context.state_dir, store.read(keys.any_wrapped)) if is_new else ""
 
         def commit() -> None:
             row = self.stored()
+            if row.key_id and wrapped:
+                keys.fill(row.key_id, wrapped)
             host, backend = scheduler.choose(row, self.context.liveness.is_alive, self.data["hints"])
             status = "downloading" if self.data["from_image"] and row.status == "creating" else row.status
             work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
@@ -32,7 +37,8 @@ class Create(VolumeOperation):
 
     def act(self) -> Done | RetryAfter:
         source, image = self.context.store.read(lambda: (_source(self.stored()), image_of(self.data["from_image"])))
-        return self.call_step(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image)
+        key = None if source else self.key()
+        return self.call_step(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image, key)
 
 
 def _source(row: VolumeRow) -> Source | None:

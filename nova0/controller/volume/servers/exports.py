@@ -7,12 +7,14 @@ import logging
 import secrets
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import gevent
 
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import Store
+from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
@@ -32,9 +34,13 @@ _TAKING_IN = ("preparing", "running", "post-migrating")  # of a live migration w
 IsDown = Callable[[str], bool]
 
 
-def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, attachment_id: str) -> Connection:
+def connection(
+    store: Store, bus: Bus, is_down: IsDown, state_dir: Path, host: str, uuid: str, attachment_id: str
+) -> Connection:
     """See ConductorAPI.volume_connection. Why it fails may reach a member, and so does not name the volume's host."""
     volume_id, name = store.write(partial(_grant, host, uuid, attachment_id))
+    wrapped = store.read(partial(_wrapped_key, volume_id))
+    key = None if wrapped is None else wrapping.unwrap(state_dir, wrapped)
     try:
         exports, target = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
     except MeshError as error:
@@ -47,7 +53,12 @@ def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, at
     export = next((one for one in exports if one.name == name), None)
     if export is None or target is None:
         raise VolumeError(f"volume {volume_id} was taken from server {uuid} meanwhile")
-    return Connection(export=export, target=target)
+    return Connection(export=export, target=target, key=key)
+
+
+def _wrapped_key(volume_id: str) -> str | None:
+    row = VolumeRow.one("id", volume_id)
+    return keys.wrapped(row.key_id) if row and row.key_id else None
 
 
 def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:

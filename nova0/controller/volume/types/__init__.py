@@ -79,6 +79,15 @@ def is_encrypted(row: VolumeTypeRow) -> bool:
     return row.encryption is not None
 
 
+def refuse_other_encryption(row: VolumeTypeRow, key_id: str | None) -> None:
+    """Raises BadRequest unless bytes that were written with that key, or with none, may have this type."""
+    if is_encrypted(row) != (key_id is not None):
+        raise BadRequest(
+            f"Invalid input received: the volume type {row.name} is {'not ' * bool(key_id)}encrypted, unlike these "
+            "bytes, and nova0 does not convert them: attach a new volume beside this one, and copy them in the guest."
+        )
+
+
 def zones(row: VolumeTypeRow) -> list[str]:
     """To which its volumes are confined; none: they may be in any."""
     return [zone.strip() for zone in row.extra_specs.get(ZONES, "").split(",") if zone.strip()]
@@ -89,7 +98,9 @@ def is_in_use(row: VolumeTypeRow) -> bool:
 
 
 def save(row: VolumeTypeRow) -> VolumeTypeRow:
-    """A new or changed one. Raises Conflict for another's name, BadRequest for a new name of a default."""
+    """A new or changed one. Raises Conflict for another's name, and BadRequest."""
+    if is_encrypted(row) and is_multiattach(row):
+        raise BadRequest("Invalid volume type: multiattach and encryption do not go together.")
     for other in everything():
         if other.id != row.id and row.name in (other.name, other.id):
             raise Conflict(f"Volume Type {row.name} already exists.")

@@ -97,7 +97,7 @@ function Snapshots({ snapshots, volumes }) {
 const firstColumns = () => [
   { title: t("Name"), cell: nameOf },
   { title: t("Status"), cell: status },
-  { title: t("Size"), cell: (one) => gib(one.size) },
+  { title: t("Size"), cell: (one) => html`${gib(one.size)} ${one.encrypted && html`<${Badge} tone="idle">${t("Encrypted")}<//>`}` },
 ];
 
 export function ServerVolumes({ server }) {

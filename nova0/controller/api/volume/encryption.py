@@ -1,0 +1,105 @@
+"""Which volume types are encrypted, and how."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.request import Request
+from nova0.controller.api.volume import views
+from nova0.controller.api.volume.service import route
+from nova0.controller.db.base_table import new_id, now
+from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.volume import types, volumes
+from nova0.controller.volume.type_tables import VolumeTypeRow
+
+CIPHER, KEY_BITS = "aes-xts-plain64", 512  # what every volume gets: a type's `key_size` is the least that it asks for
+_LUKS = ("luks", "LuksEncryptor", "os_brick.encryptors.luks.LuksEncryptor", "nova.volume.encryptors.luks.LuksEncryptor")
+_FIELDS = {
+    "provider": {"enum": list(_LUKS), "missing": "other providers of encryption than luks"},
+    "cipher": v.missing(f"other ciphers than {CIPHER}", CIPHER),
+    "key_size": v.missing(f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", 128, 256, KEY_BITS),
+    "control_location": {"enum": ["front-end"], "missing": "encryption by the back-end"},
+}
+_CREATE = v.wrapped("encryption", _FIELDS, ["provider", "control_location"])
+
+
+@route("GET", "/types/<type_id>/encryption", needs="admin")
+def show(request: Request, type_id: str) -> dict[str, Any]:
+    """Empty for one that is not encrypted."""
+    row = request.store.read(lambda: types.find(type_id, request.context))
+    if row.encryption is None:
+        return {}
+    times = {name: views.time_of(row.encryption.get(name)) for name in ("created_at", "updated_at", "deleted_at")}
+    return _view(row) | times | {"deleted": False}
+
+
+@route("GET", "/types/<type_id>/encryption/<key>", needs="admin")
+def show_item(request: Request, type_id: str, key: str) -> dict[str, Any]:
+    shown = show(request, type_id)
+    if key not in shown:
+        raise NotFound(f"Volume type encryption for type {type_id} has no {key}.")
+    return {key: shown[key]}
+
+
+@route("POST", "/types/<type_id>/encryption", needs="admin", body=_CREATE)
+def create(request: Request, type_id: str) -> dict[str, Any]:
+    def changed(row: VolumeTypeRow) -> dict[str, Any]:
+        if types.is_encrypted(row):
+            raise BadRequest(f"Volume type encryption for type {row.id} already exists.")
+        return {"encryption_id": new_id(), "created_at": now(), **request.body["encryption"]}
+
+    return {"encryption": _view(_change(request, type_id, changed))}
+
+
+@route("PUT", "/types/<type_id>/encryption/<key>", needs="admin", body=v.wrapped("encryption", _FIELDS))
+def update(request: Request, type_id: str, key: str) -> dict[str, Any]:
+    """A type has one, whatever `key` names: clients write `provider` there."""
+    _change(request, type_id, lambda row: {**_of(row), **request.body["encryption"], "updated_at": now()})
+    return dict(request.body)
+
+
+@route("DELETE", "/types/<type_id>/encryption/<key>", needs="admin", success=202)
+def delete(request: Request, type_id: str, key: str) -> None:
+    def changed(row: VolumeTypeRow) -> None:
+        _of(row)
+
+    _change(request, type_id, changed)
+
+
+@route("GET", "/volumes/<volume_id>/encryption")
+def of_volume(request: Request, volume_id: str) -> dict[str, Any]:
+    """No API gives the key that its id names."""
+    row = request.store.read(lambda: volumes.get(volume_id, request.context))
+    how = {"provider": "luks", "cipher": CIPHER, "key_size": KEY_BITS, "control_location": "front-end"}
+    return {"encryption_key_id": row.key_id} | (how if row.key_id else {})
+
+
+@route("GET", "/volumes/<volume_id>/encryption/<key>")
+def item_of_volume(request: Request, volume_id: str, key: str) -> dict[str, Any]:
+    shown = of_volume(request, volume_id)
+    if key not in shown:
+        raise NotFound(f"The encryption of volume {volume_id} has no {key}.")
+    return {key: shown[key]}
+
+
+def _change(request: Request, type_id: str, changed: Callable[[VolumeTypeRow], dict[str, Any] | None]) -> VolumeTypeRow:
+    def closure() -> VolumeTypeRow:
+        row = types.find(type_id, request.context)
+        row.encryption = changed(row)
+        if types.is_in_use(row):
+            raise BadRequest(f"Cannot change the encryption of volume type {row.name}: volumes have it. Make another.")
+        return types.save(row)
+
+    return request.store.write(closure)
+
+
+def _of(row: VolumeTypeRow) -> dict[str, Any]:
+    if row.encryption is None:
+        raise NotFound(f"Volume type encryption for type {row.id} does not exist.")
+    return dict(row.encryption)
+
+
+def _view(row: VolumeTypeRow) -> dict[str, Any]:
+    return {"volume_type_id": row.id} | {name: _of(row).get(name) for name in ("encryption_id", *_FIELDS)}

@@ -1,0 +1,117 @@
+"""The key-encryption key, which is in no store and in no API worker, and the keys of volumes that it wraps (RFC 3394).
+
+It is read anew for each use, outside any transaction: so one that is lost is missed at once, and one that is put back
+needs no restart.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import secrets
+import shlex
+import subprocess
+from pathlib import Path
+
+from cryptography.hazmat.primitives import keywrap
+from oslo_config import cfg
+
+from nova0 import atomic_file, core_dumps
+from nova0.config import CONF, declare
+from nova0.native import offload
+from nova0.objects.errors import VolumeError
+from nova0.objects.volume import VolumeKey
+
+log = logging.getLogger(__name__)
+FILE = "volume.kek"  # below state_path
+COMMAND_S = 10.0
+LEAST = 32  # characters
+
+declare(
+    [
+        cfg.StrOpt(
+            "key_encryption_key_command",
+            default="",
+            help="A command that prints the secret, of at least 32 random characters, by which the keys of encrypted "
+            "volumes are wrapped in the store. It is run without a shell whenever one is needed. Empty: that secret is "
+            f"{FILE} in the state directory, which is made with the first such volume.",
+        )
+    ],
+    group="volume",
+)
+
+
+class Locked(VolumeError):
+    """Members may read it: the reason is in the log."""
+
+
+def new(state_dir: Path, beside: str | None) -> str:
+    """A new key, wrapped. `beside`: one that the store has, if any; no two are wrapped by different secrets. Raises
+    Locked."""
+    wrapping = _read(state_dir, may_make=beside is None)
+    if beside is not None:
+        _unwrap(wrapping, beside, state_dir)
+    return keywrap.aes_key_wrap(wrapping, secrets.token_bytes(32)).hex()
+
+
+def unwrap(state_dir: Path, wrapped: str) -> VolumeKey:
+    """Raises Locked."""
+    return _unwrap(_read(state_dir), wrapped, state_dir)
+
+
+def _unwrap(wrapping: bytes, wrapped: str, state_dir: Path) -> VolumeKey:
+    try:
+        return VolumeKey(secret=keywrap.aes_key_unwrap(wrapping, bytes.fromhex(wrapped)))
+    except (keywrap.InvalidUnwrap, ValueError):
+        where = "what key_encryption_key_command prints" if CONF.volume.key_encryption_key_command else state_dir / FILE
+        raise _locked(f"{where} is not the secret that wrapped the keys in the store: put that one back") from None
+
+
+def _read(state_dir: Path, may_make: bool = False) -> bytes:
+    core_dumps.forbid()
+    command = CONF.volume.key_encryption_key_command
+    secret = (_printed(command) if command else _kept(state_dir / FILE, may_make)).strip()
+    if len(secret) < LEAST:
+        where = "what key_encryption_key_command prints" if command else state_dir / FILE
+        raise _locked(f"{where} has fewer than {LEAST} characters: see to that")
+    return hashlib.sha256(b"nova0 key-encryption key\0" + secret).digest()
+
+
+def _kept(path: Path, may_make: bool) -> bytes:
+    try:
+        if may_make and not path.exists():
+            offload(atomic_file.create, path, secrets.token_hex(32) + "\n")
+            log.warning("%s is made: no encrypted volume can be read without it, so run `nova0 backup`", path)
+        return path.read_bytes()
+    except OSError as error:
+        raise _locked(f"{path}: {error.strerror}: put it back from a backup (docs/volumes.md)") from None
+
+
+def _printed(command: str) -> bytes:
+    """Nothing that it prints is logged, its errors neither: they may have the secret."""
+    try:
+        done = subprocess.run(
+            shlex.split(command),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            timeout=COMMAND_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        why = f"does not end within {COMMAND_S:g} s"
+    except (OSError, ValueError, IndexError) as error:
+        why = f"can't be run ({error})"
+    else:
+        if not done.returncode:
+            return done.stdout
+        why = f"ended with {done.returncode}"
+    raise _locked(f"key_encryption_key_command in [volume] {why}: try it by hand, as the controller's user")
+
+
+def _locked(why: str) -> Locked:
+    log.error("the keys of encrypted volumes are locked: %s", why)
+    return Locked(
+        "The keys of encrypted volumes are locked: the cloud's key-encryption key is missing or wrong. No volume is "
+        "harmed. An administrator finds the remedy in the controller's log."
+    )

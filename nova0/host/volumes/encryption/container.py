@@ -1,0 +1,68 @@
+"""What an encrypted volume begins with, as an image that any driver takes: no driver sees a key, or a byte in clear."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from nova0.host.disk import overlay
+from nova0.host.disk.copies import QemuImg
+from nova0.host.disk.ownership import Owner
+from nova0.host.volumes import storage_daemon
+from nova0.host.volumes.driver import GIB, Check, Image
+from nova0.host.volumes.encryption import luks
+from nova0.native import offload
+from nova0.objects.errors import DriverError, ImageUnusable, VolumeError
+from nova0.objects.image import ImageRef
+from nova0.objects.volume import LUKS_HEADER_BYTES, Volume, VolumeKey
+
+
+@contextlib.contextmanager
+def of(
+    volume: Volume, key: VolumeKey, image: Image | None, scratch: Path, owner: Owner, check: Check
+) -> Iterator[Image]:
+    """The header, and after it the ciphertext of `image`. It is made at `scratch` when it is fetched."""
+
+    def fetch() -> Path:
+        scratch.parent.mkdir(mode=0o700, exist_ok=True)
+        scratch.unlink(missing_ok=True)
+        owner.file(scratch)
+        try:
+            with QemuImg(storage_daemon.apart(owner)) as qemu_img:
+                _write(qemu_img, volume, key, image, scratch, check)
+        except DriverError as error:
+            raise VolumeError(error.message) from error
+        return scratch
+
+    name, size = (image.ref.name, image.ref.size) if image else ("of its header", 0)
+    try:
+        yield Image(ImageRef(id=volume.id, name=name, size=size, sha512="0" * 128, disk_format="qcow2"), fetch)
+    finally:
+        offload(scratch.unlink, missing_ok=True)
+
+
+def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | None, target: Path, check: Check) -> None:
+    source, size = _source(qemu_img, image, volume) if image else ("", 0)
+    with luks.in_memory(offload(luks.header, key)) as header, luks.in_memory(luks.passphrase(key).encode()) as secret:
+        os.ftruncate(header, LUKS_HEADER_BYTES + -(-size // luks.SECTOR) * luks.SECTOR)
+        from_header, unlock = qemu_img.passed(header), f"secret,id=key,file={qemu_img.passed(secret)}"
+        qemu_img.run(["convert", "-f", "raw", "-O", "qcow2", from_header, qemu_img.name(target)], check)
+        if source:
+            clear = {"driver": "luks", "key-secret": "key", "file": qemu_img.node(target, "qcow2")}
+            qemu_img.run(["convert", "--object", unlock, "-n", source, f"json:{json.dumps(clear)}"], check)
+
+
+def _source(qemu_img: QemuImg, image: Image, volume: Volume) -> tuple[str, int]:
+    """Its name for qemu-img, and the bytes that a guest sees of it."""
+    disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)
+    if disk_format is None:
+        raise ImageUnusable(f"image {image.ref.name} is {image.ref.disk_format}: upload it as raw or qcow2")
+    base = image.fetch()
+    size = overlay.stands_alone(base, disk_format)
+    if size > volume.size_gb * GIB:
+        raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
+    node = qemu_img.node(base, disk_format) | ({"backing": None} if disk_format == "qcow2" else {})
+    return f"json:{json.dumps(node)}", size
