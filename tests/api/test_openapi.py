@@ -100,7 +100,7 @@ def test_answers_fit_their_own_description_and_not_anothers(cloud, document):
 
 
 def test_what_only_refuses_has_no_success(paths):
-    statuses = paths["/volume/v3/types/{type_id}/encryption"]["post"]["responses"]
+    statuses = paths["/v2.1/servers/{server_id}/shares"]["post"]["responses"]
     assert min(statuses) == "400" and "501" in statuses and "501" not in paths["/v2.1/flavors"]["get"]["responses"]
 
 

@@ -41,7 +41,6 @@ def test_a_type_chooses_the_pool_and_stays_as_it_is_while_volumes_have_it(admin,
     assert "in use" in admin("DELETE", f"/types/{type_id}", status=400)
     admin("POST", "/types", {"volume_type": {"name": "m", "extra_specs": {"multiattach": "yes"}}}, 400)
     assert admin("GET", f"/types/{type_id}/encryption") == {}
-    assert "no encrypted volumes" in admin("POST", f"/types/{type_id}/encryption", {"encryption": {}}, 501)
 
 
 def test_a_private_type_is_for_the_projects_given_access_and_may_be_their_default(admin, member):

@@ -262,7 +262,10 @@ def volumes(admin: Api, demo: Api) -> None:
     manage("PUT", "/volume/v3/default-types/{project}", {"default_type": {"volume_type": "__DEFAULT__"}})
     manage("POST", "/volume/v3/qos-specs", {"qos_specs": {"name": "slow", "consumer": "front-end"}})
     make("volume", "error", size=1, volume_type="none")
-    used, offered = make("volume", size=1, name="used"), make("volume", size=2, name="offered")
+    luks = manage("POST", "/volume/v3/types", {"volume_type": {"name": "luks"}})["volume_type"]["id"]
+    how = {"provider": "luks", "control_location": "front-end"}
+    manage("POST", f"/volume/v3/types/{luks}/encryption", {"encryption": how})
+    used, offered = make("volume", size=1, name="used"), make("volume", size=2, name="offered", volume_type="luks")
     make("snapshot", volume_id=used)
     ask("POST", "/volume/v3/volume-transfers", {"transfer": {"volume_id": offered}})
     [server] = [one["id"] for one in demo("GET", "/v2.1/servers")["servers"] if one["name"] == "runs-too"]

@@ -52,7 +52,9 @@ def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | Non
         qemu_img.run(["convert", "-f", "raw", "-O", "qcow2", from_header, qemu_img.name(target)], check)
         if source:
             clear = {"driver": "luks", "key-secret": "key", "file": qemu_img.node(target, "qcow2")}
-            qemu_img.run(["convert", "--object", unlock, "-n", source, f"json:{json.dumps(clear)}"], check)
+            qemu_img.run(
+                ["convert", "--object", unlock, "-n", "-O", "luks", source, f"json:{json.dumps(clear)}"], check
+            )
 
 
 def _source(qemu_img: QemuImg, image: Image, volume: Volume) -> tuple[str, int]:
