@@ -17,7 +17,7 @@ MARK = ".nova0"
 _TEXT = "This folder is nova0's. `nova0 destroy --purge` or `nova0 leave --purge` takes away what nova0 keeps in it.\n"
 _ROLE = ("role.*", "leaving.json*", "outside.json*")  # last: by these an interrupted removal is gone on with
 OURS = (
-    *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "store.sqlite*"),
+    *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "volume.kek", "store.sqlite*"),
     *("images", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
     *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),
     *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),
