@@ -60,6 +60,12 @@ def _detach_volume(cloud: Client, server: str) -> Asked:
     return cloud.detach_volume(server, its[0][0])
 
 
+def _swap_volume(cloud: Client, server: str) -> Asked:
+    its = cloud.sql("SELECT volume_id FROM volume_attachment WHERE server_id = ?", server) or [(NO_VOLUME,)]
+    free = cloud.sql("SELECT id FROM volume WHERE status = 'available'") or [(NO_VOLUME,)]
+    return cloud.swap_volume(server, its[0][0], free[0][0])
+
+
 def _evacuate(cloud: Client, server: str) -> Asked:
     cloud.fence(cloud.show(server)[HOST])
     return cloud.ask(server, "evacuate", "POST", "/action", {"evacuate": {}}, version="2.94")
@@ -90,6 +96,7 @@ CASES = {
     "detach-volume": Case(
         "detach_volume", _detach_volume, after=("attach-volume",), fails_at="change_volumes", drawn=False
     ),
+    "swap-volume": Case("swap_volume", _swap_volume, after=("attach-volume",), fails_at="mirror_volume", drawn=False),
     "eject": Case(
         "change_cdrom", lambda cloud, server: cloud.change_cdrom(server, image_id=None), fails_at="change_cdrom"
     ),
@@ -121,6 +128,8 @@ def ready_for(cloud: Client, case: Case) -> str:
         return ""
     server = cloud.create(imageRef=cloud.iso if case.kind == "change_cdrom" else cloud.image).server
     if "attach-volume" in case.after or case.kind == "attach_volume":
+        cloud.new_volume()
+    if case.kind == "swap_volume":
         cloud.new_volume()
     for name in case.after:
         cloud.wait_idle()

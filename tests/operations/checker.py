@@ -146,7 +146,12 @@ def _volumes(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
     held = cloud.sql("SELECT id FROM volume WHERE status IN ('in-use', 'reserved', 'attaching', 'detaching')")
     had = cloud.sql("SELECT volume_id FROM volume_attachment")
     yield from _differ("volumes that nobody holds", set(held) - set(had), [])
-    exports = cloud.sql("SELECT attachment_id, host, volume_id FROM volume_export")
+    moving = "SELECT id FROM volume WHERE migration_status NOT IN ('success', 'error')"
+    yield from _differ("volumes in mid-migration", cloud.sql(moving), [])
+    exports = cloud.sql(
+        "SELECT e.attachment_id, e.host, coalesce(v.name_id, e.volume_id) FROM volume_export AS e "
+        "LEFT JOIN volume AS v ON v.id = e.volume_id"
+    )
     placed = {(id, server["host"]) for id, _, server, _ in rows}
     yield from _differ("exports of other hosts", {export[:2] for export in exports} - placed, [])
     if (opened := cloud.exports()) is not None:

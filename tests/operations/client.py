@@ -122,6 +122,10 @@ class Client:
         body = {"volumeAttachment": {"volumeId": volume} | more}
         return self.ask(server, "attach_volume", "POST", "/os-volume_attachments", body, version)
 
+    def swap_volume(self, server: str, old: str, new: str, version: str = "2.100") -> Asked:
+        body = {"volumeAttachment": {"volumeId": new}}
+        return self.ask(server, "swap_volume", "PUT", f"/os-volume_attachments/{old}", body, version)
+
     def detach_volume(self, server: str, volume: str) -> Asked:
         return self.ask(server, "detach_volume", "DELETE", f"/os-volume_attachments/{volume}")
 

@@ -71,7 +71,7 @@ def test_it_is_attached_shown_as_each_microversion_says_and_detached(world):
     assert put(delete_on_termination=True).status_code == 202
     assert world.show(server)["os-extended-volumes:volumes_attached"] == [{"id": volume, "delete_on_termination": True}]
     assert put(device="/dev/vdc").status_code == 400
-    assert "swap" in put(volumeId=server).text
+    assert put(volumeId=server).status_code == 400
     assert detach(world, server, volume) == ("done", None)
     assert (world.volume(volume)["status"], in_guest(world, server), world.exports()) == ("available", [], [])
     assert world.request("GET", f"{path}/{volume}").status_code == world.detach_volume(server, volume).status == 404

@@ -1,4 +1,4 @@
-"""Empty a host for maintenance: nothing new is placed there, and its servers move to others.
+"""Empty a host for maintenance: nothing new is placed there, and its servers and volumes move to others.
 
 Those that run are migrated live, stopped ones cold, shelved ones are offloaded. What could not move is named with the
 reason, and the exit code is 1. Run it again after an interrupt, or when there is room: it goes on with what is left,
@@ -8,6 +8,7 @@ Example:
     $ nova0 drain lab2
     web1 is on lab3
     db1 is on lab1
+    volume data is in lab3@file
     lab2 is empty: `nova0 undrain lab2` lets servers onto it again
 """
 
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.servers.acting import Outcome
 
 JSON = True
 BUSY_S = 3600.0  # for what is being done to a server already
@@ -39,10 +41,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from collections import Counter
     from functools import partial
 
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
+    from nova0.cli.volumes import migrating
 
     cloud = moving.administrator(args)
     service = moving.service_of(cloud, args.host)
@@ -50,11 +54,20 @@ def run(args: argparse.Namespace) -> int:
         raise Failure(f"{args.host} is down or fenced: start it, or if it is dead see `nova0 evacuate-host --help`")
     if service["status"] == "enabled":
         moving.set_service(cloud, args.host, "disable-log-reason", disabled_reason=moving.DRAINED)
-    left = moving.report(
-        args, (moving.attempt(one, partial(_move, cloud, args, one["id"])) for one in _each(cloud, args.host))
-    )
-    if left:
-        count = "1 server stays" if len(left) == 1 else f"{len(left)} servers stay"
+    migrating.set_pools(cloud, args.host, enabled=False)
+    volumes: set[str | None] = set()
+
+    def outcomes() -> Iterator[Outcome]:
+        for one in _each(cloud, args.host):
+            yield moving.attempt(one, partial(_move, cloud, args, one["id"]))
+        for outcome in migrating.empty(cloud, args, args.host):
+            volumes.add(outcome.id)
+            yield outcome
+
+    if left := moving.report(args, outcomes()):
+        kinds = Counter("volume" if one.id in volumes else "server" for one in left)
+        count = " and ".join(f"{number} {kind}{'s' * (number > 1)}" for kind, number in kinds.items())
+        count += " stays" if len(left) == 1 else " stay"
         raise Failure(f"{args.host} is not empty: {count}. It takes no new ones")
     if not args.json:
         print(f"{args.host} is empty: `nova0 undrain {args.host}` lets servers onto it again")

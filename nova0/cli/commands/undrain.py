@@ -1,4 +1,4 @@
-"""Let servers be placed on a host again that was drained or disabled. Those that left stay where they are.
+"""Let servers and volumes onto a host again that was drained or disabled. Those that left stay where they are.
 
 Example:
     $ nova0 undrain lab2
@@ -14,10 +14,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.operations import moving
+    from nova0.cli.volumes import migrating
 
     cloud = moving.administrator(args)
     service = moving.service_of(cloud, args.host)
     moving.set_service(cloud, args.host, "enable")
+    migrating.set_pools(cloud, args.host, enabled=True)
     when = f" after `nova0 fence --undo {args.host}`" if service["forced_down"] else ""
     print(f"{args.host} takes servers again{when or ('' if service['state'] == 'up' else ' once it is up')}")
     return 0

@@ -6,7 +6,7 @@ from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.api.volume import small_lists
+from nova0.controller.api.volume import small_lists, values
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
 from nova0.controller.db.base_table import now
@@ -17,10 +17,11 @@ from nova0.controller.volume.type_tables import VolumeMessageRow
 FILTERS = ("resource_uuid", "resource_type", "event_id", "request_id", "message_level")
 
 
-@route("GET", "/messages", since="3.3", query=small_lists.QUERY | dict.fromkeys(FILTERS, v.TEXT))
+@route("GET", "/messages", since="3.3", query=small_lists.QUERY | dict.fromkeys((*FILTERS, "all_tenants"), v.TEXT))
 def index(request: Request) -> dict[str, Any]:
-    whose = (request.context.project_id, now() - KEPT_S)
-    rows = request.store.read(lambda: VolumeMessageRow.where("project_id = ? AND created_at >= ?", *whose))
+    of_all = request.context.is_admin and values.flag(request, "all_tenants")
+    condition, whose = ("", ()) if of_all else (" AND project_id = ?", (request.context.project_id,))
+    rows = request.store.read(lambda: VolumeMessageRow.where(f"created_at >= ?{condition}", now() - KEPT_S, *whose))
     wanted = {name: request.query.get(name) for name in FILTERS if name in request.query}
     rows = [row for row in rows if wanted.items() <= _view(request, row).items()]
     page, links = small_lists.page(request, "messages", rows, ("id", "resource_type", "request_id"))

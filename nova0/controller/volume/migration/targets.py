@@ -38,8 +38,8 @@ def begin(
     type_id: str | None = None,
     status: str | None = None,
 ) -> None:
-    """`to`: HOST[@POOL[#POOL]]; None: where the scheduler says, in its zone. `type_id`: that which it has afterwards.
-    `status`: that which it shows meanwhile. Raises BadRequest."""
+    """`to`: HOST[@POOL[#POOL]]; None: where the scheduler says, in its zone or those of its type. `type_id`: that which
+    it has afterwards. `status`: that which it shows meanwhile. Raises BadRequest."""
     work.require(row, "migrate", "available", "in-use")
     work.refuse_while_copied(row)
     kept = snapshots.of_volume(row.id)
@@ -49,7 +49,8 @@ def begin(
     if busy := work.under_way(row.id):
         raise BadRequest(f"Invalid volume: Volume {row.id} is at {busy[0].kind}: ask again when that is over.")
     mirrored_by = _running_server(row)
-    wanted = VolumeRow(project_id=row.project_id, type_id=type_id or row.type_id, zone="" if to else row.zone)
+    kind = types.of(type_id or row.type_id)
+    wanted = VolumeRow(project_id=row.project_id, type_id=kind.id, zone="" if to or types.zones(kind) else row.zone)
     wanted.size_gb = row.size_gb + sum(one.size_gb for one in kept)
     try:
         host, backend = scheduler.choose(wanted, is_alive, also=list(_conditions(row, to, is_alive)))

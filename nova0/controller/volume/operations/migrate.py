@@ -100,7 +100,10 @@ class Migrate(VolumeOperation):
     def size(self) -> Done | RetryAfter:
         """Something for the guest to mirror to."""
         try:
-            self._ask_target("extend" if self.data["parts"] else "create")
+            if self.data["parts"]:
+                self._ask_target("extend")
+            else:
+                self._ask_target("create", None, None, self.key())
         except HostSilent as error:
             return self.later(error)
         return Done()

@@ -1,5 +1,5 @@
 // Who runs where, and moving them.
-import { compute } from "../../api.js";
+import { compute, volume } from "../../api.js";
 import { ask, attempt, toast } from "../../dialog.js";
 import { gib, mib } from "../../format.js";
 import { t } from "../../language.js";
@@ -21,7 +21,17 @@ const MOVABLE = ["ACTIVE", "PAUSED", "SHUTOFF"];
 
 const draining = new Shared([]); // names of hosts
 const setService = (host, change) => compute.put(`/os-services/${host.service.id}`, change);
+const volumesOn = (host) => volume.list("/volumes", "volumes", { all_tenants: true, host: host.name });
 const atRest = (id) => serverWhen(id, (server) => !taskOf(server) || server.status === "ERROR");
+
+/** All that it has. One that is disabled keeps its reason. */
+async function setPools(host, status) {
+  const binary = "cinder-volume";
+  const [how, more] = status === "enabled" ? ["enable", {}] : ["disable-log-reason", { disabled_reason: DRAINED }];
+  for (const pool of await volume.list("/os-services", "services", { host: host.name, binary })) {
+    if (pool.status !== status) await volume.put(`/os-services/${how}`, { host: pool.host, binary, ...more });
+  }
+}
 
 /** Throws why it stays. */
 async function moveAway(id, hostName) {
@@ -42,6 +52,8 @@ async function empty(host) {
   while (draining.value.includes(host.name)) {
     const there = await compute.list("/servers", "servers", { all_tenants: true, host: host.name });
     const next = there.find((one) => !tried.has(one.id));
+    const count = next ? 0 : (await volumesOn(host)).length;
+    if (count) stay.push(t("Volumes that it keeps: {count}. `nova0 drain {name}` moves them.", { count, name: host.name }));
     if (!next && stay.length) throw new Error([t("{name} is not empty, and takes no new servers:", host), ...stay].join("\n"));
     if (!next) return toast(t("{name} is empty.", host));
     tried.add(next.id);
@@ -58,6 +70,7 @@ function drain(host) {
     confirm: t("Drain"),
     async run() {
       if (host.status === "enabled") await setService(host, { status: "disabled", disabled_reason: DRAINED });
+      await setPools(host, "disabled");
       draining.set([...draining.value, host.name]);
       attempt(() => holding(() => empty(host)).finally(() => endDrain(host)))();
     },
@@ -70,7 +83,7 @@ function Host({ host, guests }) {
   const items = [
     isUp && !isDraining && [t("Drain"), () => drain(host)],
     isEnabled && [t("Disable"), attempt(() => setService(host, { status: "disabled" }))],
-    !isEnabled && [t("Enable"), attempt(() => (endDrain(host), setService(host, { status: "enabled" })))],
+    !isEnabled && [t("Enable"), attempt(() => (endDrain(host), setPools(host, "enabled").then(() => setService(host, { status: "enabled" }))))],
   ];
   const canMove = (one) => isUp && !taskOf(one) && MOVABLE.includes(one.status);
   return html`<section class="card ${isUp ? "" : "bad"}" aria-label=${host.name}>

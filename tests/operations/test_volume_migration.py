@@ -1,0 +1,302 @@
+"""A volume moves to another pool or is swapped for another: whoever dies, there is one true volume, and no leak."""
+
+from __future__ import annotations
+
+import pytest
+
+from nova0.controller.conductor import signals
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.volume.operations import base, delete
+from nova0.controller.volume.tables import VolumeRow
+from nova0.host.volumes import volumes as host_volumes
+from nova0.objects.errors import DriverError, VolumeError
+from tests.operations import checker
+from tests.operations.cases import LIVE
+from tests.operations.client import HOST, until
+from tests.operations.test_crash_matrix import VICTIMS
+from tests.operations.test_server_volumes import apart, attach, cinder, in_guest
+from tests.operations.world import CONTROLLER, HOSTS
+
+POOL, NAME_ID = "os-vol-host-attr:host", "os-vol-mig-status-attr:name_id"
+pytestmark = pytest.mark.covers("S004")
+
+
+@pytest.fixture(autouse=True)
+def _hasty(world, monkeypatch):
+    monkeypatch.setattr(base, "LOOK_S", 0.02)
+    monkeypatch.setattr(delete, "LOOK_S", 0.02)
+    monkeypatch.setattr(host_volumes, "crash_point", world._within)
+
+
+def act(world, volume, action, **body):
+    return cinder(world, "POST", f"/volumes/{volume}/action", {action: body})
+
+
+def migrate(world, volume, host=None, **more):
+    answer = act(world, volume, "os-migrate_volume", host=host, **more)
+    assert answer.status_code == 202, answer.text
+
+
+def migrated(world, volume, host=None):
+    migrate(world, volume, host)
+    world.wait_idle()
+    assert world.volume(volume)["migration_status"] == "success", world.sql("SELECT error FROM operation")[-3:]
+    return one_place(world, volume)
+
+
+def snapshot(world, volume):
+    made = cinder(world, "POST", "/snapshots", {"snapshot": {"volume_id": volume, "force": True}})
+    world.wait_idle()
+    return made.json()["snapshot"]["id"]
+
+
+def one_place(world, volume):
+    """Its host, which alone has anything of it: of its size, with its snapshots."""
+    shown = world.volume(volume)
+    host, kept = shown[POOL].partition("@")[0], {id for (id,) in world.sql("SELECT id FROM volume_snapshot")}
+    pools = {name: world.machines[name].volumes.drivers["fake"].volumes for name in HOSTS}
+    found = [(name, id, one.size_gb, one.snapshots) for name in HOSTS for id, one in pools[name].items()]
+    assert found == [(host, shown[NAME_ID] or volume, shown["size"], kept)]
+    assert not [path for name in HOSTS for path in world.host_dirs[name].glob("volume-copies/*")]
+    assert world.sql("SELECT id FROM volume") == [(volume,)]
+    return host
+
+
+def refused(answer, words, status=400):
+    assert answer.status_code == status and words in answer.text, answer.text
+
+
+def test_it_moves_with_its_snapshots_and_back_and_is_as_any_other_afterwards(world):
+    volume = world.new_volume()
+    first, old = one_place(world, volume), snapshot(world, volume)
+    act(world, volume, "os-extend", new_size=2)
+    world.wait_idle()
+    new = snapshot(world, volume)
+    assert migrated(world, volume) != first
+    assert migrated(world, volume, f"{first}@fake#fake") == first
+    assert act(world, volume, "revert", snapshot_id=new).status_code == 202
+    world.wait_idle()
+    world.new_volume(snapshot_id=old)
+    world.new_volume(source_volid=volume, size=2)
+    attach(world, world.boot(), volume)
+    assert not cinder(world, "GET", "/messages").json()["messages"]
+
+
+def test_while_it_moves_nothing_else_changes_it_and_its_project_sees_no_second_volume(world):
+    volume, server, member = world.new_volume(), world.boot(), world.users.as_user("demo", "demo")
+    kept, host = snapshot(world, volume), one_place(world, volume)
+    refused(act(world, volume, "os-migrate_volume", host=host), "must be different")
+    refused(act(world, volume, "os-migrate_volume", host="nowhere"), "No available service")
+    refused(member.post(f"/volume/v3/volumes/{volume}/action", {"os-migrate_volume": {}}), "", 403)
+    with world.held("take_copy") as reached:
+        migrate(world, volume)
+        reached()
+        for action, body in (("os-extend", {"new_size": 3}), ("revert", {"snapshot_id": kept}), ("os-reserve", {}),
+                             ("os-migrate_volume", {}), ("os-reimage", {"image_id": world.image})):  # fmt: skip
+            refused(act(world, volume, action, **body), "migrating")
+        refused(cinder(world, "DELETE", f"/snapshots/{kept}"), "migrating")
+        refused(cinder(world, "DELETE", f"/volumes/{volume}?cascade=true"), "migrating")
+        refused(cinder(world, "POST", "/volume-transfers", {"transfer": {"volume_id": volume}}), "migrating")
+        assert world.attach_volume(server, volume).status == 400
+        [seen] = member.get("/volume/v3/volumes/detail?all_tenants=1").json()["volumes"]
+        assert "migration_status" not in seen and not any(name in str(seen) for name in HOSTS)
+        [target] = cinder(world, "GET", f"/volumes/detail?all_tenants=1&migration_status=target:{volume}").json()[
+            "volumes"
+        ]
+        refused(cinder(world, "DELETE", f"/volumes/{target['id']}"), "migrating")
+    world.wait_idle()
+    assert one_place(world, volume) != host and world.volume(volume)[NAME_ID] == target["id"]
+
+
+def test_a_target_that_fails_or_is_deleted_by_force_leaves_the_volume_where_it_was(world):
+    volume = world.new_volume()
+    host = one_place(world, volume)
+
+    def fails(*point):
+        if point[:2] == ("after", "take_copy"):
+            raise VolumeError("lab2: its disk fails")
+
+    world.on_point = fails
+    migrate(world, volume, lock_volume=True)
+    world.wait_idle()
+    [message] = cinder(world, "GET", f"/messages?resource_uuid={volume}").json()["messages"]
+    assert "back end failed" in message["user_message"]
+    with world.held("drop_copy") as reached:
+        migrate(world, volume, lock_volume=True)
+        reached()
+        assert world.volume(volume)["status"] == "maintenance"
+        [(target,)] = world.sql("SELECT id FROM volume WHERE id <> ?", volume)
+        assert act(world, target, "os-force_delete").status_code == 202
+    world.wait_idle()
+    shown = world.volume(volume)
+    assert (one_place(world, volume), shown["status"], shown["migration_status"]) == (host, "available", "error")
+
+
+def test_a_store_that_was_restored_from_before_the_decision_deletes_no_target_that_became_the_volume(world):
+    volume = world.new_volume()
+    with world.held("drop_copy") as reached:
+        migrate(world, volume)
+        reached()
+        rows = world.store.read(lambda: list(VolumeRow.select()))
+    world.wait_idle()
+    host, name = one_place(world, volume), world.volume(volume)[NAME_ID]
+    now = world.store.read(lambda: VolumeRow.known("id", volume))
+
+    def restore():
+        for row in rows:
+            VolumeRow.put(**row.__data__)
+        OperationRow.change(
+            {"subject": volume, "kind": "volume.migrate"}, state="ready", step="close", finished_at=None
+        )
+
+    world.store.write(lambda: (restore(), signals.work_recorded()))
+    world.wait_idle()
+    assert world.volume(name)["status"] == "error_deleting"
+    assert name in world.machines[host].volumes.drivers["fake"].volumes
+    world.store.write(lambda: (VolumeRow.delete().execute(), VolumeRow.put(**now.__data__)))
+
+
+def test_a_retype_migrates_only_on_demand(world):
+    volume = world.new_volume()
+    target = next(name for name in HOSTS if name != one_place(world, volume))
+    made = world.request("POST", "/v2.1/os-aggregates", {"aggregate": {"name": "far", "availability_zone": "far"}})
+    path = f"/v2.1/os-aggregates/{made.json()['aggregate']['id']}"
+    assert world.request("POST", f"{path}/action", {"add_host": {"host": target}}).ok
+    kind = {"name": "far", "extra_specs": {"RESKEY:availability_zones": "far"}}
+    assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
+    refused(act(world, volume, "os-retype", new_type="far"), "on-demand")
+    with world.held("take_copy") as reached:
+        assert act(world, volume, "os-retype", new_type="far", migration_policy="on-demand").status_code == 202
+        reached()
+        assert (world.volume(volume)["status"], world.volume(volume)["volume_type"]) == ("retyping", "__DEFAULT__")
+    world.wait_idle()
+    shown = world.volume(volume)
+    assert world.request("POST", f"{path}/action", {"remove_host": {"host": target}}).ok
+    assert [shown[name] for name in ("status", "volume_type", "availability_zone")] == ["available", "far", "far"]
+    assert one_place(world, volume) == target
+
+
+def test_a_guest_mirrors_it_and_a_stopped_one_does_not_start_until_it_is_copied(world):
+    volume, keeper, server, _ = apart(world)
+    snapshot(world, volume)
+    assert migrated(world, volume) != keeper
+    assert (world.volume(volume)["status"], in_guest(world, server) != []) == ("in-use", True)
+    checker.settle(world)
+    world.do(server, "os-migrateLive", LIVE)
+    world.do(server, "os-stop")
+    [(attachment,)] = world.sql("SELECT id FROM volume_attachment")
+    with world.held("make_copy") as reached:
+        migrate(world, volume, keeper)
+        reached()
+        world.history.clear()
+        for asked in (world.act(server, "os-start"), world.act(server, "reboot", {"type": "HARD"})):
+            assert asked.status == 409 and "being migrated" in str(asked.body)
+        with pytest.raises(VolumeError, match="being migrated"):
+            world.machines[world.show(server)[HOST]].conductor().volume_connection(server, attachment)
+        assert world.exports() == []
+    assert world.rested(server) and one_place(world, volume) == keeper
+    world.do(server, "os-start")
+    world.do(server, "suspend")
+    refused(act(world, volume, "os-migrate_volume"), "suspended")
+
+
+@pytest.mark.parametrize("call", ["make_copy", "pivot_volume"])
+def test_a_server_that_is_deleted_meanwhile_takes_its_volume_and_the_target_with_it(world, call):
+    volume, server = world.new_volume(), world.boot()
+    attach(world, server, volume, delete_on_termination=True)
+    if call == "make_copy":
+        world.do(server, "os-stop")
+    with world.held(call, "after") as reached:
+        migrate(world, volume)
+        reached()
+        assert world.act(server, "forceDelete").status == 202
+    world.wait_idle()
+    assert not world.sql("SELECT id FROM volume")
+    assert not any(world.machines[name].volumes.held() for name in HOSTS)
+
+
+@pytest.mark.covers("S094")
+def test_a_swap_has_novas_rules_and_hands_on_the_device(world):
+    old, new, small, server = world.new_volume(size=2), world.new_volume(size=3), world.new_volume(), world.boot()
+    attach(world, server, old, tag="data", delete_on_termination=True)
+    path = f"/v2.1/servers/{server}/os-volume_attachments"
+    member = world.users.as_user("demo", "demo")
+    assert member.put(f"{path}/{old}", {"volumeAttachment": {"volumeId": new}}).status_code == 403
+    tried = [(old, small), (old, server), (new, small), (old, old)]
+    assert [world.swap_volume(server, *pair, "2.84").status for pair in tried] == [400, 400, 404, 400]
+    with world.held("pivot_volume", "after") as reached:
+        asked = world.swap_volume(server, old, new)
+        reached()
+        assert [world.volume(one)["status"] for one in (old, new)] == ["detaching", "attaching"]
+        assert [one["volumeId"] for one in world.request("GET", path).json()["volumeAttachments"]] == [old]
+        assert world.guests(world.show(server)[HOST])[server]["power"] == 3, (
+            "it writes to neither until the store knows"
+        )
+    assert (world.rested(server)["status"], world.outcome(asked)) == ("ACTIVE", ("done", None))
+    [shown] = world.request("GET", path).json()["volumeAttachments"]
+    assert [shown[name] for name in ("volumeId", "device", "tag", "delete_on_termination")] == [
+        new,
+        "/dev/vdb",
+        "data",
+        True,
+    ]
+    assert [world.volume(one)["status"] for one in (old, new)] == ["available", "in-use"]
+    assert (in_guest(world, server), world.guests(world.show(server)[HOST])[server]["power"]) == ([new], 1)
+    world.do(server, "os-stop")
+    assert world.swap_volume(server, new, old).status == 409
+
+
+def test_a_guest_that_has_pivoted_without_the_stores_word_never_runs_on_with_that_volume(world):
+    old, _, server, (host, _) = apart(world)
+    new = world.new_volume()
+
+    def fails(*point):
+        if point[:2] == ("after", "pivot_volume"):
+            raise DriverError(f"{host}: it fails, having done it")
+
+    world.on_point = fails
+    world.swap_volume(server, old, new)
+    world.wait_idle()
+    assert (world.guests(host)[server]["power"], in_guest(world, server)) == (4, [old])
+    assert [world.volume(one)["status"] for one in (old, new)] == ["in-use", "available"]
+
+
+def _run(world, volume, at=None, controller=True, returns=True):
+    """One migration, with a kill `at` the point of that number. The points that it came to."""
+    points, before = [], one_place(world, volume)
+
+    def on_point(moment, what, host):
+        points.append((moment, what))
+        if at == len(points) - 1 and (controller or host != CONTROLLER):
+            world.crash(CONTROLLER if controller else host, returns)
+
+    until(lambda: not world.machines[CONTROLLER].engine._pool, "the last commit of what came before")
+    world.on_point = on_point
+    migrate(world, volume)
+    until(lambda: all(step == "await_host" or kind == "volume.drop_copy" for kind, _, step, _ in world.unfinished()),
+          world.unfinished, world.timeout_s)  # fmt: skip
+    world.on_point = lambda *point: None
+    world.heal()
+    checker.settle(world)
+    moved = one_place(world, volume) != before
+    assert world.volume(volume)["migration_status"] == ("success" if moved else "error")
+    assert moved or not returns, world.sql("SELECT error FROM operation WHERE error IS NOT NULL")[-2:]
+    return points
+
+
+@pytest.mark.slow
+@pytest.mark.once
+@pytest.mark.parametrize("use", ["free", pytest.param("mirrored", marks=pytest.mark.long)])
+def test_no_crash_loses_doubles_or_leaks_a_volume(world, option, use):
+    volume, server = world.new_volume(), world.boot() if use == "mirrored" else ""
+    if server:
+        attach(world, server, volume)
+        snapshot(world, volume)
+    for number, point in enumerate(_run(world, volume)):
+        for controller, returns in VICTIMS[point[0]]:
+            print(f"kill at {number} {point}, controller: {controller}, back at once: {returns}")
+            option("host_timeout", 120 if returns else 0, "volume")
+            _run(world, volume, number, controller, returns)
+            if server and world.show(server)["status"] == "SHUTOFF":
+                assert not returns
+                world.do(server, "os-start")
