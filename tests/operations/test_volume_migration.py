@@ -18,7 +18,6 @@ from tests.operations.test_server_volumes import apart, attach, cinder, in_guest
 from tests.operations.world import CONTROLLER, HOSTS
 
 POOL, NAME_ID = "os-vol-host-attr:host", "os-vol-mig-status-attr:name_id"
-pytestmark = pytest.mark.covers("S004")
 
 
 @pytest.fixture(autouse=True)

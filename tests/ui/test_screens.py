@@ -378,6 +378,11 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
 
     tab.do("Drain", within=tab.host("lab3"))
     expect(tab.page.locator(".toasts")).to_contain_text("lab3 is empty.")
+
+    def pools():
+        return {one["status"] for one in cloud.ask("GET", "/volume/v3/os-services?host=lab3")["services"]}
+
+    assert pools() == {"disabled"}
     until(lambda: [cloud.server(one)["status"] for one in (running, stopped)] == ["ACTIVE", "SHUTOFF"], 20, "as before")
     tab.go("launch")
     expect(tab.main).to_contain_text("has the highest sum of weights")
@@ -385,6 +390,7 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
     tab.go("hosts")
     tab.click("Enable", tab.host("lab3"))
     expect(tab.host("lab3")).not_to_contain_text("disabled")
+    assert pools() == {"enabled"}
 
 
 def test_a_dead_host_turns_red_within_seven_seconds(cloud, visit):

@@ -64,6 +64,32 @@ def test_a_host_is_drained_in_several_goes_and_filled_again(boxes):
 
 
 @pytest.mark.slow
+def test_a_storage_box_is_drained_and_then_leaves(box):
+    one, two = box("one"), box("two")
+    one.up()
+    token = one.json("token", "--host", "two")["token"]
+    two.run("join", "-", "--fake", "--daemon", "--host", "two", typed=token, NOVA0_VOLUME_BACKENDS="a:fake,b:fake")
+    one.wait(lambda: "two" in one.run("undrain", "two", code=None).stdout)
+    one.run("drain", "one")
+    for name in ("data", "held"):
+        one.run("volume", "create", name, "1")
+    one.run("volume", "snapshot", "data", "kept")
+    assert "none is enabled" in " ".join(one.run("volume", "migrate", "data", "one", code=1).stderr.split())
+    assert one.run("volume", "migrate", "data", "two").stdout.startswith("data is in two@")
+    one.run("undrain", "one")
+    one.run("launch", "tiny", "web")
+    one.run("volume", "attach", "held", "web")
+    one.run("rescue", "web")
+    first = one.run("drain", "two", code=1)
+    assert "volume data is in one@fake" in first.stdout
+    assert "which is rescued" in " ".join(first.stderr.split()) and "1 volume stay" in " ".join(first.stderr.split())
+    one.run("unrescue", "web")
+    assert "volume held is in one@fake\ntwo is empty" in one.run("drain", "two").stdout
+    two.run("leave", "--yes")
+    one.run("volume", "revert", "data")
+
+
+@pytest.mark.slow
 def test_a_dead_host_is_evacuated_only_when_it_is_fenced_and_a_person_knows_what_is_lost(boxes):
     one, two = boxes
     one.run("launch", "tiny", "web", "--host", "two", **ADMIN)
