@@ -285,14 +285,16 @@ def _run(world, volume, at=None, controller=True, returns=True):
 
 @pytest.mark.slow
 @pytest.mark.once
-@pytest.mark.parametrize("use", ["free", pytest.param("mirrored", marks=pytest.mark.long)])
-def test_no_crash_loses_doubles_or_leaks_a_volume(world, option, use):
+@pytest.mark.parametrize(
+    ("use", "victims"), [("free", 1), *(pytest.param(use, 3, marks=pytest.mark.long) for use in ("free", "mirrored"))]
+)
+def test_no_crash_loses_doubles_or_leaks_a_volume(world, option, use, victims):
     volume, server = world.new_volume(), world.boot() if use == "mirrored" else ""
     if server:
         attach(world, server, volume)
         snapshot(world, volume)
     for number, point in enumerate(_run(world, volume)):
-        for controller, returns in VICTIMS[point[0]]:
+        for controller, returns in VICTIMS[point[0]][:victims]:
             print(f"kill at {number} {point}, controller: {controller}, back at once: {returns}")
             option("host_timeout", 120 if returns else 0, "volume")
             _run(world, volume, number, controller, returns)

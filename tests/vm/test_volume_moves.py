@@ -5,9 +5,13 @@ from __future__ import annotations
 import json
 import os
 import signal
+import sqlite3
+from contextlib import closing
 
 import pytest
 
+from nova0.host.volumes import connectors
+from nova0.host.volumes.storage_daemon import StorageDaemon, running
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST, until
@@ -18,7 +22,8 @@ MIB = 1024**2
 POOL = "os-vol-host-attr:host"
 # Each block of 4 KiB is written once, to the disk and to memory: a write that is lost is never made good.
 WRITER = (
-    "cd /dev/shm; rm -f stop ended; head -c 16777216 /dev/urandom > all; dd if=all of=/dev/vdb bs=1M conv=fsync 2> /dev/null; "
+    "cd /dev/shm; rm -f stop ended; head -c 16777216 /dev/urandom > all; "
+    "dd if=all of=/dev/vdb bs=1M conv=fsync 2> /dev/null; "
     "(n=0; while [ ! -e stop -a $n -lt 4096 ]; do head -c 4096 /dev/urandom > one; at=$((n * 1021 % 4096)); "
     "dd if=one of=all bs=4k seek=$at conv=notrunc; dd if=one of=/dev/vdb bs=4k seek=$at conv=fsync || break; "
     "n=$((n + 1)); usleep 20000; done; [ -e stop ] && echo $n > ended) < /dev/null > /dev/null 2>&1 & true"
@@ -44,13 +49,25 @@ def stop_writing(cloud):
     return written
 
 
-def kill_at_the_mirror(cloud, host, process):
+def await_mirror(cloud):
     mirror = "SELECT id FROM operation WHERE step = 'mirror' AND finished_at IS NULL"
     until(lambda: cloud.sql(mirror), cloud.unfinished, 120, 0.02)
     with cloud.libvirt(cloud.show(cloud.server)[HOST]) as connection:
         domain = connection.lookupByUUIDString(cloud.server)
         until(lambda: "<mirror" in domain.XMLDesc(), cloud.unfinished, 120, 0.02)
-    os.kill(cloud.lab.pid(host, process), signal.SIGKILL)
+
+
+def kill_its_connector(cloud):
+    [(attachment,)] = cloud.sql("SELECT id FROM volume_attachment WHERE replaces IS NOT NULL")
+    folder = cloud.host_dirs[cloud.show(cloud.server)[HOST]] / connectors.FOLDER
+    connector = StorageDaemon(folder / f"{attachment}.qmp", running())
+    os.kill(connector.pid, signal.SIGKILL)
+    connector.let_go()
+
+
+def cancel(cloud):
+    with closing(sqlite3.connect(cloud.store_location, timeout=30)) as store, store:
+        store.execute("UPDATE operation SET cancel = 'not now' WHERE step = 'mirror' AND finished_at IS NULL")
 
 
 def files(cloud):
@@ -73,7 +90,8 @@ def test_a_guest_writes_through_a_swap_and_migrations(cloud):
     cloud.nova0("volume", "attach", "old", "one")
     start_writing(cloud)
     asked = cloud.swap_volume(server, old, new)
-    kill_at_the_mirror(cloud, cloud.show(server)[HOST], "host")
+    await_mirror(cloud)
+    os.kill(cloud.lab.pid(cloud.show(server)[HOST]), signal.SIGKILL)
     assert (cloud.rested(server)["status"], cloud.outcome(asked)) == ("ACTIVE", ("done", None))
     cloud.nova0("volume", "rm", "old", "--yes")
     written = stop_writing(cloud)
@@ -86,7 +104,8 @@ def test_a_guest_writes_through_a_swap_and_migrations(cloud):
     start_writing(cloud)
     first = cloud.volume(new)[POOL]
     cinder(cloud, f"/volumes/{new}/action", {"os-migrate_volume": {}})
-    kill_at_the_mirror(cloud, "lab1", "controller")
+    await_mirror(cloud)
+    os.kill(cloud.lab.pid("lab1", "controller"), signal.SIGKILL)
     cloud.wait_idle()
     assert cloud.volume(new)[POOL] != first
     cloud.nova0("volume", "migrate", "new", first)
@@ -99,19 +118,25 @@ def test_a_guest_writes_through_a_swap_and_migrations(cloud):
     [taken] = files(cloud).values()
     assert taken < 40 * MIB
     cloud.nova0("volume", "detach", "new")
-    cloud.nova0("volume", "revert", "new")
+    cloud.nova0("volume", "revert", "new", "--yes")
     cloud.nova0("volume", "attach", "new", "one")
     assert cloud.ssh(f"while [ ! -b /dev/vdb ]; do usleep 100000; done; {SUM}") == written
     cloud.nova0("volume", "detach", "new")
     checker.settle(cloud)
 
 
-def test_an_encrypted_volume_stays_so_under_a_guest_that_writes(cloud):
+def test_an_encrypted_volume_outlasts_mirrors_that_fail_or_are_ended_and_then_moves(cloud):
     kind = cinder(cloud, "/types", {"volume_type": {"name": "locked"}})["volume_type"]["id"]
     cinder(cloud, f"/types/{kind}/encryption", {"encryption": {"provider": "luks", "control_location": "front-end"}})
     volume = cloud.new_volume(name="locked", volume_type="locked")
     cloud.nova0("volume", "attach", "locked", "one")
     start_writing(cloud)
+    for end in (kill_its_connector, cancel):
+        cinder(cloud, f"/volumes/{volume}/action", {"os-migrate_volume": {}})
+        await_mirror(cloud)
+        end(cloud)
+        assert (cloud.rested(cloud.server)["status"], cloud.volume(volume)["migration_status"]) == ("ACTIVE", "error")
+        checker.settle(cloud)
     cloud.nova0("volume", "migrate", "locked")
     written = stop_writing(cloud)
     cloud.nova0("volume", "detach", "locked")

@@ -49,6 +49,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     record = guests.record(uuid, generation)
     guests.disk(uuid, record.instance.disk)  # raises where its shared storage is away
     record.leased, record.run, record.by_person, record.started_at = True, True, False, time.time()
+    record.mirroring = None  # it ended with the guest before
     guests.records.keep(record)
     for port in record.instance.ports:
         guests.networks.plug(port)

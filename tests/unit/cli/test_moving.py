@@ -86,7 +86,7 @@ def test_a_storage_box_is_drained_and_then_leaves(box):
     one.run("unrescue", "web")
     assert "volume held is in one@fake\ntwo is empty" in one.run("drain", "two").stdout
     two.run("leave", "--yes")
-    one.run("volume", "revert", "data")
+    one.run("volume", "revert", "data", "--yes")
 
 
 @pytest.mark.slow
