@@ -96,6 +96,14 @@ def test_volumes_asked_for_at_once_do_not_overfill(cloud):
     assert (pool["name"], pool["capabilities"]["provisioned_capacity_gb"]) == ("lab1@a#a", 30)
 
 
+def test_a_snapshot_is_promised_no_room_that_its_pool_lacks(cloud):
+    _, admin = cloud(TIGHT, lab1={"a": 20})
+    volume = admin.volume(10)["id"]
+    first, second = admin.snapshot(volume), admin.snapshot(volume)
+    assert (first["status"], second["status"]) == ("available", "error")
+    assert "no room for a snapshot" in str(admin("GET", f"/messages?resource_uuid={second['id']}"))
+
+
 def test_zones_hints_and_sources_confine_a_volume(cloud):
     lab, admin = cloud(lab1={"a": 900}, lab2={"a": 100})
     lab.aggregate("west", "lab2", availability_zone="west")

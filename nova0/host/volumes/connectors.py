@@ -7,6 +7,7 @@ import hashlib
 import logging
 import os
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -56,6 +57,7 @@ class Connectors:
         self._pretended: set[str] = set()
         self._daemons: dict[str, StorageDaemon] = {}
         self._locks, self._used = Locks(), Event()
+        self._watch = storage_daemon.Watch()
         self._prober: gevent.Greenlet | None = None
 
     def open(self) -> None:
@@ -70,6 +72,7 @@ class Connectors:
         """They run on."""
         if self._prober is not None:
             self._prober.kill()
+        self._watch.close()
         for daemon in self._daemons.values():
             daemon.let_go()
 
@@ -116,8 +119,10 @@ class Connectors:
             self._used.wait()
         warned = False
         while True:
-            for daemon in list(self._daemons.values()):
+            for attachment_id, daemon in list(self._daemons.items()):
                 let_others()
+                whose = f"{self._machine.host}: attachment {attachment_id}"
+                self._watch.look(daemon, whose, partial(self._locks.held, attachment_id))
                 try:
                     daemon.probe_peers()
                 except OSError as error:

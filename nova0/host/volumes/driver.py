@@ -72,6 +72,10 @@ class VolumeDriver(ABC):
         """Several times a second: mend what has died. Returns what it could not."""
         return []
 
+    def tidy(self, volume_id: str) -> None:
+        """Remove what work that was cut short has left of it. Asked after a start, and every few minutes."""
+        return
+
     def close(self) -> None:
         """The process ends; exports are served on."""
         return

@@ -13,12 +13,14 @@ import ctypes
 import errno
 import hashlib
 import json
+import logging
 import os
 import posix
+import random
 import re
 import shutil
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -29,11 +31,13 @@ from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.objects.errors import NoSpace, VolumeError
 
+LOG = logging.getLogger(__name__)
 PROGRAM, PACKAGE = "qemu-storage-daemon", "qemu-system-common"
 NO_GROUP = 65534
 ANSWER_S = 20.0
 ENDS_S = 20.0  # after SIGKILL: a disk that hangs holds it for longer
 MOST_LINE = 1 << 20
+ASK_S, HANGS_S = 5.0, 20.0  # how often it is asked whether it lives, and after how long a silence it does not
 PROBE_S, PROBES = 5, 120
 PIDFD_GETFD = 438  # the system call, on every architecture
 _MARK = re.compile(rb"\0socket,id=(nova0-[0-9a-f]{32}),")
@@ -46,6 +50,10 @@ Running = dict[str, list[int]]  # mark -> process ids
 
 class Refused(VolumeError):
     """It answered a command with an error."""
+
+
+class Silent(VolumeError):
+    """It did not answer in time."""
 
 
 def apart(owner: Owner) -> Owner:
@@ -130,7 +138,7 @@ class StorageDaemon:
             except BaseException as error:
                 self.stop()
                 output = process.stderr.read(4096).decode(errors="replace").strip()
-                if type(error) is VolumeError and output:
+                if type(error) in (VolumeError, Silent) and output:
                     why = output.splitlines()[-1].rpartition("}: ")[2]  # after the argument that it quotes
                     raise VolumeError(f"{PROGRAM} does not start: {why}") from None
                 raise
@@ -145,6 +153,31 @@ class StorageDaemon:
             return {one["id"] for one in self.execute("query-block-exports", within_s=within_s)}
         except (TypeError, KeyError):
             raise VolumeError(f"its {PROGRAM} answers nonsense") from None
+
+    def end_if_it_hangs(self, is_busy: Callable[[], bool]) -> bool:
+        """Whether it was killed, which loses nothing that it has acknowledged. It may be called beside other callers:
+        while one `is_busy` with it, its silence counts only if it is stopped. It is asked twice, for the first silence
+        may have been this process's own."""
+        pid = self.pid
+
+        def counts() -> bool:
+            return pid is not None and self.pid == pid and (not is_busy() or _is_stopped(pid))
+
+        for _ in range(2):
+            try:
+                if counts():
+                    with gevent.Timeout(HANGS_S / 2, Silent("")):  # also of the wait for its turn at the monitor
+                        self.execute("query-version")
+                return False
+            except Silent:
+                continue
+            except (VolumeError, OSError):
+                return False
+        if pid is None or not counts():
+            return False
+        with contextlib.suppress(ProcessLookupError):
+            signal.pidfd_send_signal(self._processes[pid], signal.SIGKILL)
+        return True
 
     def probe_peers(self) -> None:
         """Have its TCP connections probed when idle for seconds. QEMU can only ask for the kernel's two hours, for
@@ -187,10 +220,33 @@ class StorageDaemon:
             yield connection
 
 
+class Watch:
+    """Ends those that hang, each asked in a greenlet of its own. Whoever keeps them starts what has ended."""
+
+    def __init__(self) -> None:
+        self._asked: dict[StorageDaemon, gevent.Greenlet] = {}
+
+    def look(self, daemon: StorageDaemon, whose: str, is_busy: Callable[[], bool]) -> None:
+        """As often as one likes."""
+        if daemon not in self._asked and daemon.pid:
+            self._asked[daemon] = gevent.spawn(self._ask, daemon, whose, is_busy)
+
+    def close(self) -> None:
+        gevent.killall(list(self._asked.values()))
+
+    def _ask(self, daemon: StorageDaemon, whose: str, is_busy: Callable[[], bool]) -> None:
+        try:
+            gevent.sleep(ASK_S * random.uniform(0.5, 1))  # noqa: S311  not all at once
+            if daemon.end_if_it_hangs(is_busy):
+                LOG.error("%s: its storage daemon has not answered for %g s, and is ended", whose, HANGS_S)
+        finally:
+            del self._asked[daemon]
+
+
 def _answers(connection: socket.socket, count: int, within_s: float) -> list[Any]:
     """To that many commands, after the one that opens a monitor."""
     found: list[Any] = []
-    late = VolumeError(f"its {PROGRAM} does not answer within {within_s:g} s")
+    late = Silent(f"its {PROGRAM} does not answer within {within_s:g} s")
     with gevent.Timeout(within_s, late), connection.makefile("rb") as lines:
         while len(found) <= count:
             try:
@@ -215,6 +271,13 @@ def _mark_of(pid: int) -> str:
         return found[1].decode() if found and ours.encode() in Path(f"/proc/{pid}/status").read_bytes() else ""
     except OSError:
         return ""
+
+
+def _is_stopped(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
+    except OSError:
+        return False
 
 
 def _probe(process: int, number: int) -> None:

@@ -20,7 +20,7 @@ from nova0.host.volumes.encryption import container
 from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
-from nova0.native import offload
+from nova0.native import let_others, offload
 from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
@@ -118,13 +118,29 @@ class Volumes:
                     self.records.put(replace(record, state="deleted"))
 
     def finish_deletes(self) -> None:
-        """Those that were cut short."""
+        """Those that were cut short; and of the other volumes, what work that was cut short has left."""
         for record in self.records.all():
             if record.state == "deleting":
                 try:
                     self.delete(record.volume)
                 except (VolumeError, NoSpace) as error:
                     LOG.warning("%s", error.message)
+            elif record.state == "whole" and record.volume.backend not in self._unopened:
+                self._tidy(record.volume)
+
+    def _tidy(self, volume: Volume) -> None:
+        let_others()
+        if self._bytes.held(volume.id) or volume.backend not in self.drivers:
+            return
+        try:
+            with self._errors(volume), self._bytes.hold(volume.id):
+                self._refuse_deleted(volume.id)
+                self.drivers[volume.backend].tidy(volume.id)
+                for path in (self.machine.state_dir / COPIES).glob(f"{volume.id}.{'?' * 36}.part"):
+                    offload(path.unlink, missing_ok=True)
+                self._drop_copies(volume.id, CONTAINER)
+        except (VolumeError, NoSpace, Stale) as error:
+            LOG.warning("%s", error.message)
 
     def extend(self, volume: Volume) -> None:
         with self._alone(volume) as driver:

@@ -69,11 +69,9 @@ def extend(request: Request, volume_id: str) -> None:
             )
         attached = attachments.of_volume(row.id)
         if attached and (row.key_id or not _extends_online(row)):
-            why = (
-                "encrypted volumes are extended only while they" if row.key_id else "its pool extends only volumes that"
-            )
+            why = "and encrypted" if row.key_id else "and its pool extends only volumes that are not"
             raise Conflict(
-                f"Volume {row.id} is in use, and {why} are not: detach it (openstack "
+                f"Volume {row.id} is in use, {why}: detach it (openstack "
                 f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
                 "disk, make a larger volume from a snapshot."
             )

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from nova0.controller.conductor.operation import Done, RetryAfter
+from nova0.controller.conductor.operation import Done, Failed, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeSnapshotRow
 from nova0.objects.errors import VolumeNotFound
 
@@ -19,6 +20,16 @@ class CreateSnapshot(OfSnapshot):
     kind = "snapshot.create"
     action = "create snapshot"
     during = ("creating",)
+
+    def order(self) -> Done:
+        def commit() -> None:
+            row = self.stored()
+            for view in pools.everything(lambda _: True):  # which count this snapshot already
+                if (view.host, view.pool.backend) == (row.host, row.backend) and view.room_gb < 0 < view.pool.total_gb:
+                    raise Failed("The volume's pool has no room for a snapshot: delete volumes or snapshots.")
+            self.raise_generation()
+
+        return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
         return self.call_step(lambda: self.finish("available", progress="100%"), "snapshot", self.data["snapshot_id"])

@@ -24,12 +24,13 @@ from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.file.serving import NODE, Serving
 from nova0.host.volumes.storage_daemon import Refused, Running
 from nova0.native import offload
-from nova0.objects.errors import DriverError, ImageUnusable, VolumeError, VolumeNotFound
+from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError, VolumeNotFound
 from nova0.objects.host import Trouble
 from nova0.objects.volume import CopyFormat, Export, NbdTarget, Pool, Source, Volume
 
 PROGRAMS = {storage_daemon.PROGRAM: storage_daemon.PACKAGE, "qemu-img": "qemu-utils", "setpriv": "util-linux"}
 MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes
+BEGUN = f"{MOMENT}.begun"  # a file, from before that snapshot is made until after it is gone
 SNAPSHOT_S = 600.0
 
 
@@ -128,6 +129,8 @@ class FileVolumeDriver(VolumeDriver):
         if self._holders(volume_id, snapshot_id):
             return
         disk = self._disk(volume_id)
+        if snapshot_id != MOMENT:  # a copy is how one gets out of a full pool
+            self._refuse_full(disk)
         self._drop(volume_id, disk, snapshot_id)  # one that was cut short before it got its name
         self._internal(volume_id, disk, snapshot_id, make=True)
         os.link(disk, disk.with_name(f"{snapshot_id}.{_size(disk)}.snapshot"))
@@ -185,12 +188,24 @@ class FileVolumeDriver(VolumeDriver):
                     ["resize", "-q", "--shrink", _named(qemu_img, target, disk_format), holder.suffixes[0][1:]]
                 )
             return
-        self.delete_snapshot(volume_id, MOMENT)  # of a copy that was cut short
-        self.snapshot(volume_id, MOMENT)
+        self.tidy(volume_id)
         try:
+            (self.folder / volume_id / BEGUN).touch(0o600)
+            offload(atomic_file.sync_folder, self.folder / volume_id)
+            self.snapshot(volume_id, MOMENT)
             self._convert(self._disk(volume_id), MOMENT, disk_format, target, check)
         finally:
-            self.delete_snapshot(volume_id, MOMENT)
+            self._forget_moment(volume_id)
+
+    def tidy(self, volume_id: str) -> None:
+        if (self.folder / volume_id / BEGUN).exists() or self._holders(volume_id, MOMENT):
+            self._forget_moment(volume_id)
+        if (new := self._disk(volume_id).with_name("new.qcow2")).exists():
+            offload(new.unlink)
+
+    def _forget_moment(self, volume_id: str) -> None:
+        self.delete_snapshot(volume_id, MOMENT)
+        (self.folder / volume_id / BEGUN).unlink(missing_ok=True)
 
     def exports(self, volume_id: str) -> tuple[Export, ...]:
         wanted = self._serving(volume_id).wanted
@@ -219,6 +234,15 @@ class FileVolumeDriver(VolumeDriver):
 
     def _ports(self) -> set[int]:
         return {serving.wanted.port for serving in self._servings.values() if serving.wanted}
+
+    def _refuse_full(self, disk: Path) -> None:
+        """After a snapshot a write takes new room also where it took none before, and a guest is paused without."""
+        needed, free = min(disk.stat().st_blocks * 512, GIB), offload(shutil.disk_usage, self.folder)[2]
+        if free < needed:
+            raise NoSpace(
+                f"pool {self.backend} has {free >> 20} MiB free, and a snapshot needs {-(-needed // 2**20)} for what "
+                "is written after it: free space there"
+            )
 
     def _refuse_missing(self) -> None:
         if not self.folder.is_dir():

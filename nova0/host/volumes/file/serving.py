@@ -76,6 +76,7 @@ class Serving:
         self._file = machine.state_dir / FOLDER / f"{volume_id}.json"
         self.daemon, self.lock = StorageDaemon(self._file.with_suffix(".qmp"), among), RLock()
         self.restarts = Restarts(f"{machine.host}: volume {volume_id} is not served", self._restart)
+        self._watch = storage_daemon.Watch()
         self._listener: socket.socket | None = None
         self._address = machine.address or "127.0.0.1"
         self.wanted = self._read()
@@ -94,11 +95,13 @@ class Serving:
             return NbdTarget(host=self._machine.host, address=self._address, port=wanted.port) if wanted else None
 
     def upkeep(self) -> None:
+        self._watch.look(self.daemon, f"{self._machine.host}: volume {self._id}", self.lock.locked)
         if not self._settled or (self.wanted and self.daemon.pid is None):
             self.restarts.begin()
 
     def close(self) -> None:
         """Its daemon runs on."""
+        self._watch.close()
         self.restarts.close()
         self.daemon.let_go()
         self._unlisten()
