@@ -21,7 +21,7 @@ MIB = 1024**2
 
 
 @pytest.fixture
-def impatient(monkeypatch):
+def quick(monkeypatch):
     monkeypatch.setattr(storage_daemon, "PROBE_S", 0.1)
     monkeypatch.setattr(storage_daemon, "HANGS_S", 1.0)
     monkeypatch.setattr(storage_daemon, "ASK_S", 0.1)
@@ -34,7 +34,7 @@ def snapshots_in(lab):
 
 
 @pytest.mark.parametrize("in_a_snapshot", [False, True])
-def test_a_storage_daemon_that_hangs_is_replaced_and_its_guest_goes_on(impatient, lab, in_a_snapshot):
+def test_a_storage_daemon_that_hangs_is_replaced_and_its_guest_goes_on(quick, lab, in_a_snapshot):
     socket = lab.attach(volume := lab.create())
     does(socket, "write -P 1 0 4k")
     [pid] = lab.daemons()
@@ -47,7 +47,7 @@ def test_a_storage_daemon_that_hangs_is_replaced_and_its_guest_goes_on(impatient
     does(socket, "read -P 1 0 4k", "write 4k 4k")
 
 
-def test_a_connector_that_hangs_is_ended_so_that_its_guest_gets_another(impatient, lab):
+def test_a_connector_that_hangs_is_ended_so_that_its_guest_gets_another(quick, lab):
     lab.attach(lab.create())
     [pid] = lab.daemons("endpoint=client")
     os.kill(pid, signal.SIGSTOP)

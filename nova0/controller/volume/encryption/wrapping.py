@@ -1,6 +1,6 @@
 """The key-encryption key, which is in no store and in no API worker, and the keys of volumes that it wraps (RFC 3394).
 
-It is read anew for each use, outside any transaction: so one that is lost is missed at once, and one that is put back
+It is read again for each use, outside any transaction: so one that is lost is missed at once, and one that is put back
 needs no restart.
 """
 
