@@ -101,9 +101,9 @@ class ComputeAgent(ComputeAPI):
     def offer_disk(self, uuid: str, copy: str, peer: str) -> FileOffer:
         return disks.offer(self._guests, self._files, uuid, copy, peer)
 
-    def receive_disk(self, instance: Instance, disk_format: str, offer: FileOffer | None) -> None:
+    def receive_disk(self, instance: Instance, disk_format: str, offer: FileOffer | None, device: str = "") -> None:
         progress = current_call().progress  # it is called from the greenlets of the stream
-        disks.receive(self._guests, self._files, instance, disk_format, offer, progress)
+        disks.receive(self._guests, self._files, instance, disk_format, offer, progress, device)
 
     def link_disk(self, instance: Instance, host: str, disk: str) -> None:
         disks.link(self._guests, instance, host, disk)
@@ -158,6 +158,9 @@ class ComputeAgent(ComputeAPI):
 
     def pivot_volume(self, uuid: str, generation: int, attachment_id: str) -> None:
         volumes.pivot(self._guests, uuid, generation, attachment_id)
+
+    def extend_volume(self, uuid: str, attachment_id: str, size_gb: int) -> None:
+        volumes.extend(self._guests, uuid, attachment_id, size_gb)
 
     def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
         running.set_admin_password(self._guests, uuid, generation, password)

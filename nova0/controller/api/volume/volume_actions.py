@@ -21,6 +21,7 @@ from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, volumes, work
 from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.types import qos
 from nova0.objects.errors import NoValidHost
@@ -75,6 +76,7 @@ def extend(request: Request, volume_id: str) -> None:
                 f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
                 "disk, make a larger volume from a snapshot."
             )
+        growth.refuse_until_told(row)
         work.refuse_while_copied(row)
         before = row.size_gb
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)
