@@ -40,8 +40,15 @@ class VolumeAgent(VolumeAPI):
     def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Target | None:
         return self._volumes.set_exports(volume, exports, self._bus.store_mismatch())
 
-    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat, snapshot_id: str | None = None) -> None:
-        self._volumes.make_copy(volume, copy_id, disk_format, snapshot_id)
+    def make_copy(
+        self,
+        volume: Volume,
+        copy_id: str,
+        disk_format: CopyFormat,
+        snapshot_id: str | None = None,
+        most_bytes: int | None = None,
+    ) -> None:
+        self._volumes.make_copy(volume, copy_id, disk_format, snapshot_id, most_bytes)
 
     def take_copy(self, volume: Volume, copy_id: str, offer: FileOffer, in_place: bool = False) -> None:
         self._volumes.take_copy(volume, copy_id, Offered(self._files, offer, current_call().progress), in_place)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
-from nova0.objects.fields import Name, Uuid
+from nova0.objects.fields import Name, Size, Uuid
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Target, Volume
 
@@ -51,9 +51,15 @@ class VolumeAPI(Surface):
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def make_copy(
-        self, volume: Volume, copy_id: Uuid, disk_format: CopyFormat, snapshot_id: Uuid | None = None
+        self,
+        volume: Volume,
+        copy_id: Uuid,
+        disk_format: CopyFormat,
+        snapshot_id: Uuid | None = None,
+        most_bytes: Size | None = None,
     ) -> None:
-        """A file with its bytes of this moment, also while it is written, or with those of that snapshot."""
+        """A file with its bytes of this moment, also while it is written, or with those of that snapshot. Raises
+        NoSpace with `over` as soon as that has more than `most_bytes`."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_copy(self, volume: Volume, copy_id: Uuid, peer: Name) -> FileOffer:  # type: ignore[empty-body]

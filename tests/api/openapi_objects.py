@@ -67,6 +67,7 @@ MADE = {
     **dict.fromkeys(("snapshots", "os-snapshots"), (
         OWN, "POST", V + "/snapshots", {"snapshot": {"volume_id": "$volumes", "metadata": {"one": "1"}}},
         "snapshot.id")),
+    "backups": (OWN, "POST", V + "/backups", {"backup": {"volume_id": "$volumes"}}, "backup.id"),
     "attachments": (OWN, "POST", V + "/attachments", {"attachment": {
         "volume_uuid": "$volumes", "instance_uuid": "$servers"}}, "attachment.id"),
     "os-volume_attachments": (OWN, "POST", C + "/servers/$servers/os-volume_attachments", {"volumeAttachment": {
@@ -216,7 +217,8 @@ class Objects:
             raise NotMade(f"{kind}: {method} {url}: {answer.status_code} {answer.text[:300]}") from None
         while kind == "servers" and self._sessions[who].get(f"{url}/{found}").json()["server"]["status"] == "BUILD":
             time.sleep(0.01)
-        while url.endswith(("volumes", "snapshots")) and '"creating"' in self._sessions[who].get(f"{url}/{found}").text:
+        is_stored = url.endswith(("volumes", "snapshots", "backups"))
+        while is_stored and '"creating"' in self._sessions[who].get(f"{url}/{found}").text:
             time.sleep(0.01)
         if kind == "images" and (turn := next(self._turns) % 3):  # queued, active and staged by turns
             octets = {"Content-Type": "application/octet-stream"}

@@ -65,9 +65,9 @@ def test_versions_are_found_and_negotiated(cloud):
     assert cloud.demo.get(f"{V}/{cloud.demo.project_id}/volumes/detail").json() == {"volumes": []}
     assert cloud.demo.get(f"{V}/{cloud.admin.project_id}/volumes").status_code == 400
     assert cloud.demo.get(f"{V}/volumes/none").json()["itemNotFound"]["code"] == 404
-    assert cloud.demo.get(f"{V}/backups/detail").json() == {"backups": []}
-    refused = cloud.demo.post(f"{V}/backups", {"backup": {}})
-    assert refused.status_code == 501 and "backups of volumes" in refused.text
+    assert cloud.demo.get(f"{V}/consistencygroups/detail").json() == {"consistencygroups": []}
+    refused = cloud.demo.post(f"{V}/consistencygroups", {"consistencygroup": {}})
+    assert refused.status_code == 501 and "groups of volumes" in refused.text
 
 
 def test_the_life_of_a_volume(compute, me):

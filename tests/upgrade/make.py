@@ -264,6 +264,8 @@ def volumes(admin: Api, demo: Api) -> None:
     make("volume", "error", size=1, volume_type="none")
     used, offered = make("volume", size=1, name="used"), make("volume", size=2, name="offered")
     make("snapshot", volume_id=used)
+    make("backup", volume_id=used)
+    ask("DELETE", f"/volume/v3/backups/{make('backup', volume_id=used, incremental=True)}")  # its usage stays
     ask("POST", "/volume/v3/volume-transfers", {"transfer": {"volume_id": offered}})
     [server] = [one["id"] for one in demo("GET", "/v2.1/servers")["servers"] if one["name"] == "runs-too"]
     demo("POST", f"/v2.1/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": used}})

@@ -56,7 +56,6 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "vpn": "VPNs",
     },
     "volume": {
-        "backups": "backups of volumes",
         "cgsnapshots": "groups of volumes",
         "clusters": "clusters of volume services",
         "consistencygroups": "groups of volumes",

@@ -84,6 +84,7 @@ TABLES: dict[str, tuple[Shown, ...]] = {
     **dict.fromkeys(("router", "port_forwarding", "security_group", "security_group_rule"), (_OWN,)),
     "volume": (Shown("volumes", "project_id", "id", unseen=("generation",)),),
     "volume_snapshot": (Shown("volumes", "project_id", "volume_id"),),
+    "volume_backup": (Shown("volumes", "project_id", "volume_id"),),
     "keypair": (Shown("keypairs", "user_id"),),
     "flavor": (Shown("flavors", _ALL),),
     "quota": (Shown("quotas", _unless("project_id = 'default'")),),

@@ -203,7 +203,7 @@ class MigrationRow(Table):
 
 
 class BackupPlanRow(Table):
-    """A server, or all of a project with a tag, backed up regularly: see `backup_plans.py`."""
+    """A volume, a server, or all servers with a tag, backed up regularly: see `backup_plans.py`."""
 
     id = CharField(primary_key=True, default=new_id)
     project_id = CharField(index=True)
@@ -212,8 +212,10 @@ class BackupPlanRow(Table):
     tag = CharField(null=True)
     period = CharField()  # daily | weekly
     rotation = IntegerField()
-    runs = JsonField(default=dict)  # server -> its last backup
+    runs = JsonField(default=dict)  # server or volume -> its last backup
     created_at = FloatField(default=now)
+    volume_id = CharField(null=True)
+    makes = CharField(default="snapshot")  # or backup: of volumes
 
     class Meta:
         table_name = "backup_plan"

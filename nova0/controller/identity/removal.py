@@ -41,7 +41,7 @@ from nova0.controller.db.network_tables import (
 )
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.image import catalogue
-from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeMessageRow
 
 _GO_ALONG = {  # rows of a project that nobody has to delete first
@@ -120,6 +120,7 @@ def holds(project_id: str, tables: dict[str, Any]) -> dict[str, int]:
         .where(InstanceRow.project_id == project_id, InstanceRow.deleted_at.is_null())
         .count(),
         "volumes": VolumeRow.select().where(VolumeRow.project_id == project_id).count(),
+        "backups": VolumeBackupRow.select().where(VolumeBackupRow.project_id == project_id).count(),
         "images": ImageRow.select().where(ImageRow.owner == project_id, ImageRow.deleted_at.is_null()).count(),
     }
     for what, table in tables.items():

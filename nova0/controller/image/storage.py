@@ -305,6 +305,12 @@ class _Sink:
         atomic_file.write_all(self._descriptor, block)
 
 
+def room(state_dir: Path) -> int:
+    """Bytes that may still be put there."""
+    make_folder(state_dir)
+    return max(0, shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES)
+
+
 def check_room(state_dir: Path, length: int | None) -> None:
     free = shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES
     if free < (length or 1):

@@ -1,14 +1,14 @@
-"""Notifications of volumes and snapshots, under Cinder's names and with its plain payloads. Inside a store closure."""
+"""Notifications of volumes, snapshots, backups, with Cinder's names and plain payloads. Inside a store closure."""
 
 from __future__ import annotations
 
 import datetime
 
 from nova0.controller.notifications import outbox
-from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow
 
 
-def add(event_type: str, row: VolumeRow | VolumeSnapshotRow) -> None:
+def add(event_type: str, row: Stored) -> None:
     """It names no host: members read it."""
     payload = {
         "tenant_id": row.project_id,
@@ -21,6 +21,9 @@ def add(event_type: str, row: VolumeRow | VolumeSnapshotRow) -> None:
     if isinstance(row, VolumeRow):
         payload |= {"volume_id": row.id, "size": row.size_gb, "volume_type": row.type_id}
         payload |= {"availability_zone": row.zone, "snapshot_id": row.snapshot_id}
+    elif isinstance(row, VolumeBackupRow):
+        payload |= {"backup_id": row.id, "volume_id": row.volume_id, "size": row.size_gb, "parent_id": row.parent_id}
+        payload |= {"snapshot_id": row.snapshot_id, "fail_reason": row.fail_reason}
     else:
         payload |= {"snapshot_id": row.id, "volume_id": row.volume_id, "volume_size": row.size_gb}
     outbox.write(event_type, "volume", row.project_id, payload)

@@ -18,8 +18,8 @@ from nova0.controller.volume import types
 from nova0.controller.volume.type_tables import VolumeTypeRow
 
 COUNTED = ("volumes", "snapshots", "gigabytes")  # also of each type
-CONFIGURED = (*COUNTED, "per_volume_gigabytes")
-UNBUILT = {"backups": 10, "backup_gigabytes": 1000, "groups": 10}  # clients read and set them; none can be made
+CONFIGURED = (*COUNTED, "per_volume_gigabytes", "backups", "backup_gigabytes")
+UNBUILT = {"groups": 10}  # clients read and set them; none can be made
 
 declare(
     [
@@ -27,6 +27,8 @@ declare(
         cfg.IntOpt("snapshots", default=10, min=-1, help="Snapshots of volumes a project may have."),
         cfg.IntOpt("gigabytes", default=1000, min=-1, help="GiB of all volumes of a project and their snapshots."),
         cfg.IntOpt("per_volume_gigabytes", default=-1, min=-1, help="GiB of one volume."),
+        cfg.IntOpt("backups", default=10, min=-1, help="Backups of volumes a project may have."),
+        cfg.IntOpt("backup_gigabytes", default=1000, min=-1, help="GiB of those, each as large as its volume was."),
     ],
     group="quota",
 )
@@ -36,6 +38,7 @@ _USED = """
     UNION ALL SELECT 'snapshots', v.type_id, count(*), sum(s.size_gb) FROM volume_snapshot AS s
         JOIN volume AS v ON v.id = s.volume_id WHERE s.project_id = ? GROUP BY v.type_id
 """
+_BACKUPS = "SELECT count(*), coalesce(sum(size_gb), 0) FROM volume_backup WHERE project_id = ?"
 
 
 class OverQuota(ApiError):
@@ -64,6 +67,8 @@ def used_by(project_id: str, kept_as: dict[str, str] | None = None) -> dict[str,
     for what, type_id, count, size_gb in DATABASE.rows(_USED, (project_id, project_id)):
         for suffix in ("", f"_{type_id}"):
             used.update({what + suffix: int(count), "gigabytes" + suffix: int(size_gb)})
+    for count, size_gb in DATABASE.rows(_BACKUPS, (project_id,)):
+        used.update(backups=int(count), backup_gigabytes=int(size_gb))
     return {name: used[kept] for name, kept in (kept_as or resources()).items()}
 
 
@@ -93,6 +98,19 @@ def check(
         for name in (what, f"{what}_{type.name}")[type_only:]:
             if more > 0 and not fits(limits[name], used[name], more):
                 raise OverQuota(_exceeded(what, name, more, used[name], limits[name]))
+
+
+def check_backup(project_id: str, size_gb: int) -> None:
+    """Whether the project may have one more backup, of a volume of that size. Raises OverQuota."""
+    kept_as = resources([])
+    limits, used = limits_of(project_id, kept_as), used_by(project_id, kept_as)
+    if not fits(limits["backup_gigabytes"], used["backup_gigabytes"], size_gb):
+        raise OverQuota(
+            "VolumeBackupSizeExceedsAvailableQuota: Requested backup exceeds allowed backup_gigabytes quota. Requested "
+            f"{size_gb}G, quota is {limits['backup_gigabytes']}G and {used['backup_gigabytes']}G has been consumed."
+        )
+    if not fits(limits["backups"], used["backups"], 1):
+        raise OverQuota(f"BackupLimitExceeded: Maximum number of backups allowed ({limits['backups']}) exceeded.")
 
 
 def forget_limits(project_id: str) -> None:

@@ -64,9 +64,59 @@ class VolumeSnapshotRow(Table):
     image_properties = JsonField(default=dict)
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
+    plan_id = CharField(null=True)  # the backup plan that made it, and deletes it
 
     class Meta:
         table_name = "volume_snapshot"
+
+
+class VolumeBackupRow(Table):
+    """It outlives its volume. `stored_as` and `manifest` are there once its bytes are in the image store `store`."""
+
+    id = CharField(primary_key=True, default=new_id)
+    volume_id = CharField(index=True)
+    snapshot_id = CharField(null=True)
+    parent_id = CharField(null=True, index=True)  # of an incremental one
+    project_id = CharField(index=True)
+    user_id = CharField()
+    name = CharField(null=True)
+    description = CharField(null=True)
+    size_gb = IntegerField()
+    status = CharField(default="creating")
+    fail_reason = TextField(null=True)
+    container = CharField(null=True)
+    zone = CharField(null=True)
+    store = CharField()
+    stored_as = CharField(null=True, index=True)
+    manifest = JsonField(null=True)
+    key_id = CharField(null=True)
+    plan_id = CharField(null=True)
+    properties = JsonField(default=dict)
+    volume = JsonField(default=dict)  # the columns of its volume that a restore goes by
+    data_at = FloatField(default=now)  # the moment whose bytes it has
+    created_at = FloatField(default=now)
+    updated_at = FloatField(null=True)
+
+    class Meta:
+        table_name = "volume_backup"
+
+
+Stored = VolumeRow | VolumeSnapshotRow | VolumeBackupRow
+
+
+class VolumeUsageRow(Table):
+    """A period that is over, in which a project had a volume, snapshot or backup of one size: see `usage.py`."""
+
+    id = CharField(primary_key=True, default=new_id)
+    kind = CharField()
+    resource_id = CharField(index=True)
+    project_id = CharField(index=True)
+    size_gb = IntegerField()
+    began_at = FloatField()
+    ended_at = FloatField()
+
+    class Meta:
+        table_name = "volume_usage"
 
 
 class VolumeAttachmentRow(Table):

@@ -11,7 +11,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import attachments, quotas, types, work
+from nova0.controller.volume import attachments, quotas, types, usage, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 
@@ -58,6 +58,7 @@ def accept(transfer_id: str, key: str, context: RequestContext) -> VolumeTransfe
     if volume.project_id != context.project_id:
         size_gb = volume.size_gb + sum(one.size_gb for one in snapshots)
         quotas.check(context.project_id, type_, 1, len(snapshots), size_gb, size_gb=volume.size_gb)
+    usage.close(volume, *snapshots)
     owner = {"project_id": context.project_id, "user_id": context.user_id}
     VolumeRow.change({"id": volume.id}, **owner)
     VolumeSnapshotRow.change({"volume_id": volume.id}, **owner)

@@ -26,7 +26,14 @@ def get(volume_id: str, context: RequestContext) -> VolumeRow:
     return row
 
 
-def create(
+def create(context: RequestContext, *, hints: dict[str, Any] | None = None, **wanted: Any) -> VolumeRow:
+    """As `record`; the conductor makes it `available` or `error`."""
+    row = record(context, **wanted)
+    work.begin("volume.create", row, context, from_image=wanted.get("image_id"), hints=hints or {})
+    return row
+
+
+def record(
     context: RequestContext,
     *,
     size_gb: int | None = None,
@@ -38,10 +45,9 @@ def create(
     snapshot_id: str | None = None,
     source_volume_id: str | None = None,
     properties: dict[str, str] | None = None,
-    hints: dict[str, Any] | None = None,
 ) -> VolumeRow:
-    """A volume of the caller's project, `creating`: the conductor makes it `available` or `error`. A copy has the size,
-    type and zone of its source unless they are given. `volume_type`: a name or an id."""
+    """The row of a volume of the caller's project, `creating`. A copy has the size, type and zone of its source unless
+    they are given. `volume_type`: a name or an id."""
     if sum(one is not None for one in (image_id, snapshot_id, source_volume_id)) > 1:
         raise BadRequest("Invalid input received: a volume is made of one of imageRef, snapshot_id and source_volid.")
     row = VolumeRow(project_id=context.project_id, user_id=context.user_id, name=name, description=description)
@@ -67,7 +73,6 @@ def create(
     row.type_id, row.multiattach = kind.id, types.is_multiattach(kind)
     quotas.check(row.project_id, kind, volumes=1, gigabytes=row.size_gb)
     row = VolumeRow.create(**row.__data__)
-    work.begin("volume.create", row, context, from_image=image_id, hints=hints or {})
     return row
 
 

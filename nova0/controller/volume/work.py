@@ -12,15 +12,22 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
 
 def begin(
-    kind: str, about: VolumeRow | VolumeSnapshotRow, context: RequestContext, *, supersedes: bool = False, **data: Any
+    kind: str,
+    about: Stored,
+    context: RequestContext,
+    *,
+    supersedes: bool = False,
+    told_of: Stored | None = None,
+    **data: Any,
 ) -> OperationRow:
-    """Record an operation. That of a snapshot has its volume for a subject, so that they take turns."""
+    """Record an operation. That of a snapshot or backup has its volume for a subject, so that they take turns.
+    `told_of`: what the notification is about, where that is something else."""
     signals.work_recorded()
-    notifications.add(f"{kind}.start", about)
+    notifications.add(f"{kind}.start", told_of or about)
     return OperationRow.create(
         kind=kind,
         subject=about.id if isinstance(about, VolumeRow) else about.volume_id,
@@ -43,17 +50,23 @@ def using_image(image_id: str) -> list[str]:
     return [row.subject for row in rows if row.data.get("from_image") == image_id]
 
 
-def change(row: VolumeRow | VolumeSnapshotRow, **columns: Any) -> None:
+def of_backup(backup_id: str, kind: str) -> list[OperationRow]:
+    """Those under way."""
+    rows = OperationRow.where(f"state IN {UNFINISHED} AND kind = ?", kind)
+    return [row for row in rows if row.data["backup_id"] == backup_id]
+
+
+def change(row: Stored, **columns: Any) -> None:
     """In the store and in the row at hand."""
     columns["updated_at"] = now()
     type(row).change({"id": row.id}, **columns)
     row.__data__.update(columns)
 
 
-def require(row: VolumeRow | VolumeSnapshotRow, to: str, *statuses: str) -> None:
+def require(row: Stored, to: str, *statuses: str) -> None:
     """Raises BadRequest unless it has one of these."""
     if row.status not in statuses:
-        what = "volume" if isinstance(row, VolumeRow) else "snapshot"
+        what = "volume" if isinstance(row, VolumeRow) else "backup" if isinstance(row, VolumeBackupRow) else "snapshot"
         raise BadRequest(
             f"Invalid {what}: {what.capitalize()} {row.id} status must be {' or '.join(statuses)} to {to}, "
             f"but current status is: {row.status}."

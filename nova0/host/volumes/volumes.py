@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import shutil
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -28,6 +29,7 @@ from nova0.objects.volume import CopyFormat, Export, Pool, Source, Target, Volum
 
 LOG = logging.getLogger(__name__)
 UPKEEP_S = 0.25
+SPARE_BYTES = 256 * 1024**2  # that a copy leaves free: guests write to that disk, too
 COPIES = "volume-copies"  # below state_path
 
 Fetch = Callable[[ImageRef, Callable[[int], None]], Path]
@@ -161,7 +163,14 @@ class Volumes:
                 raise StoreMismatch(f"{self.machine.host}: volume {volume.id} keeps its exports: {doubt}")
             return driver.set_exports(volume.id, exports)
 
-    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat, snapshot_id: str | None = None) -> None:
+    def make_copy(
+        self,
+        volume: Volume,
+        copy_id: str,
+        disk_format: CopyFormat,
+        snapshot_id: str | None = None,
+        most_bytes: int | None = None,
+    ) -> None:
         with self._reading(volume) as driver:
             whole = self._copy(volume.id, copy_id)
             if whole.exists():
@@ -175,9 +184,14 @@ class Volumes:
                 self._refuse_deleted(volume.id)
                 if not part.exists():
                     raise VolumeError("its copy is not wanted any more")
+                if most_bytes is not None and part.stat().st_size > most_bytes:
+                    raise NoSpace(f"its copy has over {most_bytes} bytes, which is all that is taken", over=True)
+                if shutil.disk_usage(part.parent).free < SPARE_BYTES:
+                    raise NoSpace(f"{part.parent} has no room for its copy: free space there")
 
             try:
                 driver.copy_out(volume.id, disk_format, part, check, snapshot_id)
+                check()
                 offload(atomic_file.move, part, whole)
             finally:
                 part.unlink(missing_ok=True)

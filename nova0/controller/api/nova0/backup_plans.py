@@ -1,4 +1,4 @@
-"""Backup plans of a project: list, make, remove. Their backups are images, and stay."""
+"""Backup plans of a project: list, make, remove. What they made stays."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import BackupPlanRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
+from nova0.controller.volume import volumes
 
 MOST = 100  # of a project
 _FIELDS = {
     "server_id": v.UUID,
     "tag": schemas.TAG,
+    "volume_id": v.UUID,
+    "makes": {"enum": ["snapshot", "backup"]},  # of volumes
     "period": {"enum": list(backup_plans.PERIOD_S)},
     "rotation": {"type": "integer", "minimum": 1, "maximum": 1000},
 }
@@ -33,16 +36,19 @@ def index(request: Request) -> dict[str, Any]:
 )
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["backup_plan"]
-    server_id, tag = wanted.get("server_id"), wanted.get("tag")
-    if bool(server_id) == bool(tag):
-        raise BadRequest("backup_plan: give either server_id or tag.")
+    server_id, tag, volume_id = wanted.get("server_id"), wanted.get("tag"), wanted.get("volume_id")
+    if sum(map(bool, (server_id, tag, volume_id))) != 1:
+        raise BadRequest("backup_plan: give one of server_id, tag and volume_id.")
+    same = (server_id, tag, volume_id, wanted["period"], wanted.get("makes", "snapshot"))
 
     def closure() -> dict[str, Any]:
         if server_id and instances.get(server_id, request.context).project_id != request.project_id:
             raise BadRequest("server_id: it is of another project: use a token of that one.")
+        if volume_id and volumes.get(volume_id, request.context).project_id != request.project_id:
+            raise BadRequest("volume_id: it is of another project: use a token of that one.")
         plans = _own(request)
         for plan in plans:
-            if (plan.server_id, plan.tag, plan.period) == (server_id, tag, wanted["period"]):
+            if (plan.server_id, plan.tag, plan.volume_id, plan.period, plan.makes) == same:
                 raise Conflict(f"Backup plan {plan.id} does that already: remove it first.")
         if len(plans) >= MOST:
             raise Forbidden(f"A project has at most {MOST} backup plans: one for a tag covers many servers.")
@@ -69,8 +75,12 @@ def _own(request: Request) -> list[BackupPlanRow]:
 
 def _view(plan: BackupPlanRow) -> dict[str, Any]:
     runs = [
-        {"server_id": server, "time": times.seconds_z(run["time"]), "error": backup_plans.error_of(run)}
-        for server, run in plan.runs.items()
+        {
+            "volume_id" if "volume_id" in run else "server_id": id,
+            "time": times.seconds_z(run["time"]),
+            "error": backup_plans.error_of(run),
+        }
+        for id, run in plan.runs.items()
     ]
     shown = {name: getattr(plan, name) for name in ("id", *_FIELDS)}
     return shown | {"backup_type": backup_plans.backup_type(plan), "last_runs": runs}

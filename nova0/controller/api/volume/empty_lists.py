@@ -9,8 +9,6 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.volume.service import route
 
 
-@route("GET", "/backups")
-@route("GET", "/backups/detail")
 @route("GET", "/consistencygroups")
 @route("GET", "/consistencygroups/detail")
 @route("GET", "/cgsnapshots")

@@ -11,6 +11,7 @@ from nova0.controller.api.volume.service import route
 
 _EXTENSIONS = {  # alias -> name, what it gives
     "OS-SCH-HNT": ("SchedulerHints", "Hints for the choice of a volume's pool."),
+    "backups": ("Backups", "Backups of volumes."),
     "capabilities": ("Capabilities", "What a back end can do."),
     "os-admin-actions": ("AdminActions", "Resetting a status, and deleting by force."),
     "os-availability-zone": ("AvailabilityZones", "Zones that keep volumes."),
@@ -37,6 +38,7 @@ _EXTENSIONS = {  # alias -> name, what it gives
 _FILTERS = {
     "volume": "name status metadata bootable multiattach availability_zone size created_at updated_at consumes_quota",
     "snapshot": "name status volume_id metadata availability_zone consumes_quota",
+    "backup": "name status volume_id",
     "attachment": "volume_id status instance_id",
     "message": " ".join(messages.FILTERS),
     "pool": "name volume_type",

@@ -1,4 +1,4 @@
-"""Lists of volumes and of snapshots: filters, order, pages and counts; and the summary of volumes."""
+"""Lists of volumes, snapshots and backups: filters, order, pages and counts; and the summary of volumes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.numbers import whole
-from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
 Test = Callable[[Any], bool]
 # The API's names of what is filtered and sorted by, and their columns.
@@ -27,6 +27,9 @@ _COLUMNS: dict[Any, dict[str, str]] = {
     | {name: name for name in ("bootable", "multiattach", "snapshot_id")}
     | {"availability_zone": "zone", "volume_type_id": "type_id", "source_volid": "source_volume_id"},
     VolumeSnapshotRow: _SHARED | {"volume_id": "volume_id", "volume_size": "size_gb"},
+    VolumeBackupRow: _SHARED
+    | {name: name for name in ("volume_id", "snapshot_id", "container", "parent_id")}
+    | {"availability_zone": "zone", "data_timestamp": "data_at"},
 }
 _NOBODY_HAS = ("group_id", "consistencygroup_id", "migration_status", "group_snapshot_id")
 _CONTROLS = ("limit", "marker", "offset", "sort", "sort_key", "sort_dir", "with_count", "all_tenants")
@@ -55,6 +58,16 @@ def snapshots_in_detail(request: Request) -> dict[str, Any]:
     return _listed(request, VolumeSnapshotRow, lambda rows: [views.snapshot(request, row) for row in rows])
 
 
+@route("GET", "/backups", query=_QUERY, query_open=True)
+def backups(request: Request) -> dict[str, Any]:
+    return _listed(request, VolumeBackupRow, lambda rows: [views.brief(request, row) for row in rows])
+
+
+@route("GET", "/backups/detail", query=_QUERY, query_open=True)
+def backups_in_detail(request: Request) -> dict[str, Any]:
+    return _listed(request, VolumeBackupRow, partial(views.backups, request))
+
+
 @route("GET", "/volumes/summary", query={"all_tenants": v.TEXT, "project_id": v.TEXT}, since="3.12")
 def summary(request: Request) -> dict[str, Any]:
     rows = request.store.read(lambda: _found(request, VolumeRow, {"size_gb", "properties"}))
@@ -67,7 +80,7 @@ def summary(request: Request) -> dict[str, Any]:
 
 
 def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[dict[str, Any]]]) -> dict[str, Any]:
-    name = "volumes" if table is VolumeRow else "snapshots"
+    name = {VolumeRow: "volumes", VolumeSnapshotRow: "snapshots", VolumeBackupRow: "backups"}[table]
     limit, order = paging.limit_of(request.query), _order(request, _COLUMNS[table])
     offset = whole(request.query.get("offset") or "0")
     if offset is None:
@@ -96,7 +109,7 @@ def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[
 
 
 def _length(row: Any) -> int:
-    return len(str(row.properties)) + len(str(row.image_properties))
+    return len(str(row.properties)) + len(str(getattr(row, "image_properties", "")))
 
 
 def _sort_key(column: str, row: Any) -> tuple[bool, Any]:
@@ -153,7 +166,7 @@ def _filter(request: Request, table: Any, key: str) -> tuple[str, Test] | None:
         return "id", lambda _: False
     if key == "host" and of_volumes and request.context.is_admin:
         return "host", lambda host: host == text.partition("@")[0]
-    if key == "availability_zone" and not of_volumes:
+    if key == "availability_zone" and table is VolumeSnapshotRow:
         there = {row.id for row in VolumeRow.select(VolumeRow.id).where(VolumeRow.zone == text)}
         return "volume_id", there.__contains__
     if key in columns:

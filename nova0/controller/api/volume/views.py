@@ -1,4 +1,4 @@
-"""Volumes and snapshots as the API shows them. Inside a transaction."""
+"""Volumes, snapshots and backups as the API shows them. Inside a transaction."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from nova0.controller.api.times import iso_micro_z
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, types
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
 
 def time_of(seconds: float | None) -> str | None:
@@ -18,9 +18,10 @@ def time_of(seconds: float | None) -> str | None:
     return None if seconds is None else iso_micro_z(seconds).removesuffix("Z")
 
 
-def brief(request: Request, row: VolumeRow) -> dict[str, Any]:
+def brief(request: Request, row: VolumeRow | VolumeBackupRow) -> dict[str, Any]:
+    kind = "volumes" if isinstance(row, VolumeRow) else "backups"
     places = {"self": request.prefix, "bookmark": request.services.url("/volume")}
-    links = [{"rel": rel, "href": f"{place}/volumes/{row.id}"} for rel, place in places.items()]
+    links = [{"rel": rel, "href": f"{place}/{kind}/{row.id}"} for rel, place in places.items()]
     return {"id": row.id, "name": row.name, "links": links}
 
 
@@ -125,4 +126,35 @@ def snapshot(request: Request, row: VolumeSnapshotRow, *, whole: bool = True) ->
             shown["user_id"] = row.user_id
         if request.at_least("3.65"):
             shown["consumes_quota"] = True
+    return shown
+
+
+def backups(request: Request, rows: Sequence[VolumeBackupRow]) -> list[dict[str, Any]]:
+    table = VolumeBackupRow
+    parents = {one.parent_id for one in table.select(table.parent_id).where(table.parent_id.in_([r.id for r in rows]))}
+    return [_backup(request, row) | {"has_dependent_backups": row.id in parents} for row in rows]
+
+
+def _backup(request: Request, row: VolumeBackupRow) -> dict[str, Any]:
+    shown = brief(request, row) | {
+        "description": row.description,
+        "status": row.status,
+        "fail_reason": row.fail_reason,
+        "size": row.size_gb,
+        "volume_id": row.volume_id,
+        "snapshot_id": row.snapshot_id,
+        "is_incremental": row.parent_id is not None,
+        "object_count": 3 if row.stored_as else 0,
+        "container": row.container,
+        "availability_zone": row.zone,
+        "data_timestamp": time_of(row.data_at),
+        "created_at": time_of(row.created_at),
+        "updated_at": time_of(row.updated_at),
+    }
+    if request.at_least("3.18") and request.context.is_admin:
+        shown["os-backup-project-attr:project_id"] = row.project_id
+    if request.at_least("3.43"):
+        shown["metadata"] = row.properties
+    if request.at_least("3.56") and request.context.is_admin:
+        shown["user_id"] = row.user_id
     return shown

@@ -18,7 +18,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Unimplemented
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
-from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, volumes, work
+from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, usage, volumes, work
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.types import qos
@@ -70,6 +70,7 @@ def extend(request: Request, volume_id: str) -> None:
         work.refuse_while_copied(row)
         before = row.size_gb
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)
+        usage.close(row)
         work.change(row, status="extending", size_gb=size_gb)  # so that quota and pool count it from now on
         work.begin("volume.resize", row, request.context, size_before=before)
 
@@ -156,7 +157,7 @@ def _queued_image(request: Request, row: VolumeRow) -> ImageRow:
     image.disk_format, image.protected = wanted.get("disk_format") or "raw", v.truth(wanted.get("protected"))
     with limited():
         image_quota.one_more(request.project_id)
-        image_quota.bytes_more(request.project_id, 1)
+        image_quota.bytes_more(request.project_id, row.size_gb * 2**30 if image.disk_format == "raw" else 1)
         image_quota.properties(request.project_id, {}, image.properties)
     image.save(force_insert=True)
     return image

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from nova0.controller.api import validation as v
@@ -13,6 +14,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import volumes, work
+from nova0.controller.volume.backups import backups
 
 _NEW = values.NAMES | {
     "size": values.SIZE | {"type": ["integer", "string", "null"]},
@@ -26,7 +28,7 @@ _NEW = values.NAMES | {
     "multiattach": values.BOOLEAN,
     "consistencygroup_id": v.missing("groups of volumes"),
     "group_id": v.missing("groups of volumes"),
-    "backup_id": v.missing("backups of volumes"),
+    "backup_id": v.or_null(v.UUID),
 }
 _HINTS = v.or_null(v.obj({}, extra=True))
 _CREATE = {
@@ -46,8 +48,16 @@ def create(request: Request) -> dict[str, Any]:
     if v.truth(wanted.get("multiattach")):
         raise BadRequest("multiattach: use a volume type with the extra spec multiattach='<is> True'.")
 
+    if wanted.get("backup_id"):
+        if not request.at_least("3.47"):
+            raise BadRequest("backup_id: a volume is made of a backup from microversion 3.47 on.")
+        if any(wanted.get(name) for name in ("imageRef", "image_id", "snapshot_id", "source_volid")):
+            raise BadRequest("Invalid input received: a volume that is made of backup_id has no other source.")
+
     def closure() -> dict[str, Any]:
-        row = volumes.create(
+        backup = backups.get(wanted["backup_id"], request.context) if wanted.get("backup_id") else None
+        noted = {"src_backup_id": backup.id} if backup else {}
+        row = (partial(backups.restore_new, backup) if backup else volumes.create)(
             request.context,
             size_gb=int(wanted["size"]) if wanted.get("size") else None,
             volume_type=wanted.get("volume_type"),
@@ -55,7 +65,7 @@ def create(request: Request) -> dict[str, Any]:
             image_id=_image_id(request, wanted.get("imageRef") or wanted.get("image_id")),
             snapshot_id=wanted.get("snapshot_id"),
             source_volume_id=wanted.get("source_volid") or None,
-            properties=wanted.get("metadata"),
+            properties=(wanted.get("metadata") or {}) | noted,
             hints=request.body.get("OS-SCH-HNT:scheduler_hints"),
             **values.names(wanted),
         )

@@ -14,7 +14,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
 from nova0.controller.volume.orders import newer, on_the_wire
-from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
 from nova0.rpcapi.volume import VolumeAPI
 
@@ -109,7 +109,7 @@ class VolumeOperation(Operation):
         return RetryAfter(seconds=LOOK_S, at_work=True)
 
     @classmethod
-    def about(cls, operation: OperationRow) -> VolumeRow | VolumeSnapshotRow | None:
+    def about(cls, operation: OperationRow) -> Stored | None:
         """In a transaction: the row whose status tells of it."""
         return VolumeRow.one("id", operation.subject)
 
@@ -129,13 +129,15 @@ class VolumeOperation(Operation):
     def gave_up(self, error: Exception) -> Commit:
         def commit() -> None:
             if about := self.about(self.row):
-                text = _for_its_user(error, self.row.request_id)
-                messages.record(about, self.action, text, self.row.request_id, controller=self.context.bus.host)
+                text = for_its_user(error, self.row.request_id)
+                told = messages.record(about, self.action, text, self.row.request_id, controller=self.context.bus.host)
+                if isinstance(about, VolumeBackupRow):
+                    work.change(about, fail_reason=told)
 
         return commit
 
 
-def _for_its_user(error: Exception, request_id: str) -> str:
+def for_its_user(error: Exception, request_id: str) -> str:
     """What a host says names it, and is for the log."""
     if isinstance(error, Failed | NoValidHost):
         return error.message

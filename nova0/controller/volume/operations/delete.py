@@ -14,7 +14,7 @@ from nova0.controller.conductor.operation import Done, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import snapshots, work
+from nova0.controller.volume import snapshots, usage, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.orders import newer, on_the_wire
@@ -65,9 +65,11 @@ class Delete(VolumeOperation):
         for snapshot in snapshots.of_volume(self.uuid):
             snapshot.status = "deleted"
             notifications.add("snapshot.delete.end", snapshot)
+            usage.close(snapshot)
             snapshot.delete_instance()
         self.finish("deleted")
         if row := VolumeRow.one("id", self.uuid):
+            usage.close(row)
             keys.release(row.key_id)
         VolumeExportRow.delete().where(VolumeExportRow.volume_id == self.uuid).execute()
         VolumeRow.delete().where(VolumeRow.id == self.uuid).execute()

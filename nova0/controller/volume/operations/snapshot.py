@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from nova0.controller.conductor.operation import Done, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.volume import usage
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.tables import VolumeSnapshotRow
 from nova0.objects.errors import VolumeNotFound
@@ -38,4 +39,6 @@ class DeleteSnapshot(OfSnapshot):
 
     def _forget(self) -> None:
         self.finish("deleted")
+        if row := self.about(self.row):
+            usage.close(row)
         VolumeSnapshotRow.delete().where(VolumeSnapshotRow.id == self.data["snapshot_id"]).execute()

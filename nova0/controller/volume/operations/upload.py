@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-import logging
 from typing import ClassVar
 
 from nova0.controller.conductor.operation import Done, HostSilent, RetryAfter
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import catalogue, storage
 from nova0.controller.operations.image_upload import ImageUpload
+from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, work
-from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.copying import Copying
 from nova0.controller.volume.tables import VolumeRow
-from nova0.mesh.errors import FileIncomplete, MeshError
+from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import FileOffer
 from nova0.native import offload
 
-log = logging.getLogger(__name__)
 
-
-class Upload(VolumeOperation, ImageUpload):
+class Upload(Copying, ImageUpload):
     kind = "volume.upload"
     action = "copy volume to image"
     steps = ("order", "act", "upload", "clean")
@@ -27,7 +26,11 @@ class Upload(VolumeOperation, ImageUpload):
     during = ("uploading",)
 
     def act(self) -> Done | RetryAfter:
-        return self.call_step(lambda: None, "make_copy", self.data["copy"], self.data["format"])
+        allowed = self.context.store.read(
+            lambda: image_quota.room(ImageRow.known("id", self.data["image_id"]).owner or "")
+        )
+        free = storage.room(self.context.state_dir) // 2  # it lies there twice while it is taken in
+        return self.copy_step(self.data["format"], free if allowed is None else max(0, min(free, allowed)))
 
     def offered(self, peer: str) -> FileOffer:
         offer: FileOffer = self.tell("offer_copy", self.data["copy"], peer)
@@ -47,10 +50,7 @@ class Upload(VolumeOperation, ImageUpload):
 
     def drop(self) -> Done:
         offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
-        try:
-            self.tell("drop_copy", self.data["copy"])
-        except MeshError as error:
-            log.warning("a copy of volume %s stays on its host until that is deleted: %s", self.uuid, error.message)
+        self.drop_copy()
         return Done()
 
     @classmethod

@@ -1,0 +1,11 @@
+ALTER TABLE "volume_snapshot" ADD COLUMN "plan_id" VARCHAR(255);
+ALTER TABLE "backup_plan" ADD COLUMN "volume_id" VARCHAR(255);
+ALTER TABLE "backup_plan" ADD COLUMN "makes" VARCHAR(255) NOT NULL DEFAULT 'snapshot';
+CREATE TABLE "volume_backup" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "snapshot_id" VARCHAR(255), "parent_id" VARCHAR(255), "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255), "description" VARCHAR(255), "size_gb" INTEGER NOT NULL, "status" VARCHAR(255) NOT NULL, "fail_reason" TEXT, "container" VARCHAR(255), "zone" VARCHAR(255), "store" VARCHAR(255) NOT NULL, "stored_as" VARCHAR(255), "manifest" TEXT, "key_id" VARCHAR(255), "plan_id" VARCHAR(255), "properties" TEXT NOT NULL, "volume" TEXT NOT NULL, "data_at" REAL NOT NULL, "created_at" REAL NOT NULL, "updated_at" REAL);
+CREATE INDEX "volume_backup_volume_id" ON "volume_backup" ("volume_id");
+CREATE INDEX "volume_backup_parent_id" ON "volume_backup" ("parent_id");
+CREATE INDEX "volume_backup_project_id" ON "volume_backup" ("project_id");
+CREATE INDEX "volume_backup_stored_as" ON "volume_backup" ("stored_as");
+CREATE TABLE "volume_usage" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "kind" VARCHAR(255) NOT NULL, "resource_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "size_gb" INTEGER NOT NULL, "began_at" REAL NOT NULL, "ended_at" REAL NOT NULL);
+CREATE INDEX "volume_usage_resource_id" ON "volume_usage" ("resource_id");
+CREATE INDEX "volume_usage_project_id" ON "volume_usage" ("project_id");

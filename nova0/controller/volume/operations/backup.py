@@ -1,0 +1,259 @@
+"""A backup is made, or restored. Either way the volume passes the controller as a qcow2 file, which no program opens
+there."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from typing import ClassVar
+
+import msgspec
+
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.db.image_tables import ImageRemovalRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import zones
+from nova0.controller.image import storage
+from nova0.controller.image.stores.base import ImageStoreFailed
+from nova0.controller.notifications import volumes as notifications
+from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume.backups import backups, blocks, kept, records
+from nova0.controller.volume.operations.copying import Copying
+from nova0.controller.volume.orders import on_the_wire
+from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
+from nova0.disk_image import inspection
+from nova0.disk_image.layout import BadFormat
+from nova0.mesh.errors import FileIncomplete
+from nova0.mesh.streams.files import Files
+from nova0.mesh.streams.offers import fetch_offered
+from nova0.native import offload
+
+OFFER_S = 600.0  # for which a host may be busy with the volume before it fetches
+TABLES_BYTES = 16 << 20  # a qcow2 file has less than this and a hundredth beside its data
+
+
+class OfBackup(Copying):
+    def backup(self) -> VolumeBackupRow:
+        """In a transaction."""
+        row = VolumeBackupRow.one("id", self.data["backup_id"])
+        if row is None:
+            raise Failed("the backup was deleted")
+        return row
+
+    def chain(self) -> list[VolumeBackupRow]:
+        return self.context.store.read(lambda: backups.chain(self.backup()))
+
+    def file(self, ending: str) -> Path:
+        """One of its own, beside the images."""
+        return storage.path(self.context.state_dir, f"copy-{self.data['copy']}.{ending}")
+
+    def new_file(self, ending: str) -> Path:
+        storage.make_folder(self.context.state_dir)
+        self.file(ending).touch(0o600)
+        return self.file(ending)
+
+    @contextmanager
+    def shelf(self, row: VolumeBackupRow) -> Iterator[kept.Shelf]:
+        """Raises Failed for what goes wrong on the controller or in the image store."""
+        try:
+            yield kept.Shelf(self.context.state_dir, row.store, self.raise_if_interrupted)
+        except (ImageStoreFailed, storage.StorageFull) as error:
+            raise Failed(str(error)) from error
+        except OSError as error:
+            raise Failed(f"The controller's disk fails: {error.strerror}. Ask an administrator.") from error
+
+    def drop(self) -> Done:
+        offload(storage.remove, self.context.state_dir, f"copy-{self.data['copy']}")
+        self.drop_copy()
+        return Done()
+
+
+class CreateBackup(OfBackup):
+    kind = "backup.create"
+    action = "create backup"
+    steps = ("order", "act", "fetch", "keep", "clean")
+    undo: ClassVar[dict[str, str]] = {"act": "drop"}
+    during = ("creating",)
+
+    @classmethod
+    def about(cls, operation: OperationRow) -> VolumeBackupRow | None:
+        return VolumeBackupRow.one("id", operation.data["backup_id"])
+
+    def act(self) -> Done | RetryAfter:
+        row = self.context.store.read(self.backup)
+        with self.shelf(row) as shelf:
+            shelf.check()
+            room = storage.room(self.context.state_dir) // (2 if row.store == storage.FILE else 1)
+        return self.copy_step("qcow2", min(room, int(self._size(row) * 1.01) + TABLES_BYTES), row.snapshot_id)
+
+    def fetch(self) -> Done | RetryAfter:
+        row, path = self.context.store.read(self.backup), self.file("qcow2")
+        with self.shelf(row):
+            try:
+                if not path.exists():
+                    self._fetch(path)
+            except (HostSilent, FileIncomplete) as error:
+                self.next_round()
+                return self.later(error)
+            try:
+                with open(path, "rb") as file:
+                    if (inspection.inspect(file.fileno(), "qcow2") or 0) > self._size(row):
+                        raise BadFormat("it is larger than the volume")
+            except BadFormat as error:
+                raise Failed(f"What the volume's host sent is refused: {error}") from error
+        return Done()
+
+    def _fetch(self, path: Path) -> None:
+        offer = self.tell("offer_copy", self.data["copy"], self.context.bus.host)
+        offer.ticket.check_of(self.volume().host)
+        if offer.size > self.data["most_bytes"]:
+            raise Failed(f"The volume's host offers {offer.size} bytes, more than it was allowed.")
+        fetch_offered(Files(self.context.bus), offer, path, lambda *_: self.raise_if_interrupted())
+
+    def _size(self, row: VolumeBackupRow) -> int:
+        return msgspec.structs.replace(on_the_wire(self.volume()), size_gb=row.size_gb).size_bytes
+
+    def keep(self) -> Done:
+        row, *older = self.chain()
+        if row.manifest:
+            return Done()
+        parent = kept.manifest_of(older[0]) if older else None
+        with self.shelf(row) as shelf:
+            data, index = self.new_file("blocks") if parent else self.file("qcow2"), self.new_file("index")
+            with (
+                open(self.file("qcow2"), "rb") as whole,
+                open(index, "wb") as hashes,
+                open(data, "wb") if parent else nullcontext() as new,
+            ):
+                pieces = storage.blocks_of(whole, self.raise_if_interrupted)
+                blocks.write_index(pieces, hashes, shelf.index(parent) if parent else (), new)
+            manifest = self._manifest(row, parent, data, index)
+            offload(self.new_file("manifest").write_bytes, manifest.encoded())
+
+            def record() -> None:
+                work.change(self.backup(), stored_as=row.id, manifest=msgspec.to_builtins(manifest))
+                ImageRemovalRow.delete().where(kept.removals(row.id)).execute()
+
+            shelf.put(self.context.store, row.id, [data, index, self.file("manifest")], lambda: self.write(record))
+        return Done()
+
+    def _manifest(self, row: VolumeBackupRow, parent: kept.Manifest | None, data: Path, index: Path) -> kept.Manifest:
+        with open(index, "rb") as file:
+            index_sha512 = offload(hashlib.file_digest, file, "sha512").hexdigest()
+        return kept.Manifest(
+            parent=parent.id if parent else None,
+            salt=secrets.token_hex(16),
+            index_sha512=index_sha512,
+            file_bytes=self.file("qcow2").stat().st_size,
+            stored_bytes=data.stat().st_size,
+            key_sha256=records.hash_of(self.context.store.read(lambda: records.key_of(row))),
+            **{name: getattr(row, name) for name in ("id", *records.AS_IN_THE_ROW)},
+        )
+
+    def clean(self) -> Done:
+        def commit() -> None:
+            self.finish("available")
+            _release_source(self.row)
+
+        self.drop()
+        return Done(commit=commit)
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        _release_source(row)
+        if backup := cls.about(row):
+            backups.release(backup)
+            work.change(backup, stored_as=None, manifest=None, key_id=None, parent_id=None)
+        super().abandoned(row)
+
+
+def _release_source(operation: OperationRow) -> None:
+    snapshot_id = operation.data["snapshot_id"]
+    source = VolumeSnapshotRow.one("id", snapshot_id) if snapshot_id else VolumeRow.one("id", operation.subject)
+    if source and source.status == "backing-up":
+        work.change(source, status="available" if snapshot_id else attachments.resting_status(source.id))
+
+
+class RestoreBackup(OfBackup):
+    """The host hears of it only when all of the backup was found whole, and replaces all bytes or none."""
+
+    kind = "backup.restore"
+    action = "restore backup"
+    steps = ("order", "assemble", "close", "act", "clean")
+    undo: ClassVar[dict[str, str]] = {"assemble": "drop"}
+    during = (backups.RESTORING,)
+    overwrites = True
+
+    def order(self) -> Done:
+        def commit() -> None:
+            if self.data["is_new"]:
+                row = self.stored()
+                host, backend = scheduler.choose(row, self.context.liveness.is_alive, self.data["hints"])
+                work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host))
+            self.raise_generation()
+
+        return Done(commit=commit)
+
+    def assemble(self) -> Done:
+        chain = self.chain()
+        with self.shelf(chain[0]) as shelf, open(self.new_file("qcow2"), "wb") as target:
+            shelf.assemble([kept.manifest_of(row) for row in chain], target)
+            offload(target.flush)
+            offload(os.fsync, target.fileno())
+        return Done()
+
+    def close(self) -> Done | RetryAfter:
+        """The host may not have heard of the last detach yet."""
+        if self.data["is_new"]:
+            return Done()
+        if self.context.store.read(lambda: attachments.of_volume(self.uuid)):
+            raise Failed("The volume was attached meanwhile: detach it, and restore again.")
+        return self.call_step(lambda: None, "set_exports", ())
+
+    def act(self) -> Done | RetryAfter:
+        try:
+            offer = Files(self.context.bus).offer(self.file("qcow2"), peer=self.volume().host, expires_s=OFFER_S)
+            self.tell("take_copy", self.data["copy"], offer)
+        except (HostSilent, FileIncomplete) as error:
+            self.next_round()
+            return self.later(error)
+        return Done()
+
+    def clean(self) -> Done:
+        def commit() -> None:
+            row, had = self.stored(), self.backup().volume
+            own, backed_up = row.properties, had["properties"]
+            work.change(
+                row,
+                status=attachments.resting_status(row.id) if row.status in self.during else row.status,
+                properties=backed_up | own if self.data["is_new"] else own | backed_up,
+                bootable=had["bootable"],
+                image_properties=had["image_properties"],
+            )
+            _release_backup(self.row, "end")
+
+        self.drop()
+        return Done(commit=commit)
+
+    def failure(self, error: Exception) -> str:
+        self.data["may_have_written"] = self.step in ("act", "clean")
+        return super().failure(error)
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        _release_backup(row, "error")
+        volume, data = VolumeRow.one("id", row.subject), OperationRow.known("uuid", row.uuid).data
+        if volume and volume.status in cls.during:
+            touched = "error_restoring" if data.get("may_have_written") else data.get("status_before")
+            work.change(volume, status="error" if data["is_new"] else touched)
+
+
+def _release_backup(operation: OperationRow, how: str) -> None:
+    if backup := VolumeBackupRow.one("id", operation.data["backup_id"]):
+        if backup.status == "restoring":
+            work.change(backup, status="available")
+        notifications.add(f"backup.restore.{how}", backup)
