@@ -134,6 +134,7 @@ KINDS: dict[str, Callable[[], list[str]]] = {
     "FLAVOR": _listed("compute", "/flavors", "flavors"),
     "NETWORK": _listed("network", "/networks", "networks"),
     "VOLUME": _listed("block-storage", "/volumes", "volumes"),
+    "BACKUP": _listed("block-storage", "/backups", "backups"),
     "SNAPSHOT": _listed("block-storage", "/snapshots", "snapshots"),
     "IMAGE": _images,
     "KEY": _keys,

@@ -21,6 +21,7 @@ KINDS = {  # in the order in which they can go: service, path, the filter by pro
         [{"all_tenants": 1}, {"all_tenants": 1, "status": "SOFT_DELETED"}],
     ),
     "volumes": ("block-storage", "/volumes", "project_id", [{"all_tenants": 1}]),
+    "backups": ("block-storage", "/backups", "project_id", [{"all_tenants": 1}]),  # the newest first: before parents
     "images": ("image", "/images", "owner", [{"visibility": "all"}, {"visibility": "all", "os_hidden": "true"}]),
     "floatingips": ("network", "/floatingips", "project_id", [{}]),
     "routers": ("network", "/routers", "project_id", [{}]),
@@ -63,6 +64,9 @@ def remove(admin: Cloud, members: Members, begun: Callable[[str], None]) -> None
 def _delete(admin: Cloud, service: str, path: str) -> None:
     if service == "compute":
         admin.post(service, f"{path}/action", {"forceDelete": None})
+        return
+    if path.startswith("/backups/"):
+        admin.post(service, f"{path}/action", {"os-force_delete": None})
         return
     if service == "block-storage":
         whole, version = {"cascade": "true", "force": "true"}, {"OpenStack-API-Version": "volume 3.23"}

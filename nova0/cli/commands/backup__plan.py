@@ -1,6 +1,7 @@
-"""List which servers are backed up regularly, and how their last backup went.
+"""List which servers and volumes are backed up regularly, and how their last backup went.
 
-Backups are images (`nova0 image list`): `nova0 rebuild SERVER IMAGE` puts one back.
+Those of servers are images (`nova0 image list`): `nova0 rebuild SERVER IMAGE` puts one back. Those of volumes are in
+`nova0 volume list --snapshots` or `nova0 volume backups`.
 
 Example:
     $ nova0 backup-plan
@@ -9,6 +10,7 @@ Example:
 """
 
 import argparse
+from typing import Any
 
 JSON = True
 
@@ -29,18 +31,23 @@ def run(args: argparse.Namespace) -> int:
         print("no server is backed up regularly: `nova0 backup-plan add SERVER`")
     else:
         names = {server["id"]: server["name"] for server in cloud.pages("compute", "/servers", "servers")}
+        names |= {
+            one["id"]: f"volume {one['name'] or one['id']}"
+            for one in cloud.pages("block-storage", "/volumes", "volumes")
+        }
+
+        def named(one: dict[str, Any]) -> str:
+            id = one.get("server_id") or one["volume_id"]
+            return str(names.get(id, id))
+
         rows = [
             [
                 plan["id"][:8],
-                f"tag {plan['tag']}" if plan["tag"] else names.get(plan["server_id"], plan["server_id"]),
+                f"tag {plan['tag']}" if plan["tag"] else named(plan),
                 plan["period"],
                 plan["rotation"],
                 max((run["time"] for run in plan["last_runs"]), default="not yet"),
-                "; ".join(
-                    f"{names.get(run['server_id'], run['server_id'])}: {run['error']}"
-                    for run in plan["last_runs"]
-                    if run["error"]
-                ),
+                "; ".join(f"{named(run)}: {run['error']}" for run in plan["last_runs"] if run["error"]),
             ]
             for plan in plans
         ]

@@ -1,9 +1,13 @@
-"""Have a server, or all servers with a tag, backed up daily or weekly.
+"""Have a server, all servers with a tag, or a volume backed up daily or weekly.
+
+Of a volume, and of each volume of a server whose root is one, a snapshot is taken. That is lost with the volume's host;
+with --backups it gets a backup instead.
 
 Example:
     $ nova0 backup-plan add web1
     plan 3f2a9c1e: daily, the newest 7 are kept; the first begins in a minute
     $ nova0 backup-plan add --tag prod --weekly --keep 4
+    $ nova0 backup-plan add --volume data --backups
 """
 
 import argparse
@@ -17,6 +21,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     which = parser.add_mutually_exclusive_group(required=True)
     which.add_argument("server", nargs="?", metavar="SERVER", help="name or id")
     which.add_argument("--tag", metavar="TAG", help="all servers that have it, now or later")
+    which.add_argument("--volume", metavar="VOLUME", help="name or id")
+    parser.add_argument("--backups", action="store_true", help="of volumes make backups instead of snapshots")
     parser.add_argument("--weekly", action="store_true", help="instead of daily")
     parser.add_argument("--keep", type=number.whole(1), default=7, metavar="N", help="backups of each (default 7)")
 
@@ -25,9 +31,14 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.output import show_json
     from nova0.cli.servers import servers
+    from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    which = {"tag": args.tag} if args.server is None else {"server_id": servers.find(cloud, args.server)["id"]}
+    if args.volume is not None:
+        which = {"volume_id": volumes.find(cloud, args.volume)["id"]}
+    else:
+        which = {"tag": args.tag} if args.server is None else {"server_id": servers.find(cloud, args.server)["id"]}
+    which["makes"] = "backup" if args.backups else "snapshot"
     wanted = {**which, "period": "weekly" if args.weekly else "daily", "rotation": args.keep}
     plan = cloud.post("nova0", "/backup-plans", {"backup_plan": wanted})["backup_plan"]
     if args.json:

@@ -20,5 +20,6 @@ def run(args: argparse.Namespace) -> int:
     plans = [plan | {"name": plan["id"][:8]} for plan in cloud.get("nova0", "/backup-plans")["backup_plans"]]
     plan = servers.chosen(plans, args.plan, "backup plan")
     cloud.delete("nova0", f"/backup-plans/{plan['id']}")
-    print(f"plan {plan['name']} has ended; its backups stay: `nova0 image list`")
+    where = "volume backups" if plan["makes"] == "backup" else "volume list --snapshots"
+    print(f"plan {plan['name']} has ended; its backups stay: `nova0 {where if plan['volume_id'] else 'image list'}`")
     return 0

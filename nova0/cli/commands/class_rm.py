@@ -27,7 +27,10 @@ def run(args: argparse.Namespace) -> int:
     admin = members.administrator(args)
     found = members.Members.everybody(admin).of(args.name)
     counts = {"users": len(found.users), "projects": len(found.projects)}
-    counts |= {kind: len(removing.owned(admin, found, kind)) for kind in ("servers", "volumes", "images", "networks")}
+    counts |= {
+        kind: len(removing.owned(admin, found, kind))
+        for kind in ("servers", "volumes", "backups", "images", "networks")
+    }
     listed = ", ".join(f"{number} {kind}" for kind, number in counts.items())
     confirm(f"Delete class {args.name} for good: {listed}?", args.yes)
     progress = Progress(quiet=args.json)

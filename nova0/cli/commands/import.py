@@ -1,12 +1,13 @@
-"""Make a server of a disk (qcow2, raw), or of a libvirt domain that is shut down.
+"""Make a server or a volume of a disk (qcow2, raw), or a server of a libvirt domain that is shut down.
 
 The disk is copied into an image of the server's name; what you have stays as it is. The guest must boot by BIOS from a
-virtio disk, and take its address by DHCP.
+virtio disk, and take its address by DHCP. A domain's further disks become its volumes NAME-2, NAME-3 and so on.
 
 Example:
     $ nova0 import /var/lib/libvirt/images/wiki.qcow2 wiki
     Copy /var/lib/libvirt/images/wiki.qcow2 (20 GiB) into the cloud, and boot it as wiki (m1.small)? [y/N] y
     wiki runs at 10.0.0.7: `nova0 log wiki`
+    $ nova0 import --volume /srv/data.raw data
 """
 
 import argparse
@@ -16,7 +17,8 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("source", metavar="FILE|DOMAIN", help="a disk, or the name of a domain")
-    parser.add_argument("name", metavar="NAME", help="of the server")
+    parser.add_argument("name", metavar="NAME", help="of the server, or the volume")
+    parser.add_argument("--volume", action="store_true", help="make a volume of the disk, and no server")
     parser.add_argument("--flavor", metavar="FLAVOR", help="default: the smallest that holds it")
     parser.add_argument("--network", metavar="NETWORK", help="default: private; none for no network")
     parser.add_argument(
@@ -32,8 +34,20 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.operations import importing
     from nova0.cli.output import Progress, show_json
     from nova0.cli.servers import adding_images, launching, servers
+    from nova0.cli.volumes import importing as as_volume
+    from nova0.cli.volumes import volumes
 
     found, cloud, typed = importing.find(args.source, args.connect), Cloud.of(args), servers.typed(args.name)
+    if args.volume:
+        if found.further or args.flavor or args.network:
+            raise Failure("--volume takes one disk, and neither --flavor nor --network: name a file", code=2)
+        volumes.refuse_taken(cloud, args.name)
+        asking.confirm(f"Copy {found} into the cloud, as the volume {args.name}?", args.yes)
+        volume = as_volume.make(cloud, args, found, args.name, bootable=True)
+        return volumes.tell(args, volume, f"{args.name} has {found.size_gb} GiB: `nova0 volume attach {typed} SERVER`")
+    further = {f"{args.name}-{number}": disk for number, disk in enumerate(found.further, 2)}
+    for name in further:
+        volumes.refuse_taken(cloud, name)
     if servers.called(cloud, args.name):
         raise Failure(f"a server {args.name!r} is there already: choose another name")
     adding_images.refuse_taken(cloud, args.name)
@@ -45,26 +59,35 @@ def run(args: argparse.Namespace) -> int:
     flavor = launching.choose_flavor(flavors, needs, args.flavor)
     if 0 < flavor["disk"] < found.size_gb:
         raise Failure(f"the disk has {found.size_gb} GiB, flavor {flavor['name']} {flavor['disk']}: name a larger one")
-    files = " with ".join([f"{found.disk} ({found.size_gb} GiB)", *found.bases])
+    files = " and ".join([str(found), *(f"{disk} as the volume {name}" for name, disk in further.items())])
     asking.confirm(f"Copy {files} into the cloud, and boot it as {args.name} ({flavor['name']})?", args.yes)
-    progress = Progress(quiet=args.json)
+    progress, ids = Progress(quiet=args.json), []
     try:
-        progress.stage("copying")
-        with adding_images.ending_by_signals(), importing.copied(found) as copy:
-            source = adding_images.Source(place=str(copy), name=args.name, properties=found.properties)
-            image = adding_images.add(cloud, source, public=False, progress=progress)
+        try:
+            for name, disk in further.items():
+                ids.append(as_volume.make(cloud, args, disk, name, bootable=False)["id"])
+            progress.stage("copying")
+            with adding_images.ending_by_signals(), importing.copied(found) as copy:
+                source = adding_images.Source(place=str(copy), name=args.name, properties=found.properties)
+                image = adding_images.add(cloud, source, public=False, progress=progress)
+        except (Failure, KeyboardInterrupt):
+            as_volume.discard(cloud, ids)
+            raise
         vars(args).update(image=image["id"], flavor=flavor["id"], key=None, user_data=None, host=None, expires=None)
         try:
-            server = launching.built(cloud, launching.create(cloud, args)[0], progress, timeout_s=3600)
+            server = launching.built(cloud, launching.create(cloud, args, ids)[0], progress, timeout_s=3600)
         except Failure as failure:
-            raise Failure(f"{failure.message}; the image stays: `nova0 launch {typed}`", code=failure.code) from None
+            stays = f"the volumes {', '.join(further)} stay, and so does the image" if further else "the image stays"
+            raise Failure(f"{failure.message}; {stays}: `nova0 launch {typed}`", code=failure.code) from None
         except KeyboardInterrupt:
             raise launching.interrupted(cloud, args.name) from None
     finally:
         progress.end()
     addresses = servers.addresses(server)
     if args.json:
-        show_json({"id": server["id"], "name": args.name, "image_id": image["id"], "addresses": addresses})
+        show_json(
+            {"id": server["id"], "name": args.name, "image_id": image["id"], "addresses": addresses, "volume_ids": ids}
+        )
     else:
         print(f"{args.name} runs{''.join(f' at {one}' for one in addresses)}: `nova0 log {typed}`")
     return 0

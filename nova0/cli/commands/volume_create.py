@@ -30,8 +30,7 @@ def run(args: argparse.Namespace) -> int:
     if args.size is None and not (args.snapshot or args.volume):
         raise Failure(f"say how many GiB it has: nova0 volume create {servers.typed(args.name)} 10", code=2)
     cloud = Cloud.of(args)
-    if cloud.get(volumes.SERVICE, "/volumes", name=args.name)["volumes"]:
-        raise Failure(f"there is a volume {args.name!r} already: choose another name")
+    volumes.refuse_taken(cloud, args.name)
     wanted = {"name": args.name, "size": args.size, "volume_type": args.type}
     if args.image:
         wanted["imageRef"] = servers.named_thing(cloud, "image", "/images", "images", args.image, "image")["id"]

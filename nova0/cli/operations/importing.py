@@ -27,6 +27,10 @@ class Found:
     vcpus: int = 1
     memory_mb: int = 512
     properties: dict[str, str] = field(default_factory=dict)
+    further: list[Found] = field(default_factory=list)  # a domain's disks that it does not boot from
+
+    def __str__(self) -> str:
+        return " with ".join([f"{self.disk} ({self.size_gb} GiB)", *self.bases])
 
 
 def find(source: str, uri: str) -> Found:
@@ -39,21 +43,25 @@ def find(source: str, uri: str) -> Found:
     if domain.find("os[@firmware='efi']") is not None or domain.findtext("os/loader") or domain.findtext("os/kernel"):
         raise Failure(f"{source} boots by UEFI or a kernel outside its disk; an imported server boots by BIOS")
     disks = domain.findall("devices/disk[@device='disk']")
-    places = [
-        place for disk in disks for one in disk.iterfind("source") if (place := one.get("file") or one.get("dev"))
-    ]
-    if len(disks) != 1 or not places:
-        raise Failure(
-            f"{source} has {len(disks)} disks, and a server has one that is a file: import the file it boots from"
-        )
+    if not disks:
+        raise Failure(f"{source} has no disk: there is nothing to import")
+    disks.sort(key=lambda disk: min((int(boot.get("order", "1")) for boot in disk.iterfind("boot")), default=2**32))
     board = "q35" if "q35" in domain.findall("os/type")[0].get("machine", "") else "pc"
     return _disk(
-        Path(places[0]),
-        next((driver.get("type", "raw") for driver in disks[0].iterfind("driver")), "raw"),
+        *_place(source, disks[0]),
         vcpus=int(domain.findtext("vcpu", "1")),
         memory_mb=int(domain.findtext("memory", "0")) // 1024,
         properties={"hw_machine_type": board},
+        further=[_disk(*_place(source, disk)) for disk in disks[1:]],
     )
+
+
+def _place(domain: str, disk: ET.Element) -> tuple[Path, str]:
+    """With its format."""
+    for one in disk.iterfind("source"):
+        if place := one.get("file") or one.get("dev"):
+            return Path(place), next((driver.get("type", "raw") for driver in disk.iterfind("driver")), "raw")
+    raise Failure(f"{domain} has a disk that is no file or device here: copy it to a file, and import each file")
 
 
 @contextmanager

@@ -7,7 +7,7 @@ import base64
 import random
 import secrets
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,7 @@ _SECOND = ("badger", "bear", "beaver", "bee", "crane", "crow", "deer", "dove", "
            "robin", "seal", "stork", "swan", "toad", "wren")  # fmt: skip
 
 
-def create(cloud: Cloud, args: argparse.Namespace) -> tuple[str, dict[str, Any]]:
+def create(cloud: Cloud, args: argparse.Namespace, volume_ids: Sequence[str] = ()) -> tuple[str, dict[str, Any]]:
     """Ask for the server, once all that can be wrong was looked at. Returns its id and the image; its name is
     `args.name` from then on."""
     image = choose_image(list(cloud.pages("image", "/images", "images")), args.image)
@@ -61,6 +61,9 @@ def create(cloud: Cloud, args: argparse.Namespace) -> tuple[str, dict[str, Any]]
             body["user_data"] = base64.b64encode(Path(args.user_data).read_bytes()).decode()
         except OSError as error:
             raise Failure(f"--user-data {args.user_data}: {error.strerror}") from error
+    if volume_ids:
+        kinds = {"source_type": "volume", "destination_type": "volume", "boot_index": -1}
+        body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
     if args.host:

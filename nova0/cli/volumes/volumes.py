@@ -12,12 +12,17 @@ from nova0.cli.output import Progress, say, show_json
 from nova0.cli.servers import servers
 
 SERVICE = "block-storage"
-_AT_WORK = ("creating", "downloading", "extending", "reverting", "deleting")
+_AT_WORK = ("creating", "downloading", "extending", "reverting", "deleting", "restoring-backup")
 
 
 def find(cloud: Cloud, name: str, kind: str = "volume", **filters: str) -> dict[str, Any]:
     """The volume, or snapshot, of that name or id."""
     return servers.chosen(list(cloud.pages(SERVICE, f"/{kind}s/detail", f"{kind}s", **filters)), name, kind)
+
+
+def refuse_taken(cloud: Cloud, name: str) -> None:
+    if cloud.get(SERVICE, "/volumes", name=name)["volumes"]:
+        raise Failure(f"there is a volume {name!r} already: choose another name")
 
 
 def name_of(found: dict[str, Any]) -> str:
@@ -29,10 +34,14 @@ def follow(
 ) -> dict[str, Any]:
     """Make a call (method, path) about the volume or snapshot `id`, or one that makes it. Returns it as it is when that
     is over, `deleted` where it is gone. Raises Failure with the cloud's message, or when interrupted."""
+    answer = cloud.ask(call[0], SERVICE, call[1], json=body)
+    return outcome(cloud, args, answer, id or answer.json()[kind]["id"], kind)
+
+
+def outcome(cloud: Cloud, args: argparse.Namespace, answer: Any, id: str, kind: str = "volume") -> dict[str, Any]:
+    """As `follow`, of a call that was answered so."""
     progress = Progress(quiet=args.json)
     try:
-        answer = cloud.ask(call[0], SERVICE, call[1], json=body)
-        id = id or answer.json()[kind]["id"]
         while (now := _now(cloud, kind, id))["status"] in _AT_WORK:
             progress.stage(now["status"])
             time.sleep(servers.POLL_S)  # polling: as any client of the Block Storage API

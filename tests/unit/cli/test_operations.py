@@ -91,3 +91,30 @@ def test_a_domain_is_imported_as_a_copy_after_a_question(lab, tmp_path):
     assert lab.run(*words, "off", "wiki", "--yes").stdout.startswith("wiki runs at ")
     assert disk.read_bytes() == before
     assert lab.run("import", str(base), "plain", "--yes").stdout.startswith("plain runs at ")
+
+
+@pytest.mark.skipif(not shutil.which("qemu-img"), reason="needs qemu-img")
+def test_further_disks_become_volumes_which_are_backed_up_and_counted(lab, tmp_path):
+    pytest.importorskip("libvirt")
+    root, data, node = tmp_path / "root.qcow2", tmp_path / "data.raw", tmp_path / "node.xml"
+    subprocess.run(["qemu-img", "create", "-f", "qcow2", root, "1M"], check=True)
+    subprocess.run(["qemu-img", "create", "-f", "raw", data, "1025M"], check=True)
+    first = f'<devices><disk type="file"><source file="{data}"/><target dev="hda"/></disk>'
+    domain = DOMAIN.format(name="two", state=5, disk=root).replace('"vda"/>', '"vda"/><boot order="1"/>')
+    node.write_text(f"<node>{domain.replace('<devices>', first)}</node>")
+    server = lab.json("import", "--connect", f"test://{node}", "two", "shop", "--yes")["id"]
+    [volume] = lab.json("volume", "list")
+    assert (volume["name"], volume["size"], volume["attachments"][0]["server_id"]) == ("shop-2", 2, server)
+    assert "loose has 1 GiB" in lab.run("import", "--volume", str(root), "loose", "--yes").stdout
+    assert "import-" not in lab.run("image", "list").stdout
+    lab.run("volume", "backup", "shop-2", "monday")
+    assert re.search("monday +available +2 GiB +full +shop-2", lab.run("volume", "backups").stdout)
+    assert lab.json("volume", "restore", "monday", "again")["status"] == "available"
+    assert "again holds" in lab.run("volume", "restore", "monday", "--over", "again", "--yes").stdout
+    lab.run("volume", "backups", "--rm", "monday", "--yes")
+    plan = lab.json("backup-plan", "add", "--volume", "loose", "--backups")["id"][:8]
+    assert "volume loose" in lab.run("backup-plan").stdout
+    lab.run("backup-plan", "rm", plan)
+    [used] = lab.json("usage")
+    assert used["backup_gib_hours"] > 0 and used["server_hours"] > 0
+    assert re.search("^demo +[0-9]", lab.run("usage", "--all").stdout, re.M)

@@ -1,0 +1,35 @@
+"""Copy what a volume holds now to where images are kept, so that it outlives the volume and its host.
+
+Example:
+    $ nova0 volume backup data monday
+    data has the backup monday: `nova0 volume restore monday`
+"""
+
+import argparse
+import time
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="its name or id; it may be in use")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="of the backup (default: the volume's, and the time)")
+    parser.add_argument("--incremental", action="store_true", help="keep only what its last backup lacks")
+    parser.add_argument("--snapshot", metavar="SNAPSHOT", help="what this snapshot of it holds instead")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.servers import servers
+    from nova0.cli.volumes import volumes
+
+    cloud = Cloud.of(args)
+    volume = volumes.find(cloud, args.volume)
+    name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
+    wanted = {"volume_id": volume["id"], "name": name, "force": True, "incremental": args.incremental}
+    if args.snapshot:
+        wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot", volume_id=volume["id"])["id"]
+    made = volumes.follow(cloud, args, ("POST", "/backups"), {"backup": wanted}, kind="backup")
+    return volumes.tell(
+        args, made, f"{args.volume} has the backup {name}: `nova0 volume restore {servers.typed(name)}`"
+    )

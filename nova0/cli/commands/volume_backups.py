@@ -1,0 +1,54 @@
+"""Show the project's backups of volumes, the newest first, or delete one.
+
+Example:
+    $ nova0 volume backups
+    NAME     STATUS     SIZE    KIND         VOLUME  AGE
+    tuesday  available  20 GiB  incremental  data    3 h
+    monday   available  20 GiB  full         data    1 d
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("volume", nargs="?", metavar="VOLUME", help="only those of this one")
+    which.add_argument("--rm", metavar="BACKUP", help="delete this one")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.asking import confirm
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.output import age, show_json, show_table
+    from nova0.cli.servers import host_view
+    from nova0.cli.volumes.volumes import SERVICE, find, name_of, tell
+
+    cloud = Cloud.of(args)
+    if args.rm:
+        id = find(cloud, args.rm, "backup")["id"]
+        confirm(f"Delete the backup {args.rm}?", args.yes)
+        cloud.delete(SERVICE, f"/backups/{id}")
+        return tell(args, {"id": id, "status": "deleted"}, f"backup {args.rm} is deleted")
+    only = {"volume_id": find(cloud, args.volume)["id"]} if args.volume else {}
+    found = list(cloud.pages(SERVICE, "/backups/detail", "backups", **only))
+    if args.json:
+        show_json(found)
+        return 0
+    names = {one["id"]: name_of(one) for one in cloud.pages(SERVICE, "/volumes", "volumes")}
+    rows = [
+        [
+            name_of(one),
+            one["status"],
+            f"{one['size']} GiB",
+            "incremental" if one["is_incremental"] else "full",
+            names.get(one["volume_id"], "(gone)"),
+            age(host_view.age_s(one["created_at"].partition(".")[0] + "Z")),
+        ]
+        for one in found
+    ]
+    columns = ["NAME", "STATUS", "SIZE", "KIND", "VOLUME", "AGE"]
+    show_table(columns, rows, empty="no backups: `nova0 volume backup VOLUME` makes one")
+    return 0

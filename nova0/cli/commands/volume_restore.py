@@ -1,0 +1,44 @@
+"""Make a new volume of a backup, or write it over one that is not in use.
+
+Example:
+    $ nova0 volume restore monday data-of-monday
+    data-of-monday holds the backup monday
+    $ nova0 volume restore monday --over data
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("backup", metavar="BACKUP", help="its name or id")
+    where = parser.add_mutually_exclusive_group()
+    where.add_argument("name", nargs="?", metavar="NAME", help="of the new volume (default: the backup's)")
+    where.add_argument("--over", metavar="VOLUME", help="this volume instead; what it holds is lost")
+    parser.add_argument("--type", metavar="TYPE", help="of the new volume (default: that of the one backed up)")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.asking import confirm
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.volumes import volumes
+
+    if args.over and args.type:
+        raise Failure("--type is for a new volume: leave it out, or --over", code=2)
+    cloud = Cloud.of(args)
+    backup = volumes.find(cloud, args.backup, "backup")
+    name = args.over or args.name or volumes.name_of(backup)
+    if args.over:
+        id = volumes.find(cloud, args.over)["id"]
+        confirm(f"Lose what {args.over} holds now?", args.yes)
+        now = volumes.follow(
+            cloud, args, ("POST", f"/backups/{backup['id']}/restore"), {"restore": {"volume_id": id}}, id
+        )
+    else:
+        volumes.refuse_taken(cloud, name)
+        wanted = {"name": name, "backup_id": backup["id"], "volume_type": args.type}
+        now = volumes.follow(cloud, args, ("POST", "/volumes"), {"volume": wanted})
+    return volumes.tell(args, now, f"{name} holds the backup {args.backup}")
