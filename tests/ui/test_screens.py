@@ -219,6 +219,33 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
     expect(tab.main).to_contain_text("No volumes yet.")
 
 
+def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, visit):
+    tab = visit()
+    tab.go("launch")
+    tab.main.get_by_text("More", exact=True).click()
+    tab.main.get_by_label("Root disk on a volume").check()
+    tab.main.get_by_label("Size (GiB)").fill("2")
+    tab.click("Launch")
+    expect(tab.status).to_have_text("ACTIVE")
+    [root] = cloud.ask("GET", "/volume/v3/volumes/detail")["volumes"]
+    tab.go("volumes")
+    volumes = tab.main.get_by_role("group", name="Volumes").get_by_role("row").filter(has_text="2 GiB")
+    tab.do("Back up", {"name": "monday"}, volumes)
+    expect(tab.row("monday")).to_contain_text(re.compile("available.*2 GiB"))
+    cloud.ask("DELETE", f"/v2.1/servers/{root['attachments'][0]['server_id']}")
+    tab.do("Restore", within=tab.row("monday"))
+    until(
+        lambda: cloud.ask("GET", f"/volume/v3/volumes/{root['id']}")["volume"]["status"] == "available", 10, "restore"
+    )
+    tab.do("Delete", within=volumes)
+    expect(tab.main).to_contain_text("No volumes yet.")
+    tab.do("Make a volume of it", {"name": "again"}, tab.row("monday"))
+    expect(tab.row("again")).to_contain_text("available")
+    for name in ("again", "monday"):
+        tab.do("Delete", within=tab.row(name))
+    expect(tab.main).to_contain_text(re.compile("No volumes yet.*No backups yet.", re.S))
+
+
 def test_keys_are_made_and_a_private_one_is_not_sent(cloud, visit):
     tab = visit("demo")
     tab.go("keys")

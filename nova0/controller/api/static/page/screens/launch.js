@@ -24,8 +24,9 @@ async function choices(imageId) {
 }
 
 const neededGib = (image) => (image.disk_format === "iso" ? 1 : Math.ceil((image.virtual_size ?? 0) / 1024 ** 3));
-const fits = (flavor, image) =>
-  flavor.ram >= image.min_ram && (flavor.disk >= Math.max(image.min_disk, neededGib(image)) || (!flavor.disk && image.disk_format !== "iso"));
+const leastGib = (image) => Math.max(image.min_disk, neededGib(image));
+const fits = (flavor, image, onVolume) =>
+  flavor.ram >= image.min_ram && ((onVolume && image.disk_format !== "iso") || flavor.disk >= leastGib(image) || (!flavor.disk && image.disk_format !== "iso"));
 
 function freeName(image, all) {
   const stem = nameOf(image).toLowerCase().match(/[a-z0-9]+/)?.[0] ?? "server";
@@ -38,7 +39,7 @@ function filled({ images, flavors, networks, keys }, chosen, all) {
   const trusted = images.filter((one) => isOwn(one) || one.visibility === "public");
   const usual = trusted.find((one) => one.disk_format !== "iso" && !one.instance_uuid) ?? trusted[0];
   const image = chosen.image ? images.find((one) => one.id === chosen.image) : usual;
-  const fitting = image ? flavors.filter((one) => fits(one, image)) : flavors;
+  const fitting = image ? flavors.filter((one) => fits(one, image, chosen.onVolume)) : flavors;
   const own = networks.filter((one) => isOwn(one) && !one["router:external"]);
   const roomy = image?.disk_format === "iso" && fitting.find((one) => one.ram >= 2048 && one.disk >= 10); // for an installer
   return {
@@ -46,21 +47,24 @@ function filled({ images, flavors, networks, keys }, chosen, all) {
     flavor: fitting.find((one) => one.id === chosen.flavor) ?? (roomy || fitting[0]),
     name: chosen.name || (image ? freeName(image, all) : ""),
     networkId: chosen.network ?? (own.find((one) => one.name === "private") ?? own[0])?.id ?? "auto",
+    rootGib: chosen.onVolume && image && image.disk_format !== "iso" ? (chosen.rootGib ?? Math.max(10, leastGib(image))) : null,
     key: chosen.key ?? (keys.includes("nova0") ? "nova0" : (keys[0] ?? "")),
   };
 }
 
-function sameAs({ image, flavor, name, networkId, key }) {
+const rootVolume = (imageId, gib) => ({ boot_index: 0, source_type: "image", uuid: imageId, destination_type: "volume", volume_size: Number(gib) });
+
+function sameAs({ image, flavor, name, networkId, key, rootGib }) {
   const [imageId, flavorId, isNamed] = [image?.id ?? "IMAGE", quoted(flavor?.id ?? "FLAVOR"), networkId.length > 4];
   const nic = isNamed ? `--network ${networkId}` : `--nic ${networkId}`;
   const text = JSON.stringify;
   return {
-    openstack: [`openstack server create --image ${imageId} \\\n  --flavor ${flavorId} ${nic}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
-    nova0: [`nova0 launch --flavor ${flavorId} --key ${quoted(key || "none")} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
+    openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${flavorId} ${nic}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
+    nova0: rootGib ? ["# nova0 launch: by a flavor with nova0:root_on_volume=true"] : [`nova0 launch --flavor ${flavorId} --key ${quoted(key || "none")} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
     python: [
       "cloud.compute.create_server(",
       `    name=${text(name)}, flavor_id=${text(flavor?.id ?? "FLAVOR")},${key && ` key_name=${text(key)},`}`,
-      `    image_id="${imageId}",`,
+      rootGib ? `    block_device_mapping=[${text(rootVolume(imageId, rootGib))}],` : `    image_id="${imageId}",`,
       `    networks=${isNamed ? `[{"uuid": "${networkId}"}]` : text(networkId)},`,
       ")",
     ],
@@ -87,9 +91,10 @@ function Explanation({ image, flavor }) {
 
 const base64 = (text) => btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
 
-function Form({ data, chosen, choose, values: { image, flavor, name, networkId, key } }) {
+function Form({ data, chosen, choose, values: { image, flavor, name, networkId, key, rootGib } }) {
   const { submit, busy, problem } = useSubmit(async ({ count, hours, user_data }) => {
     const server = { name, imageRef: image.id, flavorRef: flavor.id, networks: networkId.length > 4 ? [{ uuid: networkId }] : networkId };
+    if (rootGib !== null) Object.assign(server, { imageRef: "", block_device_mapping_v2: [rootVolume(image.id, rootGib)] });
     if (key) server.key_name = key;
     if (user_data) server.user_data = base64(user_data);
     if (count > 1) server.min_count = server.max_count = Number(count);
@@ -105,7 +110,7 @@ function Form({ data, chosen, choose, values: { image, flavor, name, networkId, 
     ${choice("image", t("Image"), image?.id ?? "", imageOptions(data.images), {
       hint: image?.disk_format === "iso" && t("The server gets an empty disk, and this in its CD drive. You install at its screen."),
     })}
-    ${choice("flavor", t("Flavor"), flavor?.id ?? "", data.flavors.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, image && !fits(one, image)]))}
+    ${choice("flavor", t("Flavor"), flavor?.id ?? "", data.flavors.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, image && !fits(one, image, chosen.onVolume)]))}
     ${choice("network", t("Network"), networkId, [...networks, ["auto", t("One that the cloud chooses or makes")], ["none", t("None")]])}
     ${choice("key", t("Key"), key, [...data.keys.map((one) => [one, one]), ["", t("None")]], {
       optional: true,
@@ -113,6 +118,10 @@ function Form({ data, chosen, choose, values: { image, flavor, name, networkId, 
     })}
     <details>
       <summary>${t("More")}</summary>
+      ${image && image.disk_format !== "iso" && html`<${Field} name="onVolume" label=${t("Root disk on a volume")} type="checkbox" checked=${Boolean(chosen.onVolume)}
+        onChange=${(event) => choose("onVolume", event.target.checked)} hint=${t("It stays when the server is deleted.")} />`}
+      ${rootGib !== null && html`<${Field} name="rootGib" label=${t("Size (GiB)")} type="number" min=${Math.max(1, leastGib(image))} value=${rootGib}
+        onInput=${(event) => choose("rootGib", event.target.value)} />`}
       <${Field} name="count" label=${t("How many")} type="number" min="1" initial="1" />
       <${Field} name="hours" label=${t("Expires after so many hours")} type="number" min="0.1" max="100000" step="any" optional
         hint=${t("It is then stopped, and deleted some time later.")} />

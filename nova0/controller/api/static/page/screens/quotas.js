@@ -25,7 +25,7 @@ function services(projectId) {
     },
     {
       title: t("Volumes"),
-      labels: { volumes: t("Volumes"), snapshots: t("Snapshots"), gigabytes: t("Size of volumes (GiB)") },
+      labels: { volumes: t("Volumes"), snapshots: t("Snapshots"), gigabytes: t("Size of volumes (GiB)"), backups: t("Backups") },
       read: async () => (await volume.get(`/os-quota-sets/${projectId}`, { usage: true })).quota_set,
       set: (quota_set) => volume.put(`/os-quota-sets/${projectId}`, { quota_set }),
     },

@@ -1,4 +1,4 @@
-// The project's volumes and their snapshots; and those of one server, as a tab of its screen.
+// The project's volumes, their snapshots and backups; and those of one server, as a tab of its screen.
 import { compute, may, session, volume } from "../api.js";
 import { ask, attempt } from "../dialog.js";
 import { byName, gib, nameOf, options, time } from "../format.js";
@@ -42,7 +42,7 @@ function detach(one, serverId) {
   });
 }
 
-function buttonsOf(one, own) {
+function buttonsOf(one, own, backups) {
   const title = (text, what) => [text, () => ask({ title: text, ...what })];
   const rests = one.status === "available";
   return [
@@ -54,6 +54,14 @@ function buttonsOf(one, own) {
     (rests || one.status === "in-use") && title(t("Take a snapshot"), {
       fields: [{ name: "name", label: t("Name"), initial: `${nameOf(one)}-${new Date().toISOString().slice(0, 10)}` }],
       run: ({ name }) => volume.post("/snapshots", { snapshot: { name, volume_id: one.id } }),
+    }),
+    (rests || one.status === "in-use") && title(t("Back up"), {
+      fields: [
+        { name: "name", label: t("Name"), initial: `${nameOf(one)}-${new Date().toISOString().slice(0, 10)}` },
+        backups.some((backup) => backup.volume_id === one.id && backup.status === "available")
+          && { name: "incremental", label: t("Only what its last backup lacks"), type: "checkbox" },
+      ],
+      run: ({ name, incremental }) => volume.post("/backups", { backup: { name, volume_id: one.id, force: true, incremental: Boolean(incremental) } }),
     }),
     rests && title(t("Extend"), { fields: [sizeField(one.size + 1, one.size + 1)], run: ({ size }) => act(one, "os-extend", { new_size: Number(size) }) }),
     !one.attachments.length && title(t("Delete"), {
@@ -94,6 +102,32 @@ function Snapshots({ snapshots, volumes }) {
   <//>`;
 }
 
+function Backups({ backups, volumes }) {
+  const volumeOf = (one) => volumes.find(({ id }) => id === one.volume_id);
+  const restore = (one, wanted) => volume.post(`/backups/${one.id}/restore`, { restore: wanted });
+  const copy = (one) => ask({ title: t("Make a volume of it"), fields: [{ name: "name", label: t("Name") }], run: ({ name }) => restore(one, { name }) });
+  const overwrite = (one) => ask({
+    title: t("Restore"),
+    text: t("What is on {name} is lost.", { name: nameOf(volumeOf(one)) }),
+    danger: true,
+    run: () => restore(one, { volume_id: one.volume_id }),
+  });
+  const remove = (one) => ask({ title: t("Delete"), text: nameOf(one), danger: true, run: () => volume.delete(`/backups/${one.id}`) });
+  const columns = [
+    ...firstColumns(),
+    { title: t("Volume"), class: "wide", cell: (one) => volumeOf(one) && nameOf(volumeOf(one)) },
+    { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
+    may("member") && buttonsColumn((one) => [
+      one.status === "available" && [t("Make a volume of it"), () => copy(one)],
+      one.status === "available" && ["available", "error_restoring"].includes(volumeOf(one)?.status) && [t("Restore"), () => overwrite(one)],
+      ["available", "error"].includes(one.status) && !one.has_dependent_backups && [t("Delete"), () => remove(one)],
+    ]),
+  ];
+  return html`<${Card} title=${t("Backups")}>
+    <${Table} label=${t("Backups")} columns=${columns} rows=${backups} empty=${t("No backups yet. A backup outlives its volume.")} />
+  <//>`;
+}
+
 const firstColumns = () => [
   { title: t("Name"), cell: nameOf },
   { title: t("Status"), cell: status },
@@ -124,12 +158,13 @@ export function ServerVolumes({ server }) {
 }
 
 async function read() {
-  const [volumes, snapshots, { messages }] = await Promise.all([
+  const [volumes, snapshots, backups, { messages }] = await Promise.all([
     volume.list("/volumes/detail", "volumes"),
     volume.list("/snapshots/detail", "snapshots"),
+    volume.list("/backups/detail", "backups"),
     volume.get("/messages"),
   ]);
-  return { volumes: byName(volumes), snapshots, messages };
+  return { volumes: byName(volumes), snapshots, backups, messages };
 }
 
 export default function Volumes() {
@@ -140,17 +175,18 @@ export default function Volumes() {
     ...firstColumns(),
     { title: t("Server"), class: "wide", cell: (one) => one.attachments.map(link) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one["os-vol-host-attr:host"]?.split("#")[0] },
-    may("member") && buttonsColumn((one) => buttonsOf(one, own)),
+    may("member") && buttonsColumn((one) => buttonsOf(one, own, state.data.backups)),
   ];
   const actions = may("member") && html`<button class="primary" onClick=${attempt(add)}>${t("Add a volume")}</button>`;
-  function failures({ volumes, snapshots, messages }) {
-    const about = (message) => [...volumes, ...snapshots].find((one) => one.id === message.resource_uuid);
+  function failures({ volumes, snapshots, backups, messages }) {
+    const about = (message) => [...volumes, ...snapshots, ...backups].find((one) => one.id === message.resource_uuid);
     return messages.filter(about).sort((a, b) => b.created_at.localeCompare(a.created_at)).slice(0, MESSAGES)
       .map((one) => html`<p class="problem">${nameOf(about(one))}, ${time(one.created_at)}: ${one.user_message}</p>`);
   }
   return html`<${Screen} title=${t("Volumes")} actions=${actions} same=${SAME}>
     ${loaded(state, (data) => html`${failures(data)}
       <${Table} label=${t("Volumes")} columns=${columns} rows=${data.volumes} empty=${t("No volumes yet. A volume is a disk that outlives its server.")} />
-      <${Snapshots} ...${data} />`)}
+      <${Snapshots} ...${data} />
+      <${Backups} ...${data} />`)}
   <//>`;
 }

@@ -45,6 +45,13 @@ async function deleteVolumes(project_id) {
   }
 }
 
+/** The newest first: an incremental one before its parent. */
+async function deleteBackups(project_id) {
+  for (const { id } of await volume.list("/backups", "backups", { all_tenants: true, project_id })) {
+    await volume.post(`/backups/${id}/action`, { "os-force_delete": null }).catch(unlessGone);
+  }
+}
+
 async function deleteImages(owner) {
   const patch = { "Content-Type": "application/openstack-images-v2.1-json-patch" };
   for (const os_hidden of [false, true]) {
@@ -68,6 +75,7 @@ const NETWORK_PATHS = ["floatingips", "routers", "ports", "networks", "subnetpoo
 export async function emptyProject(project_id) {
   await deleteServers(project_id);
   await deleteVolumes(project_id);
+  await deleteBackups(project_id);
   await deleteImages(project_id);
   for (const path of NETWORK_PATHS) {
     for (const { id } of await network.list(`/${path}`, path.split("/").at(-1).replace("-", "_"), { project_id })) {
