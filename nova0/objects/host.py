@@ -39,8 +39,8 @@ from nova0.objects.volume import Pool
 
 # What a host can do, as a number: one more whenever a feature needs all hosts to have new code. `Task.service_version`
 # has an action wait for it.
-# 0: it does not say. 1: live migration. 2: CD drives. 3: volumes.
-SERVICE_VERSION = 3
+# 0: it does not say. 1: live migration. 2: CD drives. 3: volumes. 4: blank local disks.
+SERVICE_VERSION = 4
 
 # bounds of ours, past what any machine has: a report is kept in the store and read with each choice of a host
 MOST = 1024  # entries of each list and mapping in a report
@@ -204,6 +204,7 @@ class MigrationMode(msgspec.Struct, frozen=True, kw_only=True):
 
     run: bool = True  # it is not paused, and is to run when it has arrived
     block: bool = True  # its root disk is sent; else both hosts have it on shared storage
+    blanks: bool = False  # it has swap or ephemeral disks, which are always sent
     post_copy: bool = False  # forced to complete, it runs at its target before all its memory is there
 
 

@@ -9,8 +9,10 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from nova0.host.virt.driver import config_drive_name, disk_name
-from nova0.objects.instance import storage_of
+from nova0.objects.instance import BlankDisk, storage_of
 from nova0.objects.network import tap_name
 from tests.operations.client import Client, until
 
@@ -144,7 +146,12 @@ def _volumes(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
     held = cloud.sql("SELECT id FROM volume WHERE status IN ('in-use', 'reserved', 'attaching', 'detaching')")
     had = cloud.sql("SELECT volume_id FROM volume_attachment")
     yield from _differ("volumes that nobody holds", set(held) - set(had), [])
-    exports = cloud.sql("SELECT attachment_id, host, volume_id FROM volume_export")
+    moving = "SELECT id FROM volume WHERE migration_status NOT IN ('success', 'error')"
+    yield from _differ("volumes in mid-migration", cloud.sql(moving), [])
+    exports = cloud.sql(
+        "SELECT e.attachment_id, e.host, coalesce(v.name_id, e.volume_id) FROM volume_export AS e "
+        "LEFT JOIN volume AS v ON v.id = e.volume_id"
+    )
     placed = {(id, server["host"]) for id, _, server, _ in rows}
     yield from _differ("exports of other hosts", {export[:2] for export in exports} - placed, [])
     if (opened := cloud.exports()) is not None:
@@ -199,6 +206,8 @@ def _host(cloud: Client, host: str, servers: dict[str, Any], moves: dict[str, An
             for disk in (*disks[uuid], *[boots] * (server["host"] == host))
             for name in (disk_name, config_drive_name)
         }
+        blanks = msgspec.convert(server.get("blanks", []), list[BlankDisk])
+        files |= {disk_name(blank.beside(disk)) for blank in blanks for disk in disks[uuid]}
         yield from _differ(f"disks of {uuid}", {one.name for one in folder.glob(f"instances/{uuid}/disk*")} - files, [])
         for disk in disks[uuid]:
             yield from _data(cloud, cloud.disk(host, uuid, disk), server)

@@ -14,6 +14,8 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
+MIGRATING = ("migrating", "completing")
+
 
 def begin(
     kind: str,
@@ -64,13 +66,27 @@ def change(row: Stored, **columns: Any) -> None:
 
 
 def require(row: Stored, to: str, *statuses: str) -> None:
-    """Raises BadRequest unless it has one of these."""
+    """Raises BadRequest unless it has one of these, and lies still."""
+    if not isinstance(row, VolumeBackupRow):
+        refuse_while_migrated(row)
     if row.status not in statuses:
         what = "volume" if isinstance(row, VolumeRow) else "backup" if isinstance(row, VolumeBackupRow) else "snapshot"
         raise BadRequest(
             f"Invalid {what}: {what.capitalize()} {row.id} status must be {' or '.join(statuses)} to {to}, "
             f"but current status is: {row.status}."
         )
+
+
+def is_migrated(row: VolumeRow) -> bool:
+    """Whether that is under way."""
+    return row.migration_status in MIGRATING or row.is_migration_target
+
+
+def refuse_while_migrated(row: VolumeRow | VolumeSnapshotRow) -> None:
+    """Raises BadRequest."""
+    volume = row if isinstance(row, VolumeRow) else VolumeRow.one("id", row.volume_id)
+    if volume and is_migrated(volume):
+        raise BadRequest(f"Invalid volume: Volume {volume.id} must not be migrating: ask again when that is over.")
 
 
 def refuse_while_copied(row: VolumeRow | VolumeSnapshotRow) -> None:

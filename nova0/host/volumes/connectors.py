@@ -8,6 +8,7 @@ import logging
 import os
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import gevent
 import msgspec
@@ -19,11 +20,12 @@ from nova0.host.disk import ownership
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
-from nova0.host.volumes.storage_daemon import StorageDaemon
+from nova0.host.volumes.encryption import unlocking
+from nova0.host.volumes.storage_daemon import Command, StorageDaemon
 from nova0.native import let_others
 from nova0.objects.errors import NoSpace, VolumeError
 from nova0.objects.fields import Uuid
-from nova0.objects.volume import Connection, Export, FakeTarget, NbdTarget
+from nova0.objects.volume import Connection, FakeTarget, NbdTarget, RbdTarget
 
 LOG = logging.getLogger(__name__)
 # Below state_path: for guests, and for us alone. Guests of nova0's own libvirtd see only a few folders, such as images.
@@ -88,7 +90,7 @@ class Connectors:
             if digest not in self._serves(attachment_id):
                 self.disconnect(attachment_id)
                 try:
-                    self._start(attachment_id, connection.export, connection.target, digest)
+                    self._start(attachment_id, connection, digest)
                 except Exception:
                     self.disconnect(attachment_id)
                     raise
@@ -139,44 +141,66 @@ class Connectors:
         except (VolumeError, OSError) as error:
             LOG.warning("%s: the connector of attachment %s: %s", self._machine.host, attachment_id, error)
 
-    def _start(self, attachment_id: str, export: Export, target: NbdTarget, digest: str) -> None:
-        credentials, owner = self._machine.credentials, self._machine.owner
-        credentials.certify()
+    def _start(self, attachment_id: str, connection: Connection, digest: str) -> None:
+        export, target, owner = connection.export, connection.target, self._machine.owner
         self._folder.mkdir(mode=0o700, exist_ok=True)
         for folder in reversed(self.socket(attachment_id).parents[:2]):
             ownership.passage(folder)
         daemon = self._daemons[attachment_id] = StorageDaemon(self._folder / f"{attachment_id}.qmp")
-        volume = {
-            "driver": "nbd",
-            "node-name": "volume",
-            "server": {"type": "inet", "host": target.address, "port": str(target.port), "keep-alive": True},
-            "export": export.name,
-            "tls-creds": "tls",
-            "reconnect-delay": CONF.volume_reconnect_delay_s,
-            "read-only": export.read_only,
-            "discard": "unmap",
-        }
-        served = {"type": "nbd", "id": digest, "node-name": "volume", "name": "", "writable": not export.read_only}
-        with (
-            ownership.opened(credentials.folder, os.O_DIRECTORY) as tls,
-            storage_daemon.listen_at(self.socket(attachment_id), owner) as listener,
-        ):
-            server = f"addr.type=fd,addr.str={listener.fileno()}"
-            try:
-                volume["tls-hostname"] = credentials.name_of(target.host)
-                daemon.start(
-                    owner,
-                    [*storage_daemon.tls_object(tls, "client"), "--nbd-server", server],
-                    [tls, listener.fileno()],
-                    [("blockdev-add", volume), ("block-export-add", served)],
+        volume = {"node-name": "volume", "read-only": export.read_only, "discard": "unmap"}
+        served = {"type": "nbd", "id": digest, "name": "", "writable": not export.read_only}
+        with contextlib.ExitStack() as stack:
+            listener = stack.enter_context(storage_daemon.listen_at(self.socket(attachment_id), owner))
+            clear = stack.enter_context(unlocking.by(connection.key))
+            arguments = ["--nbd-server", f"addr.type=fd,addr.str={listener.fileno()}"]
+            descriptors = [listener.fileno(), *clear.descriptors]
+            if isinstance(target, NbdTarget):
+                self._machine.credentials.certify()
+                descriptors.append(
+                    stack.enter_context(ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY))
                 )
+                arguments += storage_daemon.tls_object(descriptors[-1], "client")
+            try:
+                daemon.start(owner, arguments, descriptors, self._opening(connection, volume))
+                node = clear.node(daemon, "volume", export.read_only)
+                daemon.execute("block-export-add", served | {"node-name": node})
+            except unlocking.NotItsHeader:
+                raise
             except VolumeError as error:
-                where = (self._machine.host, attachment_id, target.host, target.address, target.port, error.message)
-                LOG.warning("%s: attachment %s: no connection to %s at %s port %s: %s", *where)
+                where = (self._machine.host, attachment_id, target, error.message)
+                LOG.warning("%s: attachment %s: no connection to %s: %s", *where)
                 raise VolumeError(  # a member may read this, who is not to learn the other host's name
                     "the host that keeps its volume is not reached: try again; an administrator sees that it runs and "
                     "lets its volume_ports in, and finds more in this host's log"
                 ) from error
+
+    def _opening(self, connection: Connection, volume: dict[str, Any]) -> list[Command]:
+        """The commands that open it as that node."""
+        target = connection.target
+        if isinstance(target, RbdTarget):
+            rbd = {
+                "driver": "rbd",
+                "server": [{"host": one.address, "port": str(one.port)} for one in target.monitors],
+                "conf": os.devnull,
+                "pool": target.pool,
+                "image": target.image,
+                "user": target.user,
+                "auth-client-required": ["cephx"],
+                "key-secret": "cephx",
+                "cache": {"direct": True},
+            }
+            secret = {"qom-type": "secret", "id": "cephx", "data": target.key, "format": "base64"}
+            return [("object-add", secret), ("blockdev-add", volume | rbd)]
+        assert isinstance(target, NbdTarget)
+        nbd = {
+            "driver": "nbd",
+            "server": {"type": "inet", "host": target.address, "port": str(target.port), "keep-alive": True},
+            "export": connection.export.name,
+            "tls-creds": "tls",
+            "tls-hostname": self._machine.credentials.name_of(target.host),
+            "reconnect-delay": CONF.volume_reconnect_delay_s,
+        }
+        return [("blockdev-add", volume | nbd)]
 
     @contextlib.contextmanager
     def _errors(self, attachment_id: str) -> Iterator[None]:

@@ -19,7 +19,9 @@ from nova0.controller.errors import BadRequest, Conflict, Unimplemented
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, usage, volumes, work
+from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.types import qos
 from nova0.objects.errors import NoValidHost
@@ -32,7 +34,7 @@ _STATUSES = ["available", "error", "creating", "deleting", "in-use", "attaching"
 _RESET = {
     "status": {"enum": [*_STATUSES, None]},
     "attach_status": {"enum": ["attached", "detached", None]},
-    "migration_status": v.missing("migration of volumes between pools", "none", "None"),
+    "migration_status": {"enum": ["none", "None", "success", "error", None]},
 }
 _UPLOAD = {
     "image_name": v.NAME,
@@ -42,6 +44,12 @@ _UPLOAD = {
 }
 _UPLOAD_3_1 = {"visibility": {"enum": ["private", "shared", "community", "public", None]}, "protected": values.BOOLEAN}
 _RETYPE = {"new_type": v.NAME, "migration_policy": {"enum": ["never", "on-demand", None]}}
+_MIGRATE = {
+    "host": v.or_null(v.NAME),
+    "force_host_copy": values.BOOLEAN,
+    "lock_volume": values.BOOLEAN,
+    "cluster": v.missing("clusters of volume services"),
+}
 _OF_ITS_IMAGE = ("image_id", "image_name", "signature_verified", "os_glance", "img_signature", "locations")
 
 
@@ -61,12 +69,16 @@ def extend(request: Request, volume_id: str) -> None:
                 f"(current: {row.size_gb}, extended: {size_gb})."
             )
         attached = attachments.of_volume(row.id)
-        if attached and not _extends_online(row):
+        if attached and (row.key_id or not _extends_online(row)):
+            why = (
+                "encrypted volumes are extended only while they" if row.key_id else "its pool extends only volumes that"
+            )
             raise Conflict(
-                f"Volume {row.id} is in use, and its pool extends only volumes that are not: detach it (openstack "
+                f"Volume {row.id} is in use, and {why} are not: detach it (openstack "
                 f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
                 "disk, make a larger volume from a snapshot."
             )
+        growth.refuse_until_told(row)
         work.refuse_while_copied(row)
         before = row.size_gb
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)
@@ -94,6 +106,7 @@ def revert(request: Request, volume_id: str) -> None:
                 f"Volume {row.id} is {row.status} and its snapshot {snapshot.status}: to revert, both must be "
                 "available, and the volume detached."
             )
+        work.refuse_while_migrated(row)
         work.refuse_while_copied(row)
         work.change(row, status="reverting")
         work.change(snapshot, status="restoring")
@@ -124,6 +137,10 @@ def reimage(request: Request, volume_id: str) -> None:
 def upload(request: Request, volume_id: str) -> dict[str, Any]:
     def change(row: VolumeRow) -> dict[str, Any]:
         work.require(row, "upload", "available", *(["in-use"] if v.truth(request.body.get("force")) else []))
+        if row.key_id:
+            raise BadRequest(
+                f"Invalid volume: Volume {row.id} is encrypted, and an image would have its bytes in clear: clone it."
+            )
         image = _queued_image(request, row)
         work.change(row, status="uploading")
         data: dict[str, Any] = {"image_id": image.id, "format": image.disk_format, "source": row.host, "copy": new_id()}
@@ -165,13 +182,14 @@ def _queued_image(request: Request, row: VolumeRow) -> ImageRow:
 
 @action(action="os-retype", body=v.obj(_RETYPE, ["new_type"]))
 def retype(request: Request, volume_id: str) -> None:
-    """Done when it is answered: no byte moves."""
+    """Done when it is answered, where its pool serves the new type."""
 
     def change(row: VolumeRow) -> None:
         work.require(row, "retype", "available", "in-use")
         wanted = types.find(request.body["new_type"], request.context)
         if wanted.id == row.type_id:
             raise BadRequest(f"Invalid input received: New volume type must be different from {wanted.name}.")
+        types.refuse_other_encryption(wanted, row.key_id)
         if types.is_multiattach(wanted) != row.multiattach and attachments.of_volume(row.id):
             raise BadRequest("Invalid volume: multiattach changes only while a volume is available: detach it first.")
         if qos.limits_of(wanted.id) != qos.limits_of(row.type_id) and attachments.of_volume(row.id):
@@ -179,15 +197,18 @@ def retype(request: Request, volume_id: str) -> None:
         kept = snapshots.of_volume(row.id)
         gigabytes = row.size_gb + sum(one.size_gb for one in kept)
         quotas.check(row.project_id, wanted, volumes=1, snapshots=len(kept), gigabytes=gigabytes, type_only=True)
-        work.change(row, type_id=wanted.id, multiattach=types.is_multiattach(wanted))
         try:
-            scheduler.choose(row, lambda _: True)
+            scheduler.choose(VolumeRow(**row.__data__ | {"type_id": wanted.id}), lambda _: True)
         except NoValidHost as error:
-            raise BadRequest(
-                f"The pool of volume {row.id} does not serve the type {wanted.name}, and nova0 has no migration of "
-                f"volumes between pools yet. {error.message}"
-            ) from None
-        notifications.add("volume.retype", row)
+            if request.body.get("migration_policy") != "on-demand":
+                raise BadRequest(
+                    f"The pool of volume {row.id} does not serve the type {wanted.name}: allow its migration, by "
+                    f"migration_policy on-demand. {error.message}"
+                ) from None
+            targets.begin(row, request.context, request.services.hosts.is_alive, type_id=wanted.id, status="retyping")
+        else:
+            work.change(row, type_id=wanted.id, multiattach=types.is_multiattach(wanted))
+            notifications.add("volume.retype", row)
 
     _on(request, volume_id, change)
 
@@ -215,6 +236,9 @@ def reset_status(request: Request, volume_id: str) -> None:
             for one in attachments.of_volume(row.id):
                 attachments.refuse_if_a_guests(one)
                 attachments.remove(one.id)
+        if migration := request.body.get("migration_status"):
+            work.refuse_while_migrated(row)
+            work.change(row, migration_status=None if migration.lower() == "none" else migration)
         if status := request.body.get("status"):
             work.change(row, status=status)
 
@@ -226,10 +250,20 @@ def force_delete(request: Request, volume_id: str) -> None:
     _on(request, volume_id, lambda row: volumes.delete(row, request.context, force=True))
 
 
-@action(action="os-migrate_volume", needs="admin", also=(501,))
-@action(action="os-migrate_volume_completion", needs="admin", also=(501,))
-def migrate(request: Request, volume_id: str) -> NoReturn:
-    raise Unimplemented("nova0 has no migration of volumes between pools yet.")
+@action(action="os-migrate_volume", needs="admin", body=v.obj(_MIGRATE))
+def migrate(request: Request, volume_id: str) -> None:
+    """Without a `host` the scheduler chooses. Every migration is a copy by the hosts."""
+
+    def change(row: VolumeRow) -> None:
+        status = "maintenance" if v.truth(request.body.get("lock_volume")) and row.status == "available" else None
+        targets.begin(row, request.context, request.services.hosts.is_alive, to=request.body.get("host"), status=status)
+
+    _on(request, volume_id, change)
+
+
+@action(action="os-migrate_volume_completion", needs="admin")
+def complete_migration(request: Request, volume_id: str) -> NoReturn:
+    raise BadRequest(f"Invalid volume: Volume {volume_id} waits for no compute service: a migration ends by itself.")
 
 
 @action(action="os-unmanage", needs="admin", also=(501,))

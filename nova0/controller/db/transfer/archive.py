@@ -27,7 +27,7 @@ from nova0.controller.db.witness import StoreRefused
 from nova0.controller.image import storage
 
 STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
-IDENTITY = ("mesh", "secrets", "tls", "token.key", "role.json")  # what makes a machine this controller
+IDENTITY = ("mesh", "secrets", "tls", "token.key", "volume.kek", "role.json")  # what makes a machine this controller
 _WITH_BYTES = "FROM image WHERE deleted_at IS NULL AND status IN ('active', 'deactivated') ORDER BY id"
 
 

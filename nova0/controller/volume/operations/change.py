@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from nova0.controller.conductor.operation import Commit, Done, HostSilent, RetryAfter
@@ -9,6 +10,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import attachments, scheduler, work
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.create import image_of
+from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.mesh.errors import StoreMismatch
 from nova0.objects.errors import NoSpace
@@ -58,7 +60,11 @@ class Extend(Change):
         return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
-        return self.call_step(self.rest, "extend")
+        def commit() -> None:
+            self.rest()
+            growth.tell_guests(self.stored(), self.row)
+
+        return self.call_step(commit, "extend")
 
     def is_untouched(self, error: Exception) -> bool:
         return super().is_untouched(error) or isinstance(error, NoSpace)
@@ -105,7 +111,8 @@ class Reimage(Change):
 
     def act(self) -> Done | RetryAfter:
         image = self.context.store.read(lambda: image_of(self.data["from_image"]))
-        return self.call_step(lambda: self.rest(bootable=True, image_properties=self.data["image"]), "reimage", image)
+        commit = partial(self.rest, bootable=True, image_properties=self.data["image"])
+        return self.call_step(commit, "reimage", image, self.key())
 
     def is_untouched(self, error: Exception) -> bool:
         return False
