@@ -61,6 +61,16 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
     kept = cloud.boot(demo, "kept")
     image = f"/image/v2/images/{demo('GET', '/image/v2/images?name=tiny')['images'][0]['id']}"
     content = demo("GET", f"{image}/file")
+    luks = admin("POST", "/volume/v3/types", {"volume_type": {"name": "luks"}})["volume_type"]["id"]
+    how = {"provider": "luks", "control_location": "front-end"}
+    admin("POST", f"/volume/v3/types/{luks}/encryption", {"encryption": how})
+
+    def make_encrypted_volume():
+        """Which needs the secret that wrapped the keys of those that are there."""
+        made = demo("POST", "/volume/v3/volumes", {"volume": {"size": 1, "volume_type": luks}})["volume"]["id"]
+        until(lambda: demo("GET", f"/volume/v3/volumes/{made}")["volume"]["status"] == "available", 20, "it is made")
+
+    make_encrypted_volume()
     cloud.drill("backup.md", "back up")
     assert stat.S_IMODE((tmp_path / "nova0.tar").stat().st_mode) == 0o600
     later = cloud.boot(demo, "later")
@@ -91,7 +101,8 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
     until(lambda: hosts()[0]["state"] == "up", 20, "the host is back under its new key")
     cloud.boot(demo, "new")  # by the token of before
     assert cloud.servers() == ["kept", "new"]
-    for name in ("mesh", "secrets", "token.key"):
+    make_encrypted_volume()
+    for name in ("mesh", "secrets", "token.key", "volume.kek"):
         assert not (tmp_path / "lab1" / name).stat().st_mode & 0o077
 
 

@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 
 from nova0.controller.volume.encryption import wrapping
+from nova0.controller.volume.tables import VolumeKeyRow
 from nova0.host.volumes.connectors import Connectors
 from nova0.host.volumes.volumes import Volumes
 from nova0.objects.errors import InstanceNotFound
@@ -101,7 +102,9 @@ def test_copies_share_a_key_that_goes_with_the_last_and_none_is_made_in_clear(wo
     snapshot = ask("POST", "/snapshots", {"snapshot": {"volume_id": one}}, 202)["snapshot"]["id"]
     key, copies = key_of(world, one), [world.new_volume(source_volid=one), world.new_volume(snapshot_id=snapshot)]
     assert [each[2] for each in given] == [key, None, None, None]
+    foreign = world.store.write(lambda: VolumeKeyRow.create(id="0", wrapped="00" * 40))  # as of an imported backup
     assert key_of(world, world.new_volume(volume_type=luks)) != key
+    world.store.write(foreign.delete_instance)
     for volume, kind in ((one, "__DEFAULT__"), (clear, luks)):
         assert "not convert" in ask("POST", "/volumes", {"volume": {"source_volid": volume, "volume_type": kind}}, 400)
         for policy in ("never", "on-demand"):

@@ -26,9 +26,10 @@ def wrapped(key_id: str) -> str:
     return str(VolumeKeyRow.known("id", key_id).wrapped)
 
 
-def any_wrapped() -> str | None:
-    row = VolumeKeyRow.select().where(VolumeKeyRow.wrapped != "").first()
-    return row.wrapped if row else None
+def some_wrapped() -> list[str]:
+    """Enough to tell whether a key-encryption key is this store's: an imported backup may have another cloud's."""
+    found = VolumeKeyRow.select(VolumeKeyRow.wrapped).where(VolumeKeyRow.wrapped != "").distinct().limit(1000)
+    return [row.wrapped for row in found]
 
 
 def share(key_id: str | None) -> str | None:

@@ -45,26 +45,35 @@ class Locked(VolumeError):
     """Members may read it: the reason is in the log."""
 
 
-def new(state_dir: Path, beside: str | None) -> str:
-    """A new key, wrapped. `beside`: one that the store has, if any; no two are wrapped by different secrets. Raises
-    Locked."""
-    wrapping = _read(state_dir, may_make=beside is None)
-    if beside is not None:
-        _unwrap(wrapping, beside, state_dir)
+def new(state_dir: Path, beside: list[str]) -> str:
+    """A new key, wrapped by the same secret as one of those `beside` it in the store. Raises Locked."""
+    wrapping = _read(state_dir, may_make=not beside)
+    if beside and not any(_unwrapped(wrapping, one) for one in beside):
+        raise _wrong(state_dir)
     return keywrap.aes_key_wrap(wrapping, secrets.token_bytes(32)).hex()
 
 
 def unwrap(state_dir: Path, wrapped: str) -> VolumeKey:
     """Raises Locked."""
-    return _unwrap(_read(state_dir), wrapped, state_dir)
+    key = _unwrapped(_read(state_dir), wrapped)
+    if key is None:
+        raise _wrong(state_dir)
+    return key
 
 
-def _unwrap(wrapping: bytes, wrapped: str, state_dir: Path) -> VolumeKey:
+def _unwrapped(wrapping: bytes, wrapped: str) -> VolumeKey | None:
     try:
         return VolumeKey(secret=keywrap.aes_key_unwrap(wrapping, bytes.fromhex(wrapped)))
     except (keywrap.InvalidUnwrap, ValueError):
-        where = "what key_encryption_key_command prints" if CONF.volume.key_encryption_key_command else state_dir / FILE
-        raise _locked(f"{where} is not the secret that wrapped the keys in the store: put that one back") from None
+        return None
+
+
+def _wrong(state_dir: Path) -> Locked:
+    return _locked(f"{_source(state_dir)} is not the secret that wrapped the keys in the store: put that one back")
+
+
+def _source(state_dir: Path) -> str:
+    return "what key_encryption_key_command prints" if CONF.volume.key_encryption_key_command else str(state_dir / FILE)
 
 
 def _read(state_dir: Path, may_make: bool = False) -> bytes:
@@ -72,8 +81,7 @@ def _read(state_dir: Path, may_make: bool = False) -> bytes:
     command = CONF.volume.key_encryption_key_command
     secret = (_printed(command) if command else _kept(state_dir / FILE, may_make)).strip()
     if len(secret) < LEAST:
-        where = "what key_encryption_key_command prints" if command else state_dir / FILE
-        raise _locked(f"{where} has fewer than {LEAST} characters: see to that")
+        raise _locked(f"{_source(state_dir)} has fewer than {LEAST} characters: see to that")
     return hashlib.sha256(b"nova0 key-encryption key\0" + secret).digest()
 
 

@@ -23,7 +23,7 @@ class Create(VolumeOperation):
     def schedule(self) -> Done:
         """In the transaction, so that no two are promised the same space."""
         store, is_new = self.context.store, self.wrapped_key() == ""
-        wrapped = wrapping.new(self.context.state_dir, store.read(keys.any_wrapped)) if is_new else ""
+        wrapped = wrapping.new(self.context.state_dir, store.read(keys.some_wrapped)) if is_new else ""
 
         def commit() -> None:
             row = self.stored()
