@@ -81,6 +81,7 @@ setup(
         ],
         "nova0.volume_drivers": [
             "file=nova0.host.volumes.file.driver:FileVolumeDriver",
+            "rbd=nova0.host.volumes.rbd.driver:RbdVolumeDriver",
             "fake=nova0.host.volumes.fake:FakeVolumeDriver",
         ],
         "nova0.drivers": [

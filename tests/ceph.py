@@ -48,6 +48,10 @@ osd class update on start = false
 rgw data = {folder}
 rgw thread pool size = 8
 {more}
+[mon]
+admin socket = {folder}/$name.asok
+[osd]
+admin socket = {folder}/$name.asok
 """
 _USERS = {
     "mon.": 'caps mon = "allow *"\n',

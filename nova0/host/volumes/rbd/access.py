@@ -1,0 +1,101 @@
+"""The way to a Ceph pool: client.py, and qemu-img with a key that reaches one image. Keys go by pipes and memory."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import subprocess
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from nova0.host.disk.copies import QemuImg
+from nova0.host.volumes.driver import Check
+from nova0.objects.errors import NoSpace, Stale, VolumeError, VolumeNotFound
+from nova0.objects.fields import PathPart
+from nova0.objects.volume import RbdTarget
+
+PYTHON = "/usr/bin/python3"  # the one that Ceph's bindings are installed for
+CLIENT = Path(__file__).with_name("client.py")
+WITHIN_S = 45.0
+_ERRORS = {kind.__name__: kind for kind in (NoSpace, Stale, VolumeError, VolumeNotFound)}
+
+
+@dataclass(frozen=True)
+class CephPool:
+    pool: str
+    conf: str = "/etc/ceph/ceph.conf"
+    user: str = "admin"
+
+    @classmethod
+    def of(cls, argument: str) -> CephPool:
+        """Raises ValueError."""
+        pool, conf, user, *more = [*argument.split(":"), "", ""]
+        found = cls(pool, conf or cls.conf, user.removeprefix("client.") or cls.user)
+        with contextlib.suppress(msgspec.ValidationError):
+            if not any(more) and os.path.isabs(found.conf) and msgspec.convert([pool, found.user], list[PathPart]):
+                return found
+        raise ValueError(f"{argument!r} names no pool of Ceph: write NAME:rbd:POOL[:/PATH/ceph.conf[:USER]]")
+
+    def ask(
+        self,
+        action: str,
+        volume_id: str | None = None,
+        generation: int | None = None,
+        *,
+        within_s: float = WITHIN_S,
+        **arguments: Any,
+    ) -> Any:
+        """A method of client.Volume, or `look`. Raises VolumeError, VolumeNotFound, NoSpace, Stale."""
+        request = {"action": action, "volume": volume_id, "generation": generation, "arguments": arguments}
+        command = ["setpriv", "--pdeathsig=KILL", PYTHON, "-I", str(CLIENT)]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, cwd="/") as process:
+            try:
+                body = json.dumps(request | {"ceph": asdict(self)}).encode()
+                output, errors = process.communicate(body, timeout=within_s)
+            except subprocess.TimeoutExpired:
+                raise VolumeError(f"Ceph does not answer within {within_s:.0f} s: see `ceph -s`") from None
+            finally:
+                process.kill()
+        try:
+            answer = json.loads(output)
+        except ValueError:
+            why = errors.decode(errors="replace").strip().rpartition("\n")[2][-300:]
+            raise VolumeError(f"Ceph's client failed ({why}): see `nova0 doctor`") from None
+        if "error" in answer:
+            raise _ERRORS[answer["error"]](answer["message"], **answer["data"])
+        return answer["value"]
+
+
+class Converter(QemuImg):
+    """qemu-img, to which images in Ceph can be named."""
+
+    _keys: tuple[str, ...] = ()
+
+    def image(self, target: RbdTarget, snapshot: str = "") -> str:
+        name = f"key{len(self._keys)}"
+        self._keys += (f"--object=secret,id={name},format=base64,file={self._in_memory(target.key)}",)
+        node = {
+            "driver": "rbd",
+            "pool": target.pool,
+            "image": target.image,
+            "server": [{"host": one.address, "port": str(one.port)} for one in target.monitors],
+            "user": target.user,
+            "key-secret": name,
+            "conf": self._in_memory("[global]\nclient mount timeout = 20\nrados osd op timeout = 120\n"),
+        }
+        return "json:" + json.dumps({"driver": "raw", "file": node | ({"snapshot": snapshot} if snapshot else {})})
+
+    def convert(self, words: list[str], check: Check) -> None:
+        self.run(["convert", *self._keys, *words], check)
+
+    def _in_memory(self, text: str) -> str:
+        descriptor = os.memfd_create("nova0")
+        self.callback(os.close, descriptor)
+        os.write(descriptor, text.encode())
+        self._descriptors.append(descriptor)
+        return f"/proc/self/fd/{descriptor}"

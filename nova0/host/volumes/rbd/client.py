@@ -1,0 +1,370 @@
+"""The program that talks to Ceph: one request as JSON on its input, one answer on its output.
+
+The system's Python runs it, which has Ceph's bindings, so it imports nothing of nova0. A process of its own can be
+killed whatever Ceph does, and has an address of its own that a successor can blocklist.
+
+A volume's record is the map of the object nova0.<id>, which no export reaches:
+
+    generation <n>          the highest that any host was told
+    worker <address>        a process that is changing the volume
+    deleted                 at which generation
+    current                 the name of the image that is the volume
+    image <name>            each that it has: the current one, earlier ones that hold snapshots, one being filled
+    export <user>           each that is open
+    client <user> <address> each process that was seen with an export's key
+    copier <user>           of a qemu-img
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import hashlib
+import json
+import secrets
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import rados  # type: ignore[import-not-found]
+import rbd  # type: ignore[import-not-found]
+
+CONNECT_S, ANSWER_S = 5, 20
+BLOCKLIST_S = 30 * 86400.0  # a connection outlives its ticket, for as long as its process keeps trying
+MOMENT = "copy-"  # begins the name of a snapshot that is there for as long as a copy takes
+MONITOR_CAPS = "allow service mon r, allow service osd r"
+
+
+class Refused(Exception):
+    """`kind` is the name of nova0's error."""
+
+    def __init__(self, kind: str, message: str, **data: Any) -> None:
+        self.answer = {"error": kind, "message": message, "data": data}
+
+
+class Ceph:
+    def __init__(self, pool: str, conf: str, user: str) -> None:
+        limits = {"client_mount_timeout": CONNECT_S, "rados_mon_op_timeout": ANSWER_S, "rados_osd_op_timeout": ANSWER_S}
+        quiet = {"log_file": "", "admin_socket": "", "rbd_cache": "false"}
+        settings = {name: str(value) for name, value in (limits | quiet).items()}
+        self.pool, self.cluster = pool, rados.Rados(conffile=conf, rados_id=user, conf=settings)
+        self.cluster.connect()
+        if not self.cluster.pool_exists(pool):
+            raise Refused("VolumeError", f"Ceph has no pool {pool}: `ceph osd pool create`, then `rbd pool init`")
+        self.objects = self.cluster.open_ioctx(pool)
+        self.objects.set_osdmap_full_try()  # a volume of a full pool must be detached and deleted
+
+    def ask(self, prefix: str, monitor: str | None = None, **arguments: Any) -> Any:
+        command = json.dumps({"prefix": prefix, "format": "json", **arguments})
+        return _answer(prefix, *self.cluster.mon_command(command, b"", target=monitor))
+
+    def monitors(self) -> list[dict[str, Any]]:
+        found = [one["public_addrs"]["addrvec"][0]["addr"].rpartition(":") for one in self.ask("mon dump")["mons"]]
+        return [{"address": address.strip("[]"), "port": int(port)} for address, _, port in found]
+
+    def sessions(self) -> dict[str, str]:
+        """Address -> user, of the clients that the monitors know now."""
+        return {
+            f"{address['addr']}/{address['nonce']}": session["entity_name"].removeprefix("client.")
+            for monitor in self.ask("quorum_status")["quorum_names"]
+            for session in self.ask("sessions", monitor)
+            for address in session["addrs"]["addrvec"]
+            if session["con_type"] == "client"
+        }
+
+    def blocklist(self, addresses: set[str]) -> None:
+        """What this process or a later one then asks of an OSD, that OSD answers only when it knows of it."""
+        addresses = {one for one in addresses if not one.endswith("/0")}  # that would be a whole machine
+        for address in addresses:
+            self.ask("osd blocklist", blocklistop="add", addr=address, expire=BLOCKLIST_S)
+        if addresses:
+            self.cluster.wait_for_latest_osdmap()
+
+    def let_in(self, user: str, image: dict[str, Any], read_only: bool) -> str:
+        """Its key. What it may write names no pool: who may write anything in a pool by name may have the monitors
+        remove all its snapshots. An image's id is the only one in the cluster."""
+        access = "rx" if read_only else "rwx"
+        caps = [f"allow {access} object_prefix {one}" for one in (f"rbd_header.{image['id']}", f"{image['data']}.")]
+        caps += [f"allow rx pool={self.pool} object_prefix {one}" for one in (f"rbd_id.{image['name']}", "rbd_info")]
+        made = self.ask("auth get-or-create", entity=f"client.{user}", caps=["mon", MONITOR_CAPS, "osd", ", ".join(caps)])
+        return str(made[0]["key"])
+
+    def capacity(self) -> tuple[int, int]:
+        """Bytes in all and free: as a manager has counted, else of all OSDs that are up."""
+        osds = self.ask("osd dump")
+        pool = next(one for one in osds["pools"] if one["pool_name"] == self.pool)
+        counted = next((one["stats"] for one in self.ask("df")["pools"] if one["name"] == self.pool), None)
+        if counted and counted["max_avail"] + counted["stored"]:
+            used, free = counted["stored"], counted["max_avail"]
+        else:
+            command = json.dumps({"prefix": "perf dump", "logger": "osd", "format": "json"})
+            up = [one["osd"] for one in osds["osds"] if one["up"] and one["in"]]
+            disks = [_answer("perf dump", *self.cluster.osd_command(one, command, b""))["osd"] for one in up]
+            used = sum(one["stat_bytes_used"] for one in disks) // pool["size"]
+            free = max(0, int(sum(one["stat_bytes"] for one in disks) * osds["full_ratio"]) // pool["size"] - used)
+        total = min(used + free, pool["quota_max_bytes"] or used + free)
+        return total, min(free, max(0, total - used) if counted else total)
+
+    def look(self, seen: list[str]) -> dict[str, Any]:
+        """The pool's facts. Notes the clients of all its exports: one that is cut off later is in no list of Ceph's."""
+        now = [f"{user} {address}" for address, user in self.sessions().items() if user.startswith("nova0_")]
+        for client in set(now) - set(seen):
+            record = Record(self, client.split("_")[1])
+            if client.split()[0] in record.all("export"):
+                record.put({f"client {client}": None})
+        Record(self, "none")  # the monitors may answer where no OSD does
+        total, free = self.capacity()
+        shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}"
+        return {"total": total, "free": free, "shared": shared, "seen": now}
+
+
+class Record:
+    def __init__(self, ceph: Ceph, volume_id: str) -> None:
+        self.objects, self.name = ceph.objects, f"nova0.{volume_id}"
+        self.read()
+
+    def read(self) -> None:
+        self.values: dict[str, Any] = {}
+        with contextlib.suppress(rados.ObjectNotFound):
+            while True:
+                with rados.ReadOpCtx() as operation:
+                    found, _ = self.objects.get_omap_vals(operation, max(self.values, default=""), "", 512)
+                    self.objects.operate_read_op(operation, self.name)
+                    page = {key: json.loads(value) for key, value in found}
+                self.values |= page
+                if len(page) < 512:
+                    return
+
+    def all(self, kind: str) -> dict[str, Any]:
+        return {key.partition(" ")[2]: value for key, value in self.values.items() if key.startswith(f"{kind} ")}
+
+    def put(self, values: dict[str, Any], without: list[str] | None = None) -> None:
+        with rados.WriteOpCtx() as operation:
+            self.objects.remove_omap_keys(operation, tuple(without or ()))
+            self.objects.set_omap(operation, tuple(values), tuple(json.dumps(one).encode() for one in values.values()))
+            self.objects.operate_write_op(operation, self.name)
+        self.values = {key: value for key, value in self.values.items() if key not in (without or ())} | values
+
+
+class Volume:
+    """The public methods are the requests. Those that change what a guest sees come with a generation."""
+
+    def __init__(self, ceph: Ceph, volume_id: str) -> None:
+        self.ceph, self.id, self.record = ceph, volume_id, Record(ceph, volume_id)
+
+    @contextlib.contextmanager
+    def alone(self, generation: int) -> Iterator[None]:
+        """Each writes its name and then reads all, so of two at least one sees the other. The earlier generation
+        gives way; a process of it that may still be at work is blocklisted."""
+        me, record = f"worker {self.ceph.cluster.get_addrs()}", self.record
+        record.put({f"generation {generation}": None, me: None})
+        try:
+            record.read()
+            known = max(map(int, record.all("generation")))
+            if known > generation:
+                raise Refused("Stale", f"generation {generation} is older than {known}, which Ceph has", known=known)
+            others = [f"worker {one}" for one in record.all("worker") if f"worker {one}" != me]
+            if others:
+                self.ceph.blocklist({one.split()[1] for one in others})
+                record.put({}, without=others)
+                record.read()
+                if (known := max(map(int, record.all("generation")))) > generation:
+                    raise Refused("Stale", f"generation {generation} is older than {known}", known=known)
+            self.generation = generation
+            yield
+        finally:
+            older = [f"generation {one}" for one in record.all("generation") if int(one) < generation]
+            record.put({}, without=[me, *older])
+
+    def size(self) -> int | None:
+        return self._current()["size"] if "current" in self.record.values else None
+
+    def exports(self) -> list[dict[str, Any]]:
+        return list(self.record.all("export").values())
+
+    def set_exports(self, exports: list[dict[str, Any]]) -> dict[str, Any]:
+        wanted = {self._user(json.dumps(one, sort_keys=True)): one for one in exports}
+        self._close(but=set(wanted))
+        if not wanted:
+            return {}
+        image, monitors = self._current(), self.ceph.monitors()
+        self.record.put({f"export {user}": one for user, one in wanted.items()})
+        return {one["name"]: self._target(user, image, one["read_only"], monitors) for user, one in wanted.items()}
+
+    def begin_image(self, size: int, replaces: bool) -> dict[str, Any] | None:
+        """An empty one that is not yet the volume, and never smaller. None where it was made already."""
+        if self.record.values.get("deleted", -1) >= self.generation:
+            raise Refused("Stale", "it was deleted", known=self.generation)
+        if not replaces and self.size():
+            return None
+        size = max(size, self._current()["size"]) if replaces else size
+        image: dict[str, Any] = {"name": f"volume-{self.id}.{secrets.token_hex(4)}", "size": size}
+        self.record.put({f"image {image['name']}": image}, without=["deleted"])
+        rbd.RBD().create(self.ceph.objects, image["name"], size, old_format=False, features=rbd.RBD_FEATURE_LAYERING)
+        with rbd.Image(self.ceph.objects, image["name"], read_only=True) as made:
+            image |= {"id": made.id(), "data": made.block_name_prefix()}
+        self.record.put({f"image {image['name']}": image})
+        return image
+
+    def use_image(self, name: str) -> None:
+        if self.record.all("image").get(name, {"unused": True}).get("unused") or self.record.all("export"):
+            raise Refused("VolumeError", "another host has worked on it meanwhile: try again")
+        self.record.put({"current": name})
+
+    def extend(self, size: int) -> None:
+        image = self._current()
+        with self._opened(image) as opened:
+            if opened.size() < size:
+                opened.resize(size, allow_shrink=False)
+        self.record.put({f"image {image['name']}": image | {"size": max(size, image["size"])}})
+
+    def snapshot(self, name: str) -> None:
+        if not self._holder(name):
+            with self._opened(self._current()) as opened:
+                opened.create_snap(name)
+
+    def delete_snapshot(self, name: str) -> None:
+        if image := self._holder(name):
+            with self._opened(image) as opened:
+                opened.remove_snap(name)
+
+    def delete(self) -> None:
+        self._close(but=set())
+        self.record.put({"deleted": self.generation}, without=["current"])
+
+    def mark_unused(self) -> list[str]:
+        """The images that are not the volume and hold no snapshot of it."""
+        current = self.record.values.get("current")
+        unused = [
+            image
+            for name, image in self.record.all("image").items()
+            if name != current and not (current and any(not one.startswith(MOMENT) for one in self._snapshots(image)))
+        ]
+        self.record.put({f"image {image['name']}": image | {"unused": True} for image in unused})
+        return [image["name"] for image in unused]
+
+    def remove_unused(self) -> None:
+        """It takes long, and needs no generation: none of these is used again."""
+        self.end_copies()
+        for name, image in self.record.all("image").items():
+            if image.get("unused"):
+                with contextlib.suppress(rbd.ImageNotFound):
+                    self.ceph.blocklist(self._watchers(image))
+                    for snapshot in self._snapshots(image):
+                        with self._opened(image) as opened:
+                            opened.remove_snap(snapshot)
+                with contextlib.suppress(rbd.ImageNotFound):
+                    rbd.RBD().remove(self.ceph.objects, name)
+                self.record.put({}, without=[f"image {name}"])
+
+    def read_from(self, snapshot: str | None) -> dict[str, Any]:
+        """For qemu-img: a snapshot, or one of this moment."""
+        self.end_copies()
+        if snapshot is None:
+            self.snapshot(snapshot := MOMENT + secrets.token_hex(4))
+        if (image := self._holder(snapshot)) is None:
+            raise Refused("VolumeNotFound", f"volume {self.id} has no snapshot {snapshot}")
+        return {"target": self._copier(image, True), "snapshot": snapshot, "size": self._snapshots(image)[snapshot]}
+
+    def write_to(self, name: str) -> dict[str, Any]:
+        return self._copier(self.record.all("image")[name], False)
+
+    def end_copies(self, read: str | None = None) -> None:
+        """`read`: a snapshot that must still be there, for one that was removed reads as zeroes."""
+        if read and not self._holder(read):
+            raise Refused("VolumeError", "its snapshot was removed while it was copied: try again")
+        for user in self.record.all("copier"):
+            self.ceph.ask("auth rm", entity=f"client.{user}")
+            self.record.put({}, without=[f"copier {user}"])
+        for name in self._snapshots(self._current()) if self.size() else ():
+            if name.startswith(MOMENT):
+                self.delete_snapshot(name)
+
+    def _close(self, but: set[str]) -> None:
+        """Without its user no new process gets in. Those that are in are found three ways: noted earlier, in session
+        with a monitor, or watching the image and not known to be somebody else's."""
+        ceph, record = self.ceph, self.record
+        going = set(record.all("export")) - but
+        if not going:
+            return
+        for user in going:
+            ceph.ask("auth rm", entity=f"client.{user}")
+        watchers, sessions = self._watchers(self._current()), ceph.sessions()
+        record.read()
+        noted = {address: user for user, address in map(str.split, record.all("client"))}
+        theirs = {address for address, user in noted.items() if user not in but}
+        theirs |= {address for address, user in sessions.items() if user in going}
+        theirs |= watchers - set(sessions) - set(noted)
+        ceph.blocklist(theirs)
+        if theirs and (left := theirs & self._watchers(self._current())):
+            raise Refused("VolumeError", f"Ceph still lets {', '.join(sorted(left))} in: see `ceph osd blocklist ls`")
+        clients = [f"client {user} {address}" for address, user in noted.items() if user not in but]
+        record.put({}, without=[*clients, *(f"export {user}" for user in going)])
+
+    def _user(self, of: str) -> str:
+        return f"nova0_{self.id}_{hashlib.sha256(of.encode()).hexdigest()[:16]}"
+
+    def _copier(self, image: dict[str, Any], read_only: bool) -> dict[str, Any]:
+        user = self._user(secrets.token_hex())
+        self.record.put({f"copier {user}": None})
+        return self._target(user, image, read_only, self.ceph.monitors())
+
+    def _target(self, user: str, image: dict[str, Any], read_only: bool, monitors: Any) -> dict[str, Any]:
+        key = self.ceph.let_in(user, image, read_only)
+        return {"type": "rbd", "monitors": monitors, "pool": self.ceph.pool, "image": image["name"], "user": user, "key": key}
+
+    def _current(self) -> dict[str, Any]:
+        if "current" not in self.record.values:
+            raise Refused("VolumeNotFound", f"volume {self.id} is not in Ceph's pool {self.ceph.pool}")
+        return dict(self.record.all("image")[self.record.values["current"]])
+
+    def _holder(self, snapshot: str) -> dict[str, Any] | None:
+        return next((one for one in self.record.all("image").values() if snapshot in self._snapshots(one)), None)
+
+    def _snapshots(self, image: dict[str, Any]) -> dict[str, int]:
+        with contextlib.suppress(rbd.ImageNotFound), self._opened(image, read_only=True) as opened:
+            return {one["name"]: one["size"] for one in opened.list_snaps()}
+        return {}
+
+    def _watchers(self, image: dict[str, Any]) -> set[str]:
+        with rbd.Image(self.ceph.objects, image["name"], read_only=True) as opened:
+            return {one["addr"] for one in opened.watchers_list()}
+
+    @contextlib.contextmanager
+    def _opened(self, image: dict[str, Any], read_only: bool = False) -> Iterator[Any]:
+        """An export that writes may write the image's header, and have it name another volume's bytes."""
+        with rbd.Image(self.ceph.objects, image["name"], read_only=read_only) as opened:
+            if "data" in image and opened.block_name_prefix() != image["data"]:
+                raise Refused("VolumeError", f"the header of {image['name']} was forged: see to the hosts that had it")
+            yield opened
+
+
+def _answer(command: str, code: int, output: bytes, words: str) -> Any:
+    if code:
+        raise rados.OSError(f"`{command}`: {words}", errno=-code)
+    return json.loads(output) if output.strip() else None
+
+
+def serve(request: dict[str, Any]) -> Any:
+    ceph, arguments = Ceph(**request["ceph"]), request["arguments"]
+    if request["volume"] is None:
+        return ceph.look(**arguments)
+    volume = Volume(ceph, request["volume"])
+    with contextlib.nullcontext() if request["generation"] is None else volume.alone(request["generation"]):
+        return getattr(volume, request["action"])(**arguments)
+
+
+def main() -> None:
+    try:
+        answer = {"value": serve(json.load(sys.stdin))}
+    except Refused as error:
+        answer = error.answer
+    except (rados.Error, rbd.Error) as error:
+        full = abs(getattr(error, "errno", None) or 0) in (errno.ENOSPC, errno.EDQUOT)
+        remedy = "make room in the pool" if full else "see `ceph -s` with this pool's configuration file and user"
+        answer = Refused("NoSpace" if full else "VolumeError", f"Ceph: {error}: {remedy}").answer
+    print(json.dumps(answer), flush=True)
+
+
+if __name__ == "__main__":
+    main()

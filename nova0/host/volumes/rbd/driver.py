@@ -1,0 +1,225 @@
+"""Volumes as raw images in a pool of Ceph: `NAME:rbd:POOL[:CONF[:USER]]`. All that is known of them is in Ceph
+(client.py), so any host that names the pool can go on with them.
+
+New bytes go into a new image, which then becomes the volume. An earlier image goes with the last of its snapshots.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import os
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import gevent
+import msgspec
+
+from nova0.drivers.findings import OK, WARNING, Finding, Look
+from nova0.host.disk import overlay
+from nova0.host.guests.locks import Locks
+from nova0.host.volumes import storage_daemon
+from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.rbd.access import PYTHON, CephPool, Converter
+from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale, VolumeError
+from nova0.objects.fields import one_line
+from nova0.objects.host import Trouble
+from nova0.objects.volume import CopyFormat, Export, Pool, RbdTarget, RbdTargets, Source, Volume
+
+LOG = logging.getLogger(__name__)
+PROGRAMS = {"rbd": "ceph-common", "qemu-img": "qemu-utils", "setpriv": "util-linux"}
+LOOK_S = 10.0  # between two looks at the pool and its clients
+OPENING_LOOK_S, OPENING_S = 2.0, 20.0  # and for how long after an export was handed out
+FIRST_LOOK_S = 3.0  # for which the host's start waits
+REMOVE_S = 86400.0  # each request in it has its own time-out
+
+
+class RbdVolumeDriver(VolumeDriver):
+    name = "rbd"
+    extends_online = True
+    shared = True
+
+    def __init__(self, backend: str, argument: str, machine: Machine) -> None:
+        super().__init__(backend, argument, machine)
+        self._ceph, self._locks = CephPool.of(argument), Locks()
+        self._generations: dict[str, int] = {}
+        self._facts: dict[str, Any] = {"total": 0, "free": 0, "shared": "", "seen": []}
+        self._trouble = "Ceph has not answered yet: see `ceph -s`"
+        self._looked_at, self._opening_until = 0.0, 0.0
+        self._looking: gevent.Greenlet | None = None
+
+    @classmethod
+    def findings(cls, argument: str, look: Look) -> list[Finding]:
+        found = [one for one in look.programs(PROGRAMS, "volumes in Ceph", WARNING) if one.level != OK]
+        if (qemu_img := look.program("qemu-img")) and not _has_rbd(qemu_img):
+            remedy = "apt-get install --no-install-recommends qemu-block-extra"
+            found.append(Finding("volumes", WARNING, "QEMU can't reach Ceph", remedy))
+        try:
+            ceph = CephPool.of(argument)
+            if not os.path.isfile(ceph.conf):
+                raise ValueError(f"{ceph.conf} is not there: copy it from a machine of Ceph, with the user's keyring")
+            if not found and os.path.exists(PYTHON):
+                ceph.ask("look", seen=[], within_s=LOOK_S)
+        except (ValueError, VolumeError, NoSpace) as error:
+            what, _, remedy = str(getattr(error, "message", error)).rpartition(": ")
+            found.append(Finding("volumes", WARNING, what, remedy))
+        return found
+
+    @classmethod
+    def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
+        raise VolumeError(f"the volumes of the pool {backend} are in Ceph, and go with no machine")
+
+    def open(self, volume_ids: list[str]) -> None:
+        self._looking = gevent.spawn(self._look)
+        self._looking.join(FIRST_LOOK_S)
+
+    def upkeep(self) -> list[Trouble]:
+        now = time.monotonic()
+        if not self._looking and now - self._looked_at >= (OPENING_LOOK_S if now < self._opening_until else LOOK_S):
+            self._looking = gevent.spawn(self._look)
+        return []
+
+    def close(self) -> None:
+        if self._looking:
+            self._looking.kill()
+
+    def pool(self) -> Pool:
+        if self._trouble and not self._facts["shared"]:
+            raise VolumeError(self._trouble)
+        return Pool(
+            backend=self.backend,
+            driver=self.name,
+            total_gb=self._facts["total"] // GIB,
+            free_gb=self._facts["free"] // GIB,
+            extends_online=True,
+            shared=self._facts["shared"],
+            trouble=self._trouble and one_line(f"pool {self.backend}: {self._trouble}"),
+        )
+
+    def admit(self, volume: Volume) -> None:
+        self._generations[volume.id] = max(volume.generation, self._generations.get(volume.id, 0))
+
+    def size_of(self, volume_id: str) -> int | None:
+        return msgspec.convert(self._ceph.ask("size", volume_id), int | None)
+
+    def create(self, volume: Volume, content: Source | Image | None, check: Check) -> None:
+        self._new_image(volume, content, check, replaces=False)
+
+    def delete(self, volume_id: str) -> None:
+        self._change("delete", volume_id)
+        self._remove_unused(volume_id)
+        self._generations.pop(volume_id, None)
+
+    def extend(self, volume: Volume) -> None:
+        self._change("extend", volume.id, size=volume.size_bytes)
+
+    def snapshot(self, volume_id: str, snapshot_id: str) -> None:
+        self._change("snapshot", volume_id, name=snapshot_id)
+
+    def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
+        self._change("delete_snapshot", volume_id, name=snapshot_id)
+        self._remove_unused(volume_id)
+
+    def revert(self, volume: Volume, snapshot_id: str, check: Check) -> None:
+        self._new_image(volume, Source(volume_id=volume.id, snapshot_id=snapshot_id), check, replaces=True)
+
+    def reimage(self, volume: Volume, image: Image, check: Check) -> None:
+        self._new_image(volume, image, check, replaces=True)
+
+    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
+        with self._converter() as converter, self._reading(Source(volume_id=volume_id), converter) as (source, _):
+            converter.convert(["-O", disk_format, source, converter.name(target)], check)
+
+    def exports(self, volume_id: str) -> tuple[Export, ...]:
+        return msgspec.convert(self._ceph.ask("exports", volume_id), tuple[Export, ...])
+
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> RbdTargets | None:
+        targets = self._change("set_exports", volume_id, exports=msgspec.to_builtins(exports))
+        if not exports:
+            return None
+        self._opening_until = time.monotonic() + OPENING_S
+        return msgspec.convert({"targets": targets}, RbdTargets)
+
+    def _look(self) -> None:
+        try:
+            self._facts, self._trouble = self._ceph.ask("look", seen=self._facts["seen"]), ""
+        except (VolumeError, NoSpace, OSError) as error:
+            self._trouble = getattr(error, "message", None) or f"{error}: see `nova0 doctor`"
+        finally:
+            self._looked_at = time.monotonic()
+
+    def _change(self, action: str, volume_id: str, **arguments: Any) -> Any:
+        """One at a time: a second process would blocklist the first."""
+        with self._locks.hold(volume_id):
+            return self._ceph.ask(action, volume_id, self._generations[volume_id], **arguments)
+
+    def _remove_unused(self, volume_id: str) -> None:
+        if self._change("mark_unused", volume_id):
+            self._ceph.ask("remove_unused", volume_id, within_s=REMOVE_S)
+
+    def _new_image(self, volume: Volume, content: Source | Image | None, check: Check, *, replaces: bool) -> None:
+        image = self._change("begin_image", volume.id, size=volume.size_bytes, replaces=replaces)
+        try:
+            if image and content:
+                self._fill(volume, image, content, check)
+            if image:
+                self._change("use_image", volume.id, name=image["name"])
+        finally:
+            try:
+                self._remove_unused(volume.id)
+            except (VolumeError, NoSpace, Stale) as error:
+                LOG.warning("%s: volume %s may keep an image too many: %s", self.machine.host, volume.id, error.message)
+
+    def _fill(self, volume: Volume, image: dict[str, Any], content: Source | Image, check: Check) -> None:
+        with self._converter() as converter, contextlib.ExitStack() as stack:
+            if isinstance(content, Image):
+                source = _file_of(content, image["size"], converter)
+            else:
+                source, size = stack.enter_context(self._reading(content, converter))
+                if size > image["size"]:
+                    raise VolumeError("its source is larger: make it at least as large")
+            target = msgspec.convert(self._ceph.ask("write_to", volume.id, name=image["name"]), RbdTarget)
+            written = converter.image(target)
+            converter.convert(["-n", "--target-is-zero", "-W", "-t", "none", "-O", "raw", source, written], check)
+        self._ceph.ask("end_copies", volume.id)
+
+    @contextlib.contextmanager
+    def _reading(self, source: Source, converter: Converter) -> Iterator[tuple[str, int]]:
+        """Its name for qemu-img, and its bytes."""
+        lent, read = self._ceph.ask("read_from", source.volume_id, snapshot=source.snapshot_id), None
+        try:
+            yield converter.image(msgspec.convert(lent["target"], RbdTarget), lent["snapshot"]), lent["size"]
+            read = lent["snapshot"]
+        finally:
+            self._ceph.ask("end_copies", source.volume_id, read=read)
+
+    @contextlib.contextmanager
+    def _converter(self) -> Iterator[Converter]:
+        try:
+            with Converter(storage_daemon.apart(self.machine.owner)) as converter:
+                yield converter
+        except DriverError as error:
+            raise VolumeError(error.message) from error
+
+
+def _file_of(image: Image, most_bytes: int, converter: Converter) -> str:
+    disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)
+    if disk_format is None:
+        raise ImageUnusable(f"image {image.ref.name} is {image.ref.disk_format}: upload it as raw or qcow2")
+    base = image.fetch()
+    size = overlay.stands_alone(base, disk_format)
+    if size > most_bytes:
+        raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
+    node = converter.node(base, disk_format)
+    return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)
+
+
+def _has_rbd(qemu_img: str) -> bool:
+    try:
+        return "rbd" in subprocess.run([qemu_img, "--help"], capture_output=True, text=True, timeout=20).stdout.split()
+    except (OSError, subprocess.TimeoutExpired):
+        return False
