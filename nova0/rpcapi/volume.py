@@ -6,7 +6,7 @@ from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
 from nova0.objects.fields import Name, Uuid
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Targets, Volume
+from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Targets, Volume, VolumeKey
 
 
 class VolumeAPI(Surface):
@@ -17,8 +17,11 @@ class VolumeAPI(Surface):
     served_by = HOST
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
-    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
-        """Empty, or with the bytes of one of the two. It is there whole or not at all. Raises ImageUnusable."""
+    def create(
+        self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
+    ) -> None:
+        """Empty, or with the bytes of one of the two. It is there whole or not at all. `key`: of an encrypted one
+        that is no copy; the host does not keep it. Raises ImageUnusable."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def delete(self, volume: Volume) -> None:
@@ -41,7 +44,7 @@ class VolumeAPI(Surface):
         """It has that snapshot's bytes again, and keeps its size. Raises VolumeError where it has exports."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
-    def reimage(self, volume: Volume, image: ImageRef) -> None:
+    def reimage(self, volume: Volume, image: ImageRef, key: VolumeKey | None = None) -> None:
         """It has that image's bytes, or still its own. Raises VolumeError where it has exports; ImageUnusable."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
@@ -50,12 +53,22 @@ class VolumeAPI(Surface):
         returned no write of theirs reaches the volume. None where there are none."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
-    def make_copy(self, volume: Volume, copy_id: Uuid, disk_format: CopyFormat) -> None:
-        """A file with its bytes of this moment, also while it is written: for an image."""
+    def make_copy(
+        self, volume: Volume, copy_id: Uuid, disk_format: CopyFormat, snapshot_id: Uuid | None = None
+    ) -> None:
+        """A file with its bytes of this moment, also while it is written, or with those of that snapshot."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_copy(self, volume: Volume, copy_id: Uuid, peer: Name) -> FileOffer:  # type: ignore[empty-body]
         """Let that host fetch such a copy, once. Never Stale."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
+    def take_copy(self, volume: Volume, copy_id: Uuid, offer: FileOffer, in_place: bool = False) -> None:
+        """It has the bytes of that qcow2 file, then zeroes up to its `size_gb`; or still its own. One that is not there
+        is made. Its snapshots stay. `in_place`: it shares with them what is the same, but is of no use after a failure.
+
+        Its progress is {"percent": ...}. Raises FileIncomplete (a new offer goes on from there; `drop_copy` removes
+        what has come), ImageUnusable for a file that names another or is too large, VolumeError while it is in use."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def drop_copy(self, volume: Volume, copy_id: Uuid) -> None:

@@ -16,18 +16,21 @@ from nova0 import atomic_file
 from nova0.crashpoints import crash_point
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.encryption import container
+from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
-from nova0.native import offload
+from nova0.native import let_others, offload
 from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
+from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume, VolumeKey
 
 LOG = logging.getLogger(__name__)
 UPKEEP_S = 0.25
 COPIES = "volume-copies"  # below state_path
+CONTAINER = "container"  # there, in place of a copy's id
 
 Fetch = Callable[[ImageRef, Callable[[int], None]], Path]
 
@@ -79,16 +82,13 @@ class Volumes:
             found.append(Trouble(what=one_line(f"{path} can't be read"), remedy="put it back from a backup"))
         return found
 
-    def create(self, volume: Volume, source: Source | None = None, image: ImageRef | None = None) -> None:
+    def create(
+        self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
+    ) -> None:
         with self._errors(volume):
             if source and (image or source.volume_id == volume.id):
                 raise VolumeError("it is made of an image or of another volume: name one")
-            driver = self._driver(volume)
-            self._used.set()
-            self.records.note_pool(driver.backend, driver.entry)
-            with self.records.lock:
-                if self.records.get(volume.id) is None:
-                    self.records.put(Record(volume=volume, state="creating"))
+            driver = self._announce(volume)
             with self._bytes.hold(volume.id), contextlib.ExitStack() as stack:
                 if self._admit(volume, whole=False).state == "whole":
                     return
@@ -96,7 +96,8 @@ class Volumes:
                 if source:
                     stack.enter_context(self._bytes.hold(source.volume_id))
                     self._refuse_unfit(source, volume)
-                driver.create(volume, self._image(image, check) if image else source, check)
+                content = source or stack.enter_context(self._content(volume, image, key, check))
+                driver.create(volume, content, check)
                 crash_point("host.volume.made")
                 self._note(volume.id, size_gb=volume.size_gb)
 
@@ -117,13 +118,29 @@ class Volumes:
                     self.records.put(replace(record, state="deleted"))
 
     def finish_deletes(self) -> None:
-        """Those that were cut short."""
+        """Those that were cut short; and of the other volumes, what work that was cut short has left."""
         for record in self.records.all():
             if record.state == "deleting":
                 try:
                     self.delete(record.volume)
                 except (VolumeError, NoSpace) as error:
                     LOG.warning("%s", error.message)
+            elif record.state == "whole" and record.volume.backend not in self._unopened:
+                self._tidy(record.volume)
+
+    def _tidy(self, volume: Volume) -> None:
+        let_others()
+        if self._bytes.held(volume.id) or volume.backend not in self.drivers:
+            return
+        try:
+            with self._errors(volume), self._bytes.hold(volume.id):
+                self._refuse_deleted(volume.id)
+                self.drivers[volume.backend].tidy(volume.id)
+                for path in (self.machine.state_dir / COPIES).glob(f"{volume.id}.{'?' * 36}.part"):
+                    offload(path.unlink, missing_ok=True)
+                self._drop_copies(volume.id, CONTAINER)
+        except (VolumeError, NoSpace, Stale) as error:
+            LOG.warning("%s", error.message)
 
     def extend(self, volume: Volume) -> None:
         with self._alone(volume) as driver:
@@ -149,11 +166,14 @@ class Volumes:
             _refuse_exported(driver, volume)
             driver.revert(self._admit(volume).volume, snapshot_id, partial(self._refuse_deleted, volume.id))
 
-    def reimage(self, volume: Volume, image: ImageRef) -> None:
+    def reimage(self, volume: Volume, image: ImageRef, key: VolumeKey | None = None) -> None:
         with self._alone(volume) as driver:
             _refuse_exported(driver, volume)
             check = partial(self._refuse_deleted, volume.id)
-            driver.reimage(self._admit(volume).volume, self._image(image, check), check)
+            known = self._admit(volume).volume
+            with self._content(known, image, key, check) as content:
+                assert content is not None
+                driver.reimage(known, content, check)
 
     def set_exports(self, volume: Volume, exports: tuple[Export, ...], doubt: str = "") -> Targets | None:
         """`doubt`: why the store is in doubt. It may not know of a guest, so it opens exports and closes none."""
@@ -165,7 +185,7 @@ class Volumes:
                 raise StoreMismatch(f"{self.machine.host}: volume {volume.id} keeps its exports: {doubt}")
             return driver.set_exports(volume.id, exports)
 
-    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat) -> None:
+    def make_copy(self, volume: Volume, copy_id: str, disk_format: CopyFormat, snapshot_id: str | None = None) -> None:
         with self._reading(volume) as driver:
             whole = self._copy(volume.id, copy_id)
             if whole.exists():
@@ -181,10 +201,49 @@ class Volumes:
                     raise VolumeError("its copy is not wanted any more")
 
             try:
-                driver.copy_out(volume.id, disk_format, part, check)
+                driver.copy_out(volume.id, disk_format, part, check, snapshot_id)
                 offload(atomic_file.move, part, whole)
             finally:
                 part.unlink(missing_ok=True)
+
+    def take_copy(self, volume: Volume, copy_id: str, offered: Offered, in_place: bool = False) -> None:
+        with self._errors(volume):
+            driver, path = self._announce(volume), self._copy(volume.id, copy_id).with_suffix(".taken")
+            check = partial(self._refuse_deleted, volume.id)
+            with self._bytes.hold(volume.id):
+                self._admit(volume, whole=False)
+                image = offered.image(path, volume, self.machine.owner, check)
+                crash_point("host.volume.fetched")
+                try:
+                    with self._exports.hold(volume.id):
+                        self._fill(driver, volume, image, check, in_place)
+                finally:
+                    offload(path.unlink, missing_ok=True)
+
+    def _fill(self, driver: VolumeDriver, volume: Volume, image: Image, check: Check, in_place: bool) -> None:
+        record = self._admit(volume, whole=False)
+        if record.state != "whole":
+            driver.delete(volume.id)  # it may be whole but for its record, and of another copy
+            driver.create(volume, image, check)
+        else:
+            _refuse_exported(driver, volume)
+            if volume.size_gb < record.volume.size_gb:
+                raise VolumeError(f"it has {record.volume.size_gb} GiB, and can't shrink to {volume.size_gb}")
+            if volume.size_gb > record.volume.size_gb:
+                driver.extend(volume)
+            (driver.update if in_place else driver.reimage)(volume, image, check)
+        crash_point("host.volume.filled")
+        self._note(volume.id, size_gb=volume.size_gb)
+
+    def _announce(self, volume: Volume) -> VolumeDriver:
+        """One that is to be made has a record before it has any byte."""
+        driver = self._driver(volume)
+        self._used.set()
+        self.records.note_pool(driver.backend, driver.entry)
+        with self.records.lock:
+            if self.records.get(volume.id) is None:
+                self.records.put(Record(volume=volume, state="creating"))
+        return driver
 
     @contextlib.contextmanager
     def copy(self, volume: Volume, copy_id: str) -> Iterator[Path]:
@@ -201,6 +260,17 @@ class Volumes:
     def _drop_copies(self, volume_id: str, copy_id: str) -> None:
         for path in (self.machine.state_dir / COPIES).glob(f"{volume_id}.{copy_id}.*"):
             offload(path.unlink, missing_ok=True)
+
+    def _content(
+        self, volume: Volume, image: ImageRef | None, key: VolumeKey | None, check: Check
+    ) -> contextlib.AbstractContextManager[Image | None]:
+        """What its driver is to write."""
+        if volume.encrypted != (key is not None):
+            raise VolumeError("it is written with a key if it is encrypted, and only then")
+        clear = self._image(image, check) if image else None
+        if key is None:
+            return contextlib.nullcontext(clear)
+        return container.of(volume, key, clear, self._copy(volume.id, CONTAINER), self.machine.owner, check)
 
     def _image(self, image: ImageRef, check: Check) -> Image:
         return Image(image, lambda: self._fetch(image, lambda percent: check()))
@@ -251,6 +321,8 @@ class Volumes:
         record = self.records.get(source.volume_id)
         if record is None or record.state != "whole" or record.volume.backend != volume.backend:
             raise VolumeNotFound(f"its source {source.volume_id} is not in the pool {volume.backend}")
+        if record.volume.encrypted != volume.encrypted:
+            raise VolumeError("it is encrypted if its source is, and only then")
         if not source.snapshot_id and record.volume.size_gb > volume.size_gb:
             raise VolumeError(f"its source has {record.volume.size_gb} GiB: make it at least as large")
 

@@ -57,14 +57,14 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         "metadata": row.properties | ({} if row.read_only is None else {"readonly": str(row.read_only)}),
         "user_id": row.user_id,
         "bootable": "true" if row.bootable else "false",
-        "encrypted": False,
+        "encrypted": row.key_id is not None,
         "replication_status": None,
         "consistencygroup_id": None,
         "multiattach": row.multiattach,
         "attachments": attached,
     }
     if is_admin:
-        shown["migration_status"] = None
+        shown["migration_status"] = row.migration_status
     if request.at_least("3.13"):
         shown["group_id"] = None
     if request.at_least("3.21") and is_admin:
@@ -75,6 +75,8 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
         shown["cluster_name"] = None
     if request.at_least("3.63"):
         shown["volume_type_id"] = row.type_id
+    if request.at_least("3.64") and row.key_id:
+        shown["encryption_key_id"] = row.key_id
     if request.at_least("3.65"):
         shown["consumes_quota"] = True
     return shown
@@ -86,7 +88,7 @@ def _extended(request: Request, row: VolumeRow) -> dict[str, Any]:
         shown["volume_image_metadata"] = row.image_properties
     if request.context.is_admin:
         shown["os-vol-host-attr:host"] = f"{row.host}@{row.backend}#{row.backend}" if row.host else None
-        shown |= {"os-vol-mig-status-attr:migstat": None, "os-vol-mig-status-attr:name_id": None}
+        shown |= {"os-vol-mig-status-attr:migstat": row.migration_status, "os-vol-mig-status-attr:name_id": row.name_id}
     return shown
 
 
