@@ -267,6 +267,8 @@ def volumes(admin: Api, demo: Api) -> None:
     manage("POST", f"/volume/v3/types/{luks}/encryption", {"encryption": how})
     used, offered = make("volume", size=1, name="used"), make("volume", size=2, name="offered", volume_type="luks")
     make("snapshot", volume_id=used)
+    make("backup", volume_id=used)
+    ask("DELETE", f"/volume/v3/backups/{make('backup', volume_id=used, incremental=True)}")  # its usage stays
     ask("POST", "/volume/v3/volume-transfers", {"transfer": {"volume_id": offered}})
     [server] = [one["id"] for one in demo("GET", "/v2.1/servers")["servers"] if one["name"] == "runs-too"]
     demo("POST", f"/v2.1/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": used}})
