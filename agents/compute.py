@@ -155,6 +155,12 @@ class ComputeAgent(ComputeAPI):
     def extend_volume(self, uuid: str, attachment_id: str, size_gb: int) -> None:
         volumes.extend(self._guests, uuid, attachment_id, size_gb)
 
+    def freeze(self, uuid: str, generation: int) -> bool:
+        return volumes.freeze(self._guests, uuid, generation)
+
+    def thaw(self, uuid: str) -> bool:
+        return volumes.thaw(self._guests, uuid)
+
     def set_admin_password(self, uuid: str, generation: int, password: str) -> None:
         running.set_admin_password(self._guests, uuid, generation, password)
 

@@ -155,6 +155,10 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return [part for part in (self.image, self.origin.kernel, self.origin.ramdisk) if part]
 
     @property
+    def root_outlives_host(self) -> bool:
+        return bool(storage_of(self.disk) or self.root_volume)
+
+    @property
     def blank_disks(self) -> list[BlankDisk]:
         """As its guest has them: swap follows the flavor, through a resize and its revert."""
         swap_mb = self.flavor.swap_mb

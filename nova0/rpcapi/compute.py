@@ -177,6 +177,15 @@ class ComputeAPI(Surface):
         finds it at its start. Raises DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
+    def freeze(self, uuid: Uuid, generation: Generation) -> bool:  # type: ignore[empty-body]
+        """Whether its guest agent holds its file systems still: until `thaw`, and for a minute at most. Raises as
+        `pause`."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
+    def thaw(self, uuid: Uuid) -> bool:  # type: ignore[empty-body]
+        """Whether the freeze is known to have lasted until now. Raises DriverError."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
         """By the guest agent, for the image's os_admin_user or root. Raises as `pause`."""
 

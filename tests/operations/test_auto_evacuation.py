@@ -254,3 +254,23 @@ def test_silence_alone_evacuates_nothing(world, passes, switch, option, caplog, 
     assert evacuations(world, server) == [] and world.sql("SELECT host FROM host WHERE forced_down") == []
     assert bool((switch / "calls").read_text()) == fails.startswith("it ") and "a password" not in caplog.text
     assert ("lab1: its servers wait" in world.conductor.evacuate_dead_hosts()) == (fails != "all are silent")
+
+
+def test_one_whose_root_is_a_volume_goes_too_unless_the_silent_host_keeps_that(world, servers, passes):
+    def backed(keeper):
+        kept_there = lambda id: world.sql("SELECT host FROM volume WHERE id = ?", id) == [(keeper,)]  # noqa: E731
+        volume = next(filter(kept_there, (world.new_volume(imageRef=world.image) for _ in range(12))))
+        root = {"source_type": "volume", "destination_type": "volume", "uuid": volume, "boot_index": 0}
+        return world.boot(host="lab1", imageRef="", block_device_mapping_v2=[root], **OPTS_IN)
+
+    goes, stays = backed("lab2"), backed("lab1")
+    passes(0)
+    isolate(world, "lab1")
+    passes(LEASE_S + 5)
+    assert (runs_on(world, goes), evacuations(world, goes)) == ([], [])
+    passes(LEASE_S + 5)
+    assert (evacuations(world, goes), evacuations(world, stays)) == (["done"], [])
+    assert runs_on(world, goes) == [world.show(goes)[HOST]] != ["lab1"]
+    world.heal()
+    passes(0)
+    until(lambda: runs_on(world, stays) == ["lab1"])

@@ -9,6 +9,8 @@ import pytest
 
 from nova0.controller.conductor import departure
 from nova0.controller.db.image_tables import ImageRow
+from nova0.host.guests import volumes as guest_volumes
+from nova0.objects.errors import VolumeError
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS
 from tests.operations.client import HOST, until
@@ -171,3 +173,29 @@ def test_it_outlives_a_host_that_leaves_the_cluster_as_a_shelved_server(world):
     shown = world.do(server, "unshelve")
     assert (shown["status"], world.exports()) == ("ACTIVE", [(root, shown[HOST])])
     world.machines[host].resources.report()
+
+
+def test_a_guest_with_an_agent_stands_still_for_all_snapshots_of_its_image_and_never_for_good(world, monkeypatch):
+    image = world.new_image(hw_qemu_guest_agent="yes", os_require_quiesce="yes")
+    server, seen = backed(world, mapping("blank", volume_size=1), image=image), []
+    is_frozen = lambda: world.guests(world.show(server)[HOST])[server]["frozen"]  # noqa: E731
+    world.on_point = lambda *point: point[:2] == ("after", "snapshot") and seen.append(is_frozen())
+    world.do(server, "createImage", {"name": "still"})
+    assert (seen, is_frozen()) == ([True, True], False)
+
+    def fail(*point):
+        if point[:2] == ("after", "snapshot"):
+            raise VolumeError("it fails")
+
+    world.on_point = fail
+    asked = world.act(server, "createImage", {"name": "failed"})
+    world.wait_idle()
+    assert (world.outcome(asked)[0], is_frozen()) == ("failed", False)
+    monkeypatch.setattr(guest_volumes, "FROZEN_S", 0.01)
+    with world.held("freeze", "after") as reached:
+        asked = world.act(server, "createImage", {"name": "late"})
+        reached()
+        until(lambda: not is_frozen(), "its host thaws it unasked")
+    world.wait_idle()
+    assert "did not stand still" in world.outcome(asked)[1]
+    assert len(world.sql("SELECT id FROM volume_snapshot")) == 2

@@ -95,6 +95,7 @@ def crash_everywhere(world, option, name, way, fails_at=None):
 
 
 def test_every_operation_has_a_case():
-    assert {case.kind for case in CASES.values()} == {
+    """`extend_volume` follows a volume's operation, and is crashed with it in test_online_extend.py."""
+    assert {"extend_volume", *(case.kind for case in CASES.values())} == {
         name for name, kind in kinds.known().items() if kind.subject_kind == "server"
     }

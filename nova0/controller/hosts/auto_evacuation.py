@@ -22,6 +22,8 @@ from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import compute_services, fence_command, host_records
 from nova0.controller.operations import evacuate
+from nova0.controller.volume import attachments
+from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Member, Status
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ControllerUnavailable
@@ -76,21 +78,24 @@ class AutoEvacuation:
         self._working.kill()
 
     def look(self) -> str:
-        """See to each silent host with shared storage, in the background. Returns how they stand, for people."""
+        """See to each silent host with shared storage or volumes in use, in the background. Returns how they stand,
+        for people."""
         alive = self._context.liveness.alive()
 
         self._seen_up |= alive
 
-        def storages() -> tuple[dict[str, Any], set[str]]:
-            """Of each host; and the hosts that take servers."""
+        def storages() -> tuple[dict[str, Any], set[str], set[str]]:
+            """Of each host; the hosts that take servers; and those whose servers have volumes."""
             known: Any = HostRow.select(HostRow.host, HostRow.disabled, HostRow.forced_down)
             takes = {host: not (disabled or fenced) for host, disabled, fenced in known.tuples()}
             if takes.keys() <= alive:
-                return {}, set()
-            return host_records.reported("shared_storage"), {host for host in alive if takes.get(host)}
+                return {}, set(), set()
+            using: Any = VolumeExportRow.select(VolumeExportRow.host).distinct()
+            taking = {host for host in alive if takes.get(host)}
+            return host_records.reported("shared_storage"), taking, {row.host for row in using}
 
-        shared, takers = self._context.store.read(storages)
-        silent = [host for host, storage in shared.items() if storage and host not in alive]
+        shared, takers, users = self._context.store.read(storages)
+        silent = [host for host, storage in shared.items() if (storage or host in users) and host not in alive]
         self._outages = {host: self._outages.get(host) or _Outage(clock.ticks()) for host in silent}
         for host, outage in self._outages.items():
             if not outage.is_seen_to:
@@ -106,8 +111,9 @@ class AutoEvacuation:
     def _see_to(self, host: str, outage: _Outage, reachable: set[Any]) -> None:
         """`reachable`: the storages of hosts that take servers. A controller that is cut off itself has none."""
         try:
-            row, servers = self._context.store.read(partial(_opting_in, host))
-            servers = [server for server in servers if storage_of(server.shown_spec.disk) in reachable]
+            row, servers = self._context.store.read(
+                partial(_opting_in, host, reachable, self._context.liveness.alive())
+            )
             state = self._evacuate(row, [server.uuid for server in servers], outage) if row and servers else ""
             if state not in ("", outage.state):
                 log.warning("automatic evacuation of %s: %s", host, state)
@@ -187,11 +193,19 @@ class AutoEvacuation:
             server_actions.begin_task("evacuate", evacuate.AUTOMATIC, uuid, server_actions.system_context(server), body)
 
 
-def _opting_in(host: str) -> tuple[HostRow | None, list[InstanceRow]]:
+def _opting_in(host: str, reachable: set[Any], alive: set[str]) -> tuple[HostRow | None, list[InstanceRow]]:
     """In a transaction: the host, and those of its servers that can be evacuated with their disks."""
     row = HostRow.one("host", host)
     by_default = bool(row and row.state.get("auto_evacuate"))
     movable = InstanceRow.vm_state.in_(evacuate.AUTOMATIC.allowed.vm_states) & InstanceRow.launched_at.is_null(False)
     servers = InstanceRow.select().where(InstanceRow.host == host, InstanceRow.deleted_at.is_null(), movable)
-    asking = (one for one in servers if storage_of(one.shown_spec.disk) and opts_in(one.metadata or {}, by_default))
+    asking = (one for one in servers if opts_in(one.metadata or {}, by_default) and _could_run(one, reachable, alive))
     return row, [one for one in asking if not server_actions.held_state(one)]
+
+
+def _could_run(server: InstanceRow, reachable: set[Any], alive: set[str]) -> bool:
+    """Elsewhere. One whose volume is kept by a silent host could not start, and is better left where it may run."""
+    if not server.shown_spec.root_volume:
+        return storage_of(server.shown_spec.disk) in reachable - {""}
+    keepers = {VolumeRow.known("id", one.volume_id).host for one in attachments.of_server(server.uuid)}
+    return bool(reachable) and keepers <= alive

@@ -20,6 +20,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.hosts import debts
 from nova0.controller.image import catalogue, storage
 from nova0.controller.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.operations.image_upload import ImageUpload
@@ -61,7 +62,8 @@ class Snapshot(StagedOperation, ImageUpload):
         if not row.spec.root_volume:
             return cls.queued(row, context, body, {})
         ids, marks = snapshot_images.take(row, context, body["name"].strip())
-        return cls.queued(row, context, body, marks) | {"snapshots": ids, "format": "raw"}
+        data = {"snapshots": ids, "format": "raw", "quiesces": snapshot_images.is_quiesced(row)}
+        return cls.queued(row, context, body, marks) | data
 
     @staticmethod
     def queued(
@@ -116,12 +118,33 @@ class Snapshot(StagedOperation, ImageUpload):
     def export(self) -> Done | RetryAfter:
         if "snapshots" not in self.data:
             return super().export()
+        if self.data.get("quiesces") and "frozen" not in self.data:
+            return self._freeze()
         statuses = self.context.store.read(lambda: snapshot_images.statuses(self.data["snapshots"]))
         if statuses - {"creating", "available"}:
             raise Failed("a snapshot of its volumes failed or was deleted: see `openstack volume message list`")
         if "creating" in statuses:
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
+        if self.data.get("quiesces"):
+            self._see_quiesced(self.ask(self.data["source"], "thaw", self.uuid))
         return Done(commit=self.exported)
+
+    def _freeze(self) -> Done:
+        """All snapshots are of the one moment at which the guest stands still."""
+        row, host = self.placed()
+        self.data["frozen"] = self.ask(host, "freeze", self.uuid, row.generation)
+        self._see_quiesced(self.data["frozen"])
+        context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
+        return Done(commit=lambda: snapshot_images.begin(self.data["snapshots"], context), next="export")
+
+    def _see_quiesced(self, is_frozen: bool) -> None:
+        if not is_frozen and self.instance().spec.image_says("os_require_quiesce"):
+            raise Failed("its image says os_require_quiesce, and its guest did not stand still: stop the server first")
+
+    def give_back(self, row: InstanceRow) -> None:
+        super().give_back(row)
+        if self.data.get("quiesces") and self.row.state == "undoing" and row.host:
+            debts.owe(row.host, "thaw", self.uuid)
 
     def _fetch(self, path: Path) -> None:
         if "snapshots" in self.data:

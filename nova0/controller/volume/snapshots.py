@@ -29,8 +29,10 @@ def create(
     description: str | None = None,
     properties: dict[str, str] | None = None,
     force: bool = False,
+    held: bool = False,
 ) -> VolumeSnapshotRow:
-    """It is `creating`, and the conductor makes it `available` or `error`. `force`: also of a volume that is in use."""
+    """It is `creating`, and the conductor makes it `available` or `error`. `force`: also of a volume that is in use.
+    One that is `held` waits for `begin`."""
     work.require(volume, "take a snapshot", "available", *(["in-use"] if force else []))
     quotas.check(volume.project_id, types.of(volume.type_id), snapshots=1, gigabytes=volume.size_gb)
     row = VolumeSnapshotRow.create(
@@ -44,8 +46,13 @@ def create(
         properties=properties or {},
         image_properties=volume.image_properties,
     )
-    work.begin("snapshot.create", row, context, snapshot_id=row.id)
+    if not held:
+        begin(row, context)
     return row
+
+
+def begin(row: VolumeSnapshotRow, context: RequestContext) -> None:
+    work.begin("snapshot.create", row, context, snapshot_id=row.id)
 
 
 def delete(row: VolumeSnapshotRow, context: RequestContext, *, force: bool = False) -> None:

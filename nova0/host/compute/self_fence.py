@@ -21,7 +21,7 @@ from nova0.mesh.bus import Bus
 from nova0.mesh.errors import MeshError
 from nova0.objects.fields import one_line
 from nova0.objects.host import MOST_SELF_FENCED, SelfFence, Trouble
-from nova0.objects.instance import opts_in, storage_of
+from nova0.objects.instance import opts_in
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
@@ -80,7 +80,7 @@ class SelfFencing:
         remedy = "mend that, or set self_fence_s = 0"
         found = [Trouble(what=one_line(f"it can't fence itself: {self._failure}"), remedy=remedy)] * bool(self._failure)
         for instance in (record.instance for record in self._guests.records.all()):
-            if opts_in(instance.metadata, CONF.auto_evacuate) and not storage_of(instance.disk):
+            if opts_in(instance.metadata, CONF.auto_evacuate) and not instance.root_outlives_host:
                 what = f"server {instance.name}: it is not evacuated automatically, for its disk is on this host alone"
                 remedy = "have it migrated to a host with shared_storage_path"
                 found.append(Trouble(what=one_line(what), remedy=remedy, server=instance.uuid))

@@ -18,7 +18,7 @@ from nova0.config import CONF, declare
 from nova0.native import offload
 from nova0.objects.errors import StartRefused
 from nova0.objects.host import SelfFence
-from nova0.objects.instance import Instance, opts_in, storage_of
+from nova0.objects.instance import Instance, opts_in
 
 LOG = logging.getLogger(__name__)
 FILE = "lease"  # in the records' directory
@@ -29,14 +29,15 @@ declare(
             "auto_evacuate",
             default=False,
             help="This host's servers opt into automatic evacuation, unless their property HA_Enabled is false. It "
-            "needs shared_storage_path, and self_fence_s or the controller's fence_command. See docs/moving.md.",
+            "needs shared_storage_path or a root on a volume, and "
+            "self_fence_s or the controller's fence_command. See docs/moving.md.",
         )
     ]
 )
 
 
 def is_evacuated_automatically(instance: Instance) -> bool:
-    return bool(storage_of(instance.disk)) and not instance.rescue and opts_in(instance.metadata, CONF.auto_evacuate)
+    return instance.root_outlives_host and not instance.rescue and opts_in(instance.metadata, CONF.auto_evacuate)
 
 
 class Kept(msgspec.Struct):

@@ -9,6 +9,8 @@ import logging
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+import gevent
+
 from nova0.host.guests.records import Record, Records
 from nova0.host.virt.driver import Driver
 from nova0.host.virt.volumes import RbdSource, VolumeSource
@@ -21,6 +23,7 @@ from nova0.objects.volume import AttachedVolume, Connection, RbdTarget
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
+FROZEN_S = 60.0  # the longest that a guest stands still for snapshots of its volumes
 
 
 class Volumes:
@@ -28,6 +31,7 @@ class Volumes:
         self, connectors: Connectors, driver: Driver, records: Records, conductor: Callable[[], ConductorAPI]
     ) -> None:
         self.connectors, self._driver, self._records, self._conductor = connectors, driver, records, conductor
+        self._thawing: dict[str, gevent.Greenlet] = {}  # by guest: what ends its freeze where nobody else does
 
     def sockets(self, instance: Instance) -> dict[str, Path]:
         """For its definition. Raises NotSupported where the driver would leave its volumes out."""
@@ -86,6 +90,33 @@ class Volumes:
             if attachment_id in record.direct:
                 self._drop_key(record, attachment_id)
         record.attachments = [one for one in record.attachments if one in kept]
+
+    def freeze(self, uuid: str) -> bool:
+        """See ComputeAPI.freeze."""
+        self._keep_frozen(uuid)
+        try:
+            return self._driver.volumes().freeze(uuid)
+        finally:
+            self._thawing[uuid] = gevent.spawn_later(FROZEN_S, self._thaw_unasked, uuid)
+
+    def thaw(self, uuid: str) -> bool:
+        """See ComputeAPI.thaw."""
+        in_time = self._keep_frozen(uuid)
+        self._driver.volumes().thaw(uuid)
+        return in_time
+
+    def _keep_frozen(self, uuid: str) -> bool:
+        """Whether there was a thaw to call off."""
+        if (thawing := self._thawing.pop(uuid, None)) is not None:
+            thawing.kill()
+        return thawing is not None
+
+    def _thaw_unasked(self, uuid: str) -> None:
+        del self._thawing[uuid]
+        try:
+            self._driver.volumes().thaw(uuid)
+        except MeshError as error:
+            LOG.error("server %s may be frozen still: %s", uuid, error.message)
 
     def _drop_key(self, record: Record, attachment_id: str) -> None:
         self._driver.volumes().drop_key(attachment_id)

@@ -74,7 +74,7 @@ def offer(guests: Guests, bus: Bus, uuid: str, generation: int, source: str, mod
         )
         return {
             name: bus.offer_stream(f"migration {name}", partial(_serve, guests, receiving, incoming, name), peer=source)
-            for name in (CONTROL, CONFIG_DRIVE, *guests.driver.live_migration().streams)
+            for name in (CONTROL, CONFIG_DRIVE, *guests.driver.live_migration().streams_for(instance))
         }
 
 

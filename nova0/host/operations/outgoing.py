@@ -196,7 +196,7 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
 
     with ExitStack() as opened, file_errors(guests, uuid):
         streams: dict[str, Stream] = {}
-        for name in (CONTROL, CONFIG_DRIVE, *migration.streams):
+        for name in (CONTROL, CONFIG_DRIVE, *migration.streams_for(record.instance)):
             streams[name] = target.open(name)
             opened.callback(streams[name].close)
         drive = guests.files(uuid) / config_drive_name(record.instance.disk)
@@ -210,7 +210,7 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
                 instance=record.instance,
                 disk=guests.disk(uuid, record.instance.disk),
                 mode=mode,
-                streams={name: streams[name] for name in migration.streams},
+                streams={name: streams[name] for name in migration.streams_for(record.instance)},
                 monitor=monitor,
                 off_here=off_here,
             )

@@ -51,3 +51,16 @@ def extend(guests: Guests, uuid: str, attachment_id: str, size_gb: int) -> None:
             why = "has it read-only" if its[0].read_only else "is suspended"
             raise NotSupported(f"{guests.host}: guest {uuid} {why}, and can't be told of a volume's size: reboot it")
         guests.driver.volumes().grow(uuid, attachment_id, size_gb * 1024**3)
+
+
+def freeze(guests: Guests, uuid: str, generation: int) -> bool:
+    """See ComputeAPI.freeze."""
+    with guests.work_on(uuid, generation):
+        guests.record(uuid, generation)
+        return guests.volumes.freeze(uuid)
+
+
+def thaw(guests: Guests, uuid: str) -> bool:
+    """See ComputeAPI.thaw."""
+    with guests.locks.hold(checked_uuid(uuid)):
+        return guests.driver.find(uuid) is not None and guests.volumes.thaw(uuid)

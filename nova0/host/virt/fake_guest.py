@@ -29,6 +29,7 @@ class FakeGuest(msgspec.Struct, gc=False):
     memory_mb: int = 0
     volumes: dict[str, str] = {}  # attachment -> volume
     grown: dict[str, int] = {}  # attachment -> the bytes that it was told of while it ran
+    frozen: bool = False
     macs: dict[str, str] = {}  # by tap
     # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
     migration: str = ""
@@ -74,3 +75,13 @@ class FakeVolumes(GuestVolumes):
             self.work("extend_volume", guest)
             guest.grown[attachment_id] = max(size_bytes, guest.grown.get(attachment_id, 0))
             self.save()
+
+    def freeze(self, uuid: str) -> bool:
+        guest = self.guest(uuid)
+        guest.frozen = guest.power == PowerState.RUNNING
+        self.save()
+        return guest.frozen
+
+    def thaw(self, uuid: str) -> None:
+        self.guest(uuid).frozen = False
+        self.save()

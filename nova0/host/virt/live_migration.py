@@ -46,6 +46,10 @@ class LiveMigration(ABC):
 
     streams: ClassVar[tuple[str, ...]]
 
+    def streams_for(self, instance: Instance) -> tuple[str, ...]:
+        """`streams`, and those that only this guest needs."""
+        return self.streams
+
     @abstractmethod
     def send(self, sending: Sending) -> None:
         """Send the guest, and end it here once the target has said that it has all."""

@@ -55,3 +55,11 @@ class GuestVolumes(ABC):
     @abstractmethod
     def grow(self, uuid: str, attachment_id: str, size_bytes: int) -> None:
         """Tell a guest that runs with that disk of the size which the volume has now. Never of a smaller one."""
+
+    @abstractmethod
+    def freeze(self, uuid: str) -> bool:
+        """Whether its agent has flushed its file systems, and holds them still. `thaw` follows in either case."""
+
+    @abstractmethod
+    def thaw(self, uuid: str) -> None:
+        """One that is not frozen is no error."""

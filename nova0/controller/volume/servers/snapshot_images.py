@@ -14,14 +14,20 @@ from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.states import VmState
 
 
+def is_quiesced(server: InstanceRow) -> bool:
+    """Whether its guest agent is asked first. Then its snapshots wait for `begin`."""
+    return server.vm_state == VmState.ACTIVE and server.spec.image_says("hw_qemu_guest_agent")
+
+
 def take(server: InstanceRow, context: RequestContext, name: str) -> tuple[list[str], dict[str, str]]:
     """The ids of the new snapshots, and the properties that name them, as Nova writes those. Raises ApiError."""
-    if server.spec.image_says("os_require_quiesce") and server.vm_state != VmState.STOPPED:
-        raise Conflict("Its image says os_require_quiesce, and nova0 does not quiesce volumes: stop the server first.")
+    held = is_quiesced(server)
+    if server.spec.image_says("os_require_quiesce") and not (held or server.vm_state == VmState.STOPPED):
+        raise Conflict("Its image says os_require_quiesce, and no guest agent runs in it: stop the server first.")
     listed = []
     for one in attachments.of_server(server.uuid):
         volume = VolumeRow.known("id", one.volume_id)
-        snapshot = snapshots.create(volume, context, name=f"snapshot for {name}"[:255], force=True)
+        snapshot = snapshots.create(volume, context, name=f"snapshot for {name}"[:255], force=True, held=held)
         listed.append(
             {
                 "source_type": "snapshot",
@@ -37,6 +43,12 @@ def take(server: InstanceRow, context: RequestContext, name: str) -> tuple[list[
         )
     marks = {block_devices.PROPERTY: json.dumps(listed), "bdm_v2": "True", "root_device_name": "/dev/vda"}
     return [str(one["snapshot_id"]) for one in listed], marks
+
+
+def begin(ids: list[str], context: RequestContext) -> None:
+    for id in ids:
+        if (row := VolumeSnapshotRow.one("id", id)) and row.status == "creating":
+            snapshots.begin(row, context)
 
 
 def statuses(ids: list[str]) -> set[str]:

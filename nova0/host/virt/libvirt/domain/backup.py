@@ -41,7 +41,7 @@ def copy(
         with slow:
             on_domain(lambda domain: _begin(domain, target, must_quiesce))
     finally:
-        _see_thawed(on_domain, slow, check)
+        see_thawed(on_domain, slow, check)
     while on_domain(_under_way):
         check()
         gevent.sleep(LOOK_S)
@@ -58,7 +58,7 @@ def abort(domain: Any) -> None:
         domain.abortJob()
 
 
-def _see_thawed(on_domain: OnDomain, slow: AbstractContextManager[Any], check: Callable[[], None]) -> None:
+def see_thawed(on_domain: OnDomain, slow: AbstractContextManager[Any], check: Callable[[], None]) -> None:
     """A guest with much to flush freezes after libvirt has given up waiting, and takes no thaw before that."""
     for _ in range(THAW_TRIES):
         with slow:

@@ -7,11 +7,13 @@ import xml.etree.ElementTree as ET
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import gevent
 
 from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt.domain import backup, guest_agent
 from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.volume import AttachedVolume
@@ -93,6 +95,13 @@ class DomainVolumes(GuestVolumes):
 
         with self.slow:
             self.on_guest("telling a volume's size to", uuid, work)
+
+    def freeze(self, uuid: str) -> bool:
+        with self.slow:
+            return bool(self.on_guest("freezing", uuid, guest_agent.freeze))
+
+    def thaw(self, uuid: str) -> None:
+        backup.see_thawed(partial(self.on_guest, "thawing", uuid), self.slow, lambda: None)
 
 
 def give_key(conn: Any, attachment_id: str, source: VolumeSource) -> None:

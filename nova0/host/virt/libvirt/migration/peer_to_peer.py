@@ -85,6 +85,10 @@ class PeerToPeer(LiveMigration):
     def __init__(self, driver: Hypervisor) -> None:
         self._driver, self._host = driver, driver.host
 
+    def streams_for(self, instance: Instance) -> tuple[str, ...]:
+        """QEMU connects to the socket DISK once for each disk."""
+        return (*self.streams, *(f"{DISK}-{blank.device}" for blank in instance.blank_disks))
+
     # the source
 
     def send(self, sending: Sending) -> None:
@@ -114,7 +118,9 @@ class PeerToPeer(LiveMigration):
                 listener = sockets.listen(path, self._driver.owner() if name == DISK else ownership.ours())
                 until_its_end.enter_context(listener)
                 until_its_end.callback(path.unlink, missing_ok=True)
-                relays.spawn(self._carry, listener, name, ends[name], broken, before_finish)
+                its = [end for other, end in ends.items() if other.partition("-")[0] == name]
+                carry = partial(relays.spawn, self._carry, name, broken, before_finish)
+                relays.spawn(_accept, listener, its, carry)
             until_its_end.callback(relays.kill)
             job = gevent.spawn(
                 wrap_errors(Exception, on_domain), partial(_migrate, paths, mode, _sent(sending.instance, mode))
@@ -166,11 +172,9 @@ class PeerToPeer(LiveMigration):
         return descriptor
 
     def _carry(
-        self, listener: socket.socket, name: str, stream: End, broken: list[Exception], finishing: Callable[[], None]
+        self, name: str, broken: list[Exception], finishing: Callable[[], None], accepted: socket.socket, stream: End
     ) -> None:
-        """One connection, and no second."""
-        near: End = sockets.relayed(listener.accept()[0], f"{self._host}: its stream {name}")
-        listener.close()
+        near: End = sockets.relayed(accepted, f"{self._host}: its stream {name}")
         if name == RPC:
             near = rpc.Filtered(near, partial(rpc.of_source, finishing=finishing))
         try:
@@ -193,7 +197,8 @@ class PeerToPeer(LiveMigration):
             return
         far, about = _After(stream, first[1:]), f"{self._host}: its stream {name}"
         if name != RPC:
-            relay(far, sockets.connect(self._folder(instance.uuid) / name, about, self._driver.owner()))
+            path = self._folder(instance.uuid) / name.partition("-")[0]
+            relay(far, sockets.connect(path, about, self._driver.owner()))
             return
         checks = rpc.TargetFilter(
             instance.domain_name,
@@ -282,6 +287,13 @@ class _After:
 
     def close(self, error: BaseException | None = None) -> None:
         self._stream.close(error)
+
+
+def _accept(listener: socket.socket, streams: list[End], carry: Callable[[socket.socket, End], Any]) -> None:
+    """One connection for each stream, and no more."""
+    for stream in streams:
+        carry(listener.accept()[0], stream)
+    listener.close()
 
 
 def _watch(look: Callable[[], None]) -> None:

@@ -1,0 +1,119 @@
+"""A volume grows while servers have it, and their guests are told."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from nova0.controller.volume.tables import VolumeRow
+from nova0.host.volumes.fake import FakeVolumeDriver
+from tests.operations import checker
+from tests.operations.cases import LIVE
+from tests.operations.client import HOST, until
+from tests.operations.test_server_volumes import apart, attach, cinder
+from tests.operations.world import CONTROLLER, HOSTS
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _pools_extend_online():
+    pool = FakeVolumeDriver.pool
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FakeVolumeDriver, "extends_online", True)
+        patch.setattr(FakeVolumeDriver, "pool", lambda driver: replace(pool(driver), extends_online=True))
+        yield
+
+
+def extend(world, volume, size_gb):
+    return cinder(world, "POST", f"/volumes/{volume}/action", {"os-extend": {"new_size": size_gb}})
+
+
+def told_gb(world, server):
+    return [size >> 30 for size in world.guests(world.show(server)[HOST])[server]["grown"].values()]
+
+
+def events(world, server):
+    path = f"/v2.1/servers/{server}/os-instance-actions"
+    newest = world.request("GET", path).json()["instanceActions"][0]
+    shown = world.request("GET", f"{path}/{newest['request_id']}").json()["instanceAction"]
+    return [(newest["action"], one["event"], one["result"]) for one in shown["events"]]
+
+
+def said(world, volume):
+    listed = cinder(world, "GET", "/messages").json()["messages"]
+    return " ".join(one["user_message"] for one in listed if one["resource_uuid"] == volume)
+
+
+def test_each_guest_that_runs_is_told_and_each_server_gets_its_action(world):
+    kind = {"name": "shared", "extra_specs": {"multiattach": "<is> True"}}
+    assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
+    volume, servers = world.new_volume(volume_type="shared"), [world.boot(host=host) for host in HOSTS]
+    for server in servers:
+        attach(world, server, volume)
+    world.do(servers[2], "os-stop")
+    assert extend(world, volume, 3).status_code == 202
+    world.wait_idle()
+    assert (world.volume(volume)["status"], [told_gb(world, one) for one in servers]) == ("in-use", [[3], [3], []])
+    assert [events(world, one) for one in servers] == [[("extend_volume", "compute_extend_volume", "Success")]] * 3
+
+
+def test_a_guest_that_migrates_meanwhile_is_told_where_it_arrives(world):
+    volume, _, server, (source, _) = apart(world)
+    with world.held("offer_incoming") as reached:
+        world.act(server, "os-migrateLive", LIVE)
+        reached()
+        assert extend(world, volume, 2).status_code == 202
+        until(lambda: world.volume(volume)["status"] == "in-use")
+        assert "not yet been told" in extend(world, volume, 3).text
+    assert (world.rested(server)[HOST] != source, told_gb(world, server)) == (True, [2])
+
+
+def test_a_failure_is_said_and_an_encrypted_volume_is_refused(world, option):
+    volume, _, server, _ = apart(world)
+    option("fail", {"extend_volume": "*"}, "fake")
+    extend(world, volume, 2)
+    assert (world.rested(server)["status"], world.volume(volume)["size"]) == ("ACTIVE", 2)
+    assert events(world, server)[0][2] == "Error" and "after a hard reboot" in said(world, volume)
+    world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=volume))
+    refused = extend(world, volume, 3)
+    world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=None))
+    assert refused.status_code == 409 and "encrypted: detach it" in refused.text
+
+
+def test_a_silent_host_owes_it_and_the_volume_grows_no_more_before(world):
+    volume, _, server, (host, _) = apart(world)
+    world.crash(host, returns=False)
+    extend(world, volume, 2)
+    world.wait_idle()
+    assert "when its host answers" in said(world, volume) and extend(world, volume, 3).status_code == 409
+    world.heal()
+    checker.settle(world)
+    assert told_gb(world, server) == [2]
+
+
+def test_no_crash_leaves_a_guest_untold(world):
+    volume, _, server, _ = apart(world)
+    sizes, points, kill = iter(range(2, 99)), [], []
+
+    def on_point(moment, what, host):
+        points.append(moment)
+        if kill and kill[0] == len(points) - 1:
+            world.crash(kill[1] or host, returns=True)
+
+    def grow():
+        until(lambda: not world.machines[CONTROLLER].engine._pool)
+        points.clear()
+        world.on_point, size_gb = on_point, next(sizes)
+        assert extend(world, volume, size_gb).status_code == 202
+        world.wait_idle()
+        world.on_point = lambda *point: None
+        world.heal()
+        checker.settle(world)
+        assert (world.volume(volume)["status"], told_gb(world, server)) == ("in-use", [size_gb]), kill
+
+    grow()
+    for at, moment in enumerate(list(points)):
+        for victim in (CONTROLLER,) if moment == "commit" else (CONTROLLER, None):
+            kill[:] = [at, victim]
+            grow()
