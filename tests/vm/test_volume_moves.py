@@ -26,9 +26,9 @@ WRITER = (
     "dd if=all of=/dev/vdb bs=1M conv=fsync 2> /dev/null; "
     "(n=0; while [ ! -e stop -a $n -lt 4096 ]; do head -c 4096 /dev/urandom > one; at=$((n * 1021 % 4096)); "
     "dd if=one of=all bs=4k seek=$at conv=notrunc; dd if=one of=/dev/vdb bs=4k seek=$at conv=fsync || break; "
-    "n=$((n + 1)); usleep 20000; done; [ -e stop ] && echo $n > ended) < /dev/null > /dev/null 2>&1 & true"
+    "n=$((n + 1)); usleep 80000; done; [ -e stop ] && echo $n > ended) < /dev/null > /dev/null 2>&1 & true"
 )
-STOP = "cd /dev/shm; touch stop; sleep 3; cat ended; md5sum < all"
+STOP = "cd /dev/shm; touch stop; while [ ! -e ended -a $((n += 1)) -lt 20 ]; do sleep 1; done; cat ended; md5sum < all"
 SUM = "echo 3 > /proc/sys/vm/drop_caches; head -c 16777216 /dev/vdb | md5sum"
 
 

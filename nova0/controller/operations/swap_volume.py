@@ -105,7 +105,7 @@ class SwapVolume(ChangeVolume):
         exports.pay(context.store, context.bus, context.liveness.is_down, owed)
 
     def roll_back(self) -> Done:
-        """The mirror ends before its export does: QEMU would wait for that to come back."""
+        """Its export is closed whether or not the host has ended the mirror."""
         super().roll_back()
         self.write(self.withdraw_exports)
         staged.close_exports(self)

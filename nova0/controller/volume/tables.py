@@ -6,6 +6,8 @@ from peewee import BigIntegerField, BooleanField, CharField, FloatField, Integer
 
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 
+NO_PROJECT = "migration"  # in place of the project of a migration's target
+
 
 class VolumeRow(Table):
     """`status` is Cinder's. `host` and `backend` are its pool, once one is chosen."""

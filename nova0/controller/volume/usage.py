@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow, VolumeUsageRow
+from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow, VolumeUsageRow
 
 KINDS = {VolumeRow: "volume", VolumeSnapshotRow: "snapshot", VolumeBackupRow: "backup"}
 _PAST = "SELECT kind, project_id, size_gb, began_at, ended_at FROM volume_usage"
@@ -44,4 +44,5 @@ def gib_hours(start: float, stop: float, project_id: str | None) -> dict[str, Co
     found: dict[str, Counter[str]] = defaultdict(Counter)
     for project, kind, gib_seconds in DATABASE.rows(sql, values):
         found[project].update({kind: gib_seconds / 3600})
+    found.pop(NO_PROJECT, None)
     return found

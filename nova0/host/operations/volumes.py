@@ -96,11 +96,11 @@ def _end_mirror(guests: Guests, record: Record, instance: Instance) -> None:
     uuid, mirrors = record.uuid, guests.driver.volumes().mirrors()
     if instance.generation <= mirroring.generation:
         raise Busy(f"{guests.host}: a volume of guest {uuid} is being swapped")
+    to, wanted = mirroring.mirror.to.attachment_id, {one.attachment_id for one in instance.volumes}
+    both = {mirroring.mirror.of, to}
+    if to not in wanted:  # QEMU ends no job that waits for a write, which may be for minutes
+        guests.volumes.connectors.disconnect(to)
     mirrors.abort(uuid, mirroring.mirror)
-    both, wanted = (
-        {mirroring.mirror.of, mirroring.mirror.to.attachment_id},
-        {one.attachment_id for one in instance.volumes},
-    )
     if both & wanted and mirrors.in_use(uuid) & both - wanted:
         guests.driver.cut_power(uuid)
     elif mirroring.paused and guests.info(uuid).power_state == PowerState.PAUSED:

@@ -19,11 +19,10 @@ from nova0.controller.volume import attachments, scheduler, snapshots, types, wo
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration import holds
 from nova0.controller.volume.scheduler import pools
-from nova0.controller.volume.tables import VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.controller.volume.tables import NO_PROJECT, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.objects.errors import NoValidHost
 from nova0.objects.states import VmState
 
-NO_PROJECT = "migration"
 RUNS = (VmState.ACTIVE, VmState.PAUSED)
 RESTS = (VmState.STOPPED, VmState.SHELVED, VmState.SHELVED_OFFLOADED)
 LEAP = 1 << 20  # generations: a store that is restored from before the decision is told Stale by the new place
