@@ -33,6 +33,7 @@ from nova0.controller.routing import tending
 from nova0.controller.routing import views as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import authority
+from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
 from nova0.controller.wireguard import underlay, vpns
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
@@ -322,8 +323,10 @@ class ConductorAgent(ConductorAPI):
 
     @every(5)
     def close_volume_exports(self) -> str:
-        """Hosts that were silent when exports of their volumes were withdrawn close them. Evicted hosts lose theirs."""
+        """Hosts that were silent when exports of their volumes were withdrawn close them. Evicted hosts lose theirs.
+        Volumes in Ceph whose host is down get another."""
         bus, is_down = self.controller.bus, self.controller.liveness.is_down
+        takeover.take_over(self.store, self.controller.liveness.is_alive, is_down)
         exports.withdraw_of_evicted(self.store, bus.evicted_hosts())
         return f"still owed: {exports.pay(self.store, bus, is_down, self.store.read(exports.owed))}"
 

@@ -85,12 +85,19 @@ class Cluster:
         (self.folder / "osd").mkdir()
         self.run("monmaptool", "--create", "--addv", "a", address, "--fsid", fsid, monmap)
         self.run("ceph-mon", "--mkfs", "-i", "a", "--monmap", monmap, "--keyring", keyring)
-        self.monitor = self.daemon("ceph-mon", "-i", "a", "--public-addrv", address)
-        if not inside:
-            _await_port(self.port, self.monitor, host)
+        self._start_monitor()
         self.run("ceph", "osd", "new", osd)
         self.run("ceph-osd", "-i", "0", "--mkfs", "--osd-uuid", osd, "--no-mon-config")
         self.osd = self.daemon("ceph-osd", "-i", "0")  # clients wait for it by themselves
+
+    def _start_monitor(self) -> None:
+        self.monitor = self.daemon("ceph-mon", "-i", "a", "--public-addrv", f"[v2:{self.host}:{self.port}]")
+        if not self._inside:
+            _await_port(self.port, self.monitor, self.host)
+
+    def restart_monitor(self) -> None:
+        _kill(self.monitor)
+        self._start_monitor()
 
     def pool(self, name: str) -> str:
         """Make one for images; what follows `NAME:rbd:` in `volume_backends`."""

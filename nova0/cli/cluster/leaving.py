@@ -90,6 +90,8 @@ def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) ->
     more = f"; so is all of {state_path}, with the unit and ssh key that nova0 made" if args.purge else ""
     if volumes := take_down.volumes_here(state_path):
         more += f"; {volumes} kept here, whoever uses them, will be DELETED"
+    if in_ceph := take_down.volumes_in_ceph(state_path):
+        more += f"; {in_ceph} stay there, and the cloud loses them unless another host names that pool"
     settled = "the controller is NOT notified" if args.without_controller else "its servers show ERROR in the cloud"
     confirm(f"{host} leaves its cluster: {what} removed from this machine, {settled}{more}. Go on?", args.yes)
     if not args.without_controller:

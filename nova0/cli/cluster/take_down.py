@@ -71,6 +71,17 @@ def volumes_here(state_path: Path) -> str:
     return f"{count} volume{'s' * (count > 1)}" if count else ""
 
 
+def volumes_in_ceph(state_path: Path) -> str:
+    """For people: "the volumes in Ceph (pool fast)", or "". Raises Failure."""
+    from nova0.host.volumes import removal
+
+    try:
+        names = removal.shared_pools(state_path)
+    except VolumeError as error:
+        raise Failure(f"{error.message}. Nothing was removed") from error
+    return f"the volumes in Ceph (pool {', '.join(sorted(names))})" if names else ""
+
+
 def guests_here(args: argparse.Namespace) -> int:
     """As this machine's host process says, else as is found here without it. Raises Failure."""
     from nova0.processes import host_process

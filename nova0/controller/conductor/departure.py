@@ -28,6 +28,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import messages, volumes, work
+from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.wireguard import vpns
@@ -49,6 +50,8 @@ def leave(context: OperationContext, host: str) -> list[str]:
                 settled.append(uuid)
                 context.scheduler.release(uuid)
             context.networks_changed(network_ids)
+    states = context.liveness.is_alive, context.liveness.is_down
+    context.store.write(lambda: takeover.hand_over(takeover.successors(*states, leaving=host)))
     context.store.write(lambda: _lose_volumes(host))
     context.store.write(lambda: _forget(host))
     return settled

@@ -56,8 +56,6 @@ def backends(host: str, entries: Sequence[str], simulated: bool) -> list[Backend
         try:
             if not driver or name in found or len(found) == MOST_POOLS:
                 raise DriverError(f"write NAME:DRIVER, each name once, at most {MOST_POOLS}")
-            if driver == "rbd" and driver not in {point.name for point in loader.offered(GROUP)}:
-                raise DriverError("rbd is not built yet: use file")
             kind = loader.load(GROUP, driver, VolumeDriver)  # type: ignore[type-abstract]
             found[name] = Backend(msgspec.convert(name, PathPart), kind, argument)
         except msgspec.ValidationError:

@@ -48,6 +48,7 @@ class VolumeDriver(ABC):
 
     name: ClassVar[str]  # that of its entry point
     extends_online: ClassVar[bool] = False
+    shared: ClassVar[bool] = False  # its volumes are on no host: others may take them over, and none goes with this one
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         """Touches nothing. `argument` is the end of its entry in `volume_backends`: raises ValueError for a bad one."""
@@ -75,6 +76,15 @@ class VolumeDriver(ABC):
     def tidy(self, volume_id: str) -> None:
         """Remove what work that was cut short has left of it. Asked after a start, and every few minutes."""
         return
+
+    def admit(self, volume: Volume) -> None:
+        """Its generation, before any work on it. A shared pool keeps that too, and raises Stale where another host has
+        brought a later one."""
+        return
+
+    def size_of(self, volume_id: str) -> int | None:
+        """Bytes of a volume that is whole in a shared pool, whichever host made it."""
+        return None
 
     def close(self) -> None:
         """The process ends; exports are served on."""

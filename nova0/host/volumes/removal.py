@@ -15,11 +15,20 @@ from nova0.objects.errors import DriverError, VolumeError
 
 
 def volumes_here(state_dir: Path) -> list[str]:
-    """The ids of those that this machine keeps, also where a record can't be read."""
+    """The ids of those that this machine keeps, also where a record can't be read. Not those of shared pools."""
     with _errors():
         records = Records(state_dir)
         records.open()
-        return sorted([*(record.volume.id for record in records.all() if record.state == "whole"), *records.damaged])
+        shared = shared_pools(state_dir)
+        here = [one.volume.id for one in records.all() if one.state == "whole" and one.volume.backend not in shared]
+        return sorted([*here, *records.damaged])
+
+
+def shared_pools(state_dir: Path) -> list[str]:
+    """The names of those in which it has had volumes. Nothing is removed of them."""
+    with _errors():
+        entries = Records(state_dir).pools().values()
+        return [pool.name for pool in backends("this machine", list(entries), simulated=False) if pool.kind.shared]
 
 
 def stop_daemons(state_dir: Path) -> list[str]:
@@ -42,6 +51,8 @@ def remove_volumes(state_dir: Path) -> list[str]:
         records, removed = Records(state_dir), []
         records.open()
         for pool in backends("this machine", list(records.pools().values()), simulated=False):
+            if pool.kind.shared:
+                continue
             ids = [one.volume.id for one in records.all() if one.volume.backend == pool.name and one.state != "deleted"]
             pool.kind.remove(pool.name, pool.argument, state_dir, [*ids, *records.damaged])
             for volume_id in ids:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from nova0 import atomic_file
 from nova0.crashpoints import crash_point
 from nova0.host.guests.locks import Locks
-from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
 from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
@@ -55,11 +55,14 @@ class Volumes:
     def open(self) -> None:
         """A pool that can't be opened says so in the host's report, and is tried again."""
         self.records.open()
+        for record in self.records.all():
+            if record.volume.backend in self.drivers and record.state != "deleted":
+                self.drivers[record.volume.backend].admit(record.volume)
         for driver in self.drivers.values():
             self._open(driver)
             self._keepers.append(gevent.spawn(self._keep, driver))
         self._keepers.append(gevent.spawn(self.finish_deletes))
-        if self._unopened or self.held():
+        if self._unopened or self.held() or any(driver.shared for driver in self.drivers.values()):
             self._used.set()
 
     def close(self) -> None:
@@ -94,6 +97,7 @@ class Volumes:
                     return
                 check = partial(self._refuse_deleted, volume.id)
                 if source:
+                    self._adopt(source.volume_id, volume.backend)
                     stack.enter_context(self._bytes.hold(source.volume_id))
                     self._refuse_unfit(source, volume)
                 content = source or stack.enter_context(self._content(volume, image, key, check))
@@ -103,6 +107,9 @@ class Volumes:
 
     def delete(self, volume: Volume) -> None:
         with self._errors(volume):
+            driver = self.drivers.get(volume.backend)
+            if driver and driver.shared and not self.records.get(volume.id):
+                self._announce(volume)  # another host may have made some of it
             with self.records.lock:
                 known = self.records.get(volume.id)
                 if known is not None and not known.is_tombstone:
@@ -113,7 +120,9 @@ class Volumes:
             with self._bytes.hold(volume.id), self._exports.hold(volume.id):
                 record = self.records.get(volume.id)
                 if record is not None and record.state == "deleting":
-                    self._driver(record.volume).delete(volume.id)
+                    driver = self._driver(record.volume)
+                    driver.admit(volume)
+                    driver.delete(volume.id)
                     self._drop_copies(volume.id, "*")
                     self.records.put(replace(record, state="deleted"))
 
@@ -123,7 +132,7 @@ class Volumes:
             if record.state == "deleting":
                 try:
                     self.delete(record.volume)
-                except (VolumeError, NoSpace) as error:
+                except (VolumeError, NoSpace, Stale) as error:
                     LOG.warning("%s", error.message)
             elif record.state == "whole" and record.volume.backend not in self._unopened:
                 self._tidy(record.volume)
@@ -239,6 +248,7 @@ class Volumes:
         """One that is to be made has a record before it has any byte."""
         driver = self._driver(volume)
         self._used.set()
+        self._adopt(volume.id, volume.backend)
         self.records.note_pool(driver.backend, driver.entry)
         with self.records.lock:
             if self.records.get(volume.id) is None:
@@ -291,6 +301,8 @@ class Volumes:
 
     def _admit(self, volume: Volume, whole: bool = True) -> Record:
         """Its record, which has this generation on disk when it is returned."""
+        if whole:
+            self._adopt(volume.id, volume.backend)
         with self.records.lock:
             record = self.records.get(volume.id)
             self._refuse_deleted(volume.id)
@@ -303,7 +315,21 @@ class Volumes:
                 raise VolumeNotFound("it was never made whole: delete it")
             record = replace(record, volume=replace(record.volume, generation=volume.generation))
             self.records.put(record)
+            if volume.backend in self.drivers:
+                self.drivers[volume.backend].admit(volume)
             return record
+
+    def _adopt(self, volume_id: str, backend: str) -> None:
+        """Make a record of one that another host has made in a shared pool."""
+        driver, record = self.drivers.get(backend), self.records.get(volume_id)
+        if driver and driver.shared and (not record or record.state == "creating") and (size := driver.size_of(volume_id)):
+            self.records.note_pool(backend, driver.entry)
+            with self.records.lock:
+                if self.records.get(volume_id) == record:
+                    generation, (size_gb, header) = record.volume.generation if record else 0, divmod(size, GIB)
+                    volume = Volume(id=volume_id, generation=generation, backend=backend, size_gb=size_gb, encrypted=header > 0)
+                    self.records.put(Record(volume=volume, state="whole"))
+                    driver.admit(volume)
 
     def _note(self, volume_id: str, size_gb: int) -> None:
         with self.records.lock:
@@ -365,16 +391,20 @@ class Volumes:
             self._unopened[driver.backend] = _words(driver, error)
 
     def _keep(self, driver: VolumeDriver) -> None:
+        def news() -> object:
+            pool = self._pool(driver) if driver.shared else None
+            return self._unopened.get(driver.backend), self._troubles.get(driver.backend, []), pool
+
         self._used.wait()
+        before = news()
         while True:
             gevent.sleep(UPKEEP_S)
-            before = (self._unopened.get(driver.backend), self._troubles.get(driver.backend, []))
             try:
                 if driver.backend in self._unopened:
                     self._open(driver)
                 else:
                     self._troubles[driver.backend] = driver.upkeep()
-                if before != (self._unopened.get(driver.backend), self._troubles.get(driver.backend, [])):
+                if before != (before := news()):
                     gevent.spawn(self._changed)
             except Exception:
                 LOG.exception("%s: pool %s", self.machine.host, driver.backend)

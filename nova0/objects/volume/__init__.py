@@ -41,6 +41,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     total_gb: Size
     free_gb: Size
     extends_online: bool = False
+    shared: Word = ""  # the same on all hosts that name this one pool of Ceph
     trouble: Line = ""  # why it takes nothing now, with the remedy
 
 

@@ -21,13 +21,18 @@ def entry():
 
 
 @pytest.fixture
-def lab(entry, monkeypatch):
+def lab_kind():
+    return StorageLab
+
+
+@pytest.fixture
+def lab(entry, lab_kind, monkeypatch):
     """In a folder whose name leaves room for sockets. As root, its guests' user is an unprivileged one."""
     folder = Path(tempfile.mkdtemp(prefix="nova0-"))
     folder.chmod(0o711)
     if os.geteuid() == 0:
         monkeypatch.setattr(FakeDriver, "owner", lambda self: Owner(pwd.getpwnam("nobody").pw_uid, 4242))
-    made = StorageLab(folder, entry)
+    made = lab_kind(folder, entry)
     made.host()
     yield made
     made.close()

@@ -64,7 +64,7 @@ class DriverContract:
         for deleted in (gone, never):
             with pytest.raises(Stale):
                 lab.api.create(replace(deleted, generation=9))
-        assert removal.volumes_here(lab.directory / "store") == [volume.id]
+        assert lab.machines["store"].volumes.held() == [replace(volume, generation=3)]
 
     def test_what_is_not_there_is_not_found(self, lab):
         volume = lab.create()

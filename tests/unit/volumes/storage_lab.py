@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import secrets
 import signal
@@ -17,7 +18,7 @@ import gevent
 from msgspec.structs import replace
 
 from nova0.host.volumes import removal
-from nova0.objects.volume import Connection, Export, Volume, target_of
+from nova0.objects.volume import Connection, Export, RbdTarget, Volume, target_of
 from nova0.rpcapi.volume import VolumeAPI
 from tests.slowness import slowness
 from tests.unit.host.lab import Lab
@@ -42,13 +43,22 @@ def until(condition: Callable[[], Any], within_s: float = 10) -> Any:
     return found
 
 
-def qemu_io(socket: Path, *commands: str, read_only: bool = False) -> subprocess.CompletedProcess[str]:
+def qemu_words(target: RbdTarget) -> list[str]:
+    """What names its image to qemu-io and qemu-img."""
+    monitor = target.monitors[0]
+    node = {"driver": "rbd", "pool": target.pool, "image": target.image, "user": target.user, "key-secret": "key"}
+    node |= {"server": [{"host": monitor.address, "port": str(monitor.port)}], "conf": "/dev/null"}
+    return [f"--object=secret,id=key,format=base64,data={target.key}", f"json:{json.dumps({'driver': 'raw', 'file': node})}"]
+
+
+def qemu_io(socket: Path | RbdTarget, *commands: str, read_only: bool = False) -> subprocess.CompletedProcess[str]:
     words = [word for command in commands for word in ("-c", command)]
-    command = ["qemu-io", "-f", "raw", *(["-r"] if read_only else []), *words, f"nbd+unix://?socket={socket}"]
+    where = qemu_words(socket) if isinstance(socket, RbdTarget) else ["-f", "raw", f"nbd+unix://?socket={socket}"]
+    command = ["qemu-io", *(["-r"] if read_only else []), *words, *where]
     return subprocess.run(command, capture_output=True, text=True, timeout=60)
 
 
-def does(socket: Path, *commands: str) -> None:
+def does(socket: Path | RbdTarget, *commands: str) -> None:
     done = qemu_io(socket, *commands)
     assert done.returncode == 0, done.stdout[-1000:] + done.stderr
 

@@ -18,6 +18,7 @@ from nova0.controller.volume import snapshots, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.orders import newer, on_the_wire
+from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import Stale
@@ -50,6 +51,7 @@ class Delete(VolumeOperation):
         try:
             self.ask(host, "delete", msgspec.convert(self.data["volume"], Volume), timeout_s=0)
         except HostSilent:
+            self._find_successor()
             return RetryAfter(seconds=LOOK_S)
         except MeshError as error:
             log.warning("%s keeps the deleted volume %s, and is asked again: %s", host, self.uuid, error.message)
@@ -60,6 +62,14 @@ class Delete(VolumeOperation):
                 self.data["volume"]["generation"] = known + 1
             return RetryAfter(seconds=LOOK_S * 20)
         return Done()
+
+    def _find_successor(self) -> None:
+        """Of a volume in a pool that another host names too."""
+        liveness, volume = self.context.liveness, self.data["volume"]
+        places = self.context.store.read(lambda: takeover.successors(liveness.is_alive, liveness.is_down))
+        if place := places.get((self.data["host"], volume["backend"])):
+            self.data["host"], volume["backend"] = place
+            volume["generation"] += 1
 
     def _catch_up(self, error: Stale, generation: int) -> None:
         if self.data.get("of_migration"):

@@ -99,11 +99,14 @@ class PoolView:
 
 
 def everything(is_alive: Callable[[str], bool]) -> list[PoolView]:
-    """By the names of their hosts."""
-    count: Counter[tuple[str, str, str]] = Counter()
-    size: Counter[tuple[str, str, str]] = Counter()
+    """By the names of their hosts. A pool that several name is there for each, with what all have promised of it."""
+    reported = [(host, pool) for host, some in host_records.reported("pools").items() for pool in _checked(some)]
+    same = {(host, pool.backend): pool.shared or (host, pool.backend) for host, pool in reported}
+    count: Counter[tuple[str, object]] = Counter()
+    size: Counter[tuple[str, object]] = Counter()
     for what, host, backend, number, size_gb in DATABASE.rows(_PROMISED, ()):
-        count[what, host, backend], size[what, host, backend] = int(number), int(size_gb)
+        count[what, same.get((host, backend))] += int(number)
+        size[what, same.get((host, backend))] += int(size_gb)
     named = zones.zones_of_hosts()
     hosts = {row.host: row for row in HostRow.where("1 = 1", names=("host", "forced_down", "updated_at"))}
     disabled = {row.name: row.disabled_reason for row in VolumeServiceRow.select()}
@@ -116,12 +119,12 @@ def everything(is_alive: Callable[[str], bool]) -> list[PoolView]:
             disabled=f"{host}@{pool.backend}" in disabled,
             disabled_reason=disabled.get(f"{host}@{pool.backend}"),
             reported_at=hosts[host].updated_at,
-            volumes=count["volumes", host, pool.backend],
-            allocated_gb=size["volumes", host, pool.backend],
-            provisioned_gb=size["volumes", host, pool.backend] + size["snapshots", host, pool.backend],
+            volumes=count["volumes", key],
+            allocated_gb=size["volumes", key],
+            provisioned_gb=size["volumes", key] + size["snapshots", key],
         )
-        for host, reported in host_records.reported("pools").items()
-        for pool in _checked(reported)
+        for host, pool in reported
+        for key in [same[host, pool.backend]]
     ]
 
 

@@ -5,9 +5,8 @@ killed whatever Ceph does, and has an address of its own that a successor can bl
 
 A volume's record is the map of the object nova0.<id>, which no export reaches:
 
-    generation <n>          the highest that any host was told
+    generation <n>          the highest that any host was told; all that stays of a deleted volume
     worker <address>        a process that is changing the volume
-    deleted                 at which generation
     current                 the name of the image that is the volume
     image <name>            each that it has: the current one, earlier ones that hold snapshots, one being filled
     export <user>           each that is open
@@ -140,8 +139,8 @@ class Record:
 
     def put(self, values: dict[str, Any], without: list[str] | None = None) -> None:
         with rados.WriteOpCtx() as operation:
-            self.objects.remove_omap_keys(operation, tuple(without or ()))
             self.objects.set_omap(operation, tuple(values), tuple(json.dumps(one).encode() for one in values.values()))
+            self.objects.remove_omap_keys(operation, tuple(without or ()))
             self.objects.operate_write_op(operation, self.name)
         self.values = {key: value for key, value in self.values.items() if key not in (without or ())} | values
 
@@ -170,7 +169,6 @@ class Volume:
                 record.read()
                 if (known := max(map(int, record.all("generation")))) > generation:
                     raise Refused("Stale", f"generation {generation} is older than {known}", known=known)
-            self.generation = generation
             yield
         finally:
             older = [f"generation {one}" for one in record.all("generation") if int(one) < generation]
@@ -193,13 +191,11 @@ class Volume:
 
     def begin_image(self, size: int, replaces: bool) -> dict[str, Any] | None:
         """An empty one that is not yet the volume, and never smaller. None where it was made already."""
-        if self.record.values.get("deleted", -1) >= self.generation:
-            raise Refused("Stale", "it was deleted", known=self.generation)
         if not replaces and self.size():
             return None
         size = max(size, self._current()["size"]) if replaces else size
         image: dict[str, Any] = {"name": f"volume-{self.id}.{secrets.token_hex(4)}", "size": size}
-        self.record.put({f"image {image['name']}": image}, without=["deleted"])
+        self.record.put({f"image {image['name']}": image})
         rbd.RBD().create(self.ceph.objects, image["name"], size, old_format=False, features=rbd.RBD_FEATURE_LAYERING)
         with rbd.Image(self.ceph.objects, image["name"], read_only=True) as made:
             image |= {"id": made.id(), "data": made.block_name_prefix()}
@@ -230,10 +226,12 @@ class Volume:
 
     def delete(self) -> None:
         self._close(but=set())
-        self.record.put({"deleted": self.generation}, without=["current"])
+        self.end_copies()
+        self.record.put({}, without=["current"])
 
     def mark_unused(self) -> list[str]:
         """The images that are not the volume and hold no snapshot of it."""
+        self.end_copies()
         current = self.record.values.get("current")
         unused = [
             image
@@ -245,7 +243,6 @@ class Volume:
 
     def remove_unused(self) -> None:
         """It takes long, and needs no generation: none of these is used again."""
-        self.end_copies()
         for name, image in self.record.all("image").items():
             if image.get("unused"):
                 with contextlib.suppress(rbd.ImageNotFound):

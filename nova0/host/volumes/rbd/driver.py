@@ -47,6 +47,7 @@ class RbdVolumeDriver(VolumeDriver):
         super().__init__(backend, argument, machine)
         self._ceph, self._locks = CephPool.of(argument), Locks()
         self._generations: dict[str, int] = {}
+        self._untidy: set[str] = set()
         self._facts: dict[str, Any] = {"total": 0, "free": 0, "shared": "", "seen": []}
         self._trouble = "Ceph has not answered yet: see `ceph -s`"
         self._looked_at, self._opening_until = 0.0, 0.0
@@ -74,6 +75,7 @@ class RbdVolumeDriver(VolumeDriver):
         raise VolumeError(f"the volumes of the pool {backend} are in Ceph, and go with no machine")
 
     def open(self, volume_ids: list[str]) -> None:
+        self._untidy = set(volume_ids)
         self._looking = gevent.spawn(self._look)
         self._looking.join(FIRST_LOOK_S)
 
@@ -82,6 +84,12 @@ class RbdVolumeDriver(VolumeDriver):
         if not self._looking and now - self._looked_at >= (OPENING_LOOK_S if now < self._opening_until else LOOK_S):
             self._looking = gevent.spawn(self._look)
         return []
+
+    def tidy(self, volume_id: str) -> None:
+        if volume_id in self._untidy and not self._trouble:
+            with contextlib.suppress(Stale):  # another host has it now
+                self._remove_unused(volume_id)
+            self._untidy.discard(volume_id)
 
     def close(self) -> None:
         if self._looking:
@@ -110,8 +118,12 @@ class RbdVolumeDriver(VolumeDriver):
         self._new_image(volume, content, check, replaces=False)
 
     def delete(self, volume_id: str) -> None:
-        self._change("delete", volume_id)
-        self._remove_unused(volume_id)
+        try:
+            self._change("delete", volume_id)
+            self._remove_unused(volume_id)
+        except Stale:
+            if self.size_of(volume_id):  # else another host has done it
+                raise
         self._generations.pop(volume_id, None)
 
     def extend(self, volume: Volume) -> None:
@@ -130,8 +142,11 @@ class RbdVolumeDriver(VolumeDriver):
     def reimage(self, volume: Volume, image: Image, check: Check) -> None:
         self._new_image(volume, image, check, replaces=True)
 
-    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
-        with self._converter() as converter, self._reading(Source(volume_id=volume_id), converter) as (source, _):
+    def copy_out(
+        self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check, snapshot_id: str | None = None
+    ) -> None:
+        wanted = Source(volume_id=volume_id, snapshot_id=snapshot_id)
+        with self._converter() as converter, self._reading(wanted, converter) as (source, _):
             converter.convert(["-O", disk_format, source, converter.name(target)], check)
 
     def exports(self, volume_id: str) -> tuple[Export, ...]:
@@ -158,8 +173,10 @@ class RbdVolumeDriver(VolumeDriver):
             return self._ceph.ask(action, volume_id, self._generations[volume_id], **arguments)
 
     def _remove_unused(self, volume_id: str) -> None:
+        self._untidy.add(volume_id)
         if self._change("mark_unused", volume_id):
             self._ceph.ask("remove_unused", volume_id, within_s=REMOVE_S)
+        self._untidy.discard(volume_id)
 
     def _new_image(self, volume: Volume, content: Source | Image | None, check: Check, *, replaces: bool) -> None:
         image = self._change("begin_image", volume.id, size=volume.size_bytes, replaces=replaces)
@@ -185,7 +202,6 @@ class RbdVolumeDriver(VolumeDriver):
             target = msgspec.convert(self._ceph.ask("write_to", volume.id, name=image["name"]), RbdTarget)
             written = converter.image(target)
             converter.convert(["-n", "--target-is-zero", "-W", "-t", "none", "-O", "raw", source, written], check)
-        self._ceph.ask("end_copies", volume.id)
 
     @contextlib.contextmanager
     def _reading(self, source: Source, converter: Converter) -> Iterator[tuple[str, int]]:
@@ -195,6 +211,7 @@ class RbdVolumeDriver(VolumeDriver):
             yield converter.image(msgspec.convert(lent["target"], RbdTarget), lent["snapshot"]), lent["size"]
             read = lent["snapshot"]
         finally:
+            self._untidy.add(source.volume_id)
             self._ceph.ask("end_copies", source.volume_id, read=read)
 
     @contextlib.contextmanager
