@@ -29,7 +29,7 @@ def extend(world, volume, size_gb):
     return cinder(world, "POST", f"/volumes/{volume}/action", {"os-extend": {"new_size": size_gb}})
 
 
-def told_gb(world, server):
+def reported_gb(world, server):
     return [size >> 30 for size in world.guests(world.show(server)[HOST])[server]["grown"].values()]
 
 
@@ -40,12 +40,12 @@ def events(world, server):
     return [(newest["action"], one["event"], one["result"]) for one in shown["events"]]
 
 
-def said(world, volume):
+def messages(world, volume):
     listed = cinder(world, "GET", "/messages").json()["messages"]
     return " ".join(one["user_message"] for one in listed if one["resource_uuid"] == volume)
 
 
-def test_each_guest_that_runs_is_told_and_each_server_gets_its_action(world):
+def test_each_guest_that_runs_is_notified_and_each_server_gets_its_action(world):
     kind = {"name": "shared", "extra_specs": {"multiattach": "<is> True"}}
     assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
     volume, servers = world.new_volume(volume_type="shared"), [world.boot(host=host) for host in HOSTS]
@@ -54,11 +54,11 @@ def test_each_guest_that_runs_is_told_and_each_server_gets_its_action(world):
     world.do(servers[2], "os-stop")
     assert extend(world, volume, 3).status_code == 202
     world.wait_idle()
-    assert (world.volume(volume)["status"], [told_gb(world, one) for one in servers]) == ("in-use", [[3], [3], []])
+    assert (world.volume(volume)["status"], [reported_gb(world, one) for one in servers]) == ("in-use", [[3], [3], []])
     assert [events(world, one) for one in servers] == [[("extend_volume", "compute_extend_volume", "Success")]] * 3
 
 
-def test_a_guest_that_migrates_meanwhile_is_told_where_it_arrives(world):
+def test_a_guest_that_migrates_meanwhile_is_notified_where_it_arrives(world):
     volume, _, server, (source, _) = apart(world)
     with world.held("offer_incoming") as reached:
         world.act(server, "os-migrateLive", LIVE)
@@ -66,7 +66,7 @@ def test_a_guest_that_migrates_meanwhile_is_told_where_it_arrives(world):
         assert extend(world, volume, 2).status_code == 202
         until(lambda: world.volume(volume)["status"] == "in-use")
         assert "not yet been told" in extend(world, volume, 3).text
-    assert (world.rested(server)[HOST] != source, told_gb(world, server)) == (True, [2])
+    assert (world.rested(server)[HOST] != source, reported_gb(world, server)) == (True, [2])
 
 
 def test_a_failure_is_said_and_an_encrypted_volume_is_refused(world, option):
@@ -74,7 +74,7 @@ def test_a_failure_is_said_and_an_encrypted_volume_is_refused(world, option):
     option("fail", {"extend_volume": "*"}, "fake")
     extend(world, volume, 2)
     assert (world.rested(server)["status"], world.volume(volume)["size"]) == ("ACTIVE", 2)
-    assert events(world, server)[0][2] == "Error" and "after a hard reboot" in said(world, volume)
+    assert events(world, server)[0][2] == "Error" and "after a hard reboot" in messages(world, volume)
     world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=volume))
     refused = extend(world, volume, 3)
     world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=None))
@@ -86,10 +86,10 @@ def test_a_silent_host_owes_it_and_the_volume_grows_no_more_before(world):
     world.crash(host, returns=False)
     extend(world, volume, 2)
     world.wait_idle()
-    assert "when its host answers" in said(world, volume) and extend(world, volume, 3).status_code == 409
+    assert "when its host answers" in messages(world, volume) and extend(world, volume, 3).status_code == 409
     world.heal()
     checker.settle(world)
-    assert told_gb(world, server) == [2]
+    assert reported_gb(world, server) == [2]
 
 
 def test_no_crash_leaves_a_guest_untold(world):
@@ -110,7 +110,7 @@ def test_no_crash_leaves_a_guest_untold(world):
         world.on_point = lambda *point: None
         world.heal()
         checker.settle(world)
-        assert (world.volume(volume)["status"], told_gb(world, server)) == ("in-use", [size_gb]), kill
+        assert (world.volume(volume)["status"], reported_gb(world, server)) == ("in-use", [size_gb]), kill
 
     grow()
     for at, moment in enumerate(list(points)):

@@ -75,6 +75,7 @@ ALLOWED = {
     ("nova0/cli/commands/mesh_graph.py", "draw"): "renames what Graphviz wrote",
     ("nova0/host/virt/libvirt/console_log.py", "trim"): "a log that QEMU writes: cut in place, under its writer",
     ("nova0/host/virt/libvirt/own_daemon.py", "OwnDaemon.start"): "a log that libvirtd writes",
+    ("nova0/host/disk/blank.py", "make"): "an empty file aside, for mkswap or mke2fs",
     ("nova0/host/virt/libvirt/kvm_probe.py", "probe"): "a temporary file of one sector, for one run of QEMU",
     ("nova0/host/virt/libvirt/kvm_probe.py", "unusable"): "a device that is opened and closed",
     ("nova0/host/network/requirements.py", "Forwarding.turn_on"): "/proc/sys",

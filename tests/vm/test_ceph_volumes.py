@@ -103,7 +103,7 @@ def test_a_guest_with_its_root_in_ceph_writes_and_sees_it_grow_and_no_disk_has_i
 
 @pytest.mark.long
 def test_the_life_of_a_volume(cloud):
-    (one, root), (two, _) = launch(cloud, "one"), launch(cloud, "two")
+    (one, _), (two, _) = launch(cloud, "one"), launch(cloud, "two")
     cloud.nova0("volume", "create", "data", "1")
     cloud.nova0("volume", "attach", "data", "one")
     first = cloud.ssh(f"{THERE}; {WRITE}; md5sum < /dev/shm/noise")

@@ -173,8 +173,8 @@ class LiveMigrate(Move):
 
     @property
     def mode(self) -> MigrationMode:
-        said = {name: self.data.get(name, False) for name in ("run", "blanks", "post_copy")}
-        return MigrationMode(block=not self.data.get("links"), **said)
+        flags = {name: self.data.get(name, False) for name in ("run", "blanks", "post_copy")}
+        return MigrationMode(block=not self.data.get("links"), **flags)
 
     def schedule(self) -> Done | RetryAfter:
         """Among the hosts that can run its guest as it is; first those that have its disk."""

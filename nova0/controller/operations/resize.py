@@ -97,7 +97,7 @@ class Resize(Move):
         return "define" if following == "carry" and not self.data.get("carries") else following
 
     def carry(self) -> Done | RetryAfter:
-        """One of its ephemeral disks each time, as the root's two steps do. Swap is made anew."""
+        """One of its ephemeral disks each time, as the root's two steps do. Swap is made again."""
         row, source, at = self.instance(), self.data["source"], self.data.get("carried", 0)
         blank = row.spec.ephemeral_disks[at]
         copy, ask = blank.beside(self.data["disk"]), partial(self.ask, timeout_s=TRANSFER_TIMEOUT_S)

@@ -69,7 +69,7 @@ def extend(request: Request, volume_id: str) -> None:
                 f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
                 "disk, make a larger volume from a snapshot."
             )
-        growth.refuse_until_told(row)
+        growth.refuse_until_notified(row)
         work.refuse_while_copied(row)
         before = row.size_gb
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)

@@ -20,7 +20,7 @@ def tell_guests(volume: VolumeRow, grew_by: OperationRow) -> None:
         instance_actions.begin(KIND, str(one.server_id), context, data)
 
 
-def refuse_until_told(volume: VolumeRow) -> None:
+def refuse_until_notified(volume: VolumeRow) -> None:
     """QEMU sets an image to the size that it is told: a late word of an earlier size would cut it. Raises Conflict."""
     for one in _of_guests(volume):
         telling = OperationRow.where(f"subject = ? AND kind = ? AND state IN {UNFINISHED}", one.server_id, KIND)

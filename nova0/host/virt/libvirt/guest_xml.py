@@ -299,13 +299,13 @@ def with_source(text: str, attachment_id: str, source: VolumeSource) -> str | No
     """A domain whose disk of that attachment has that source; None where it has that already, or no such disk."""
     domain, new = ET.fromstring(text), volume_source(attachment_id, source)  # noqa: S314  libvirt's own answer
     disk = domain.find(f"devices/disk/alias[@name='{VOLUME}{attachment_id}']/..")
-    if disk is None or _said(old := disk.findall("source")[0]) == _said(new):
+    if disk is None or _parts(old := disk.findall("source")[0]) == _parts(new):
         return None
     disk[list(disk).index(old)] = new
     return ET.tostring(domain, encoding="unicode")
 
 
-def _said(source: ET.Element) -> list[tuple[str, dict[str, str]]]:
+def _parts(source: ET.Element) -> list[tuple[str, dict[str, str]]]:
     return [(part.tag, part.attrib) for part in source.iter()]
 
 

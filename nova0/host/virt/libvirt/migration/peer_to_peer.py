@@ -252,8 +252,8 @@ class PeerToPeer(LiveMigration):
         if receiving.mode.block:
             self._fit(instance, receiving.disk, incoming_xml.disk_bytes(cookie, ROOT))
         paths = {name: sockets.checked(self._folder(instance.uuid) / name) for name in (MEMORY, DISK)}
-        said = _addresses(paths, _sent(instance, receiving.mode))
-        return {"destination_xml": domain, **said}, incoming_xml.cookie(cookie)
+        addresses = _addresses(paths, _sent(instance, receiving.mode))
+        return {"destination_xml": domain, **addresses}, incoming_xml.cookie(cookie)
 
     def _fit(self, instance: Instance, disk: Path, size: int) -> None:
         if not instance.flavor.root_gb and size > shutil.disk_usage(disk.parent).free:
