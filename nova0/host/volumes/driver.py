@@ -72,6 +72,10 @@ class VolumeDriver(ABC):
         """Several times a second: mend what has died. Returns what it could not."""
         return []
 
+    def tidy(self, volume_id: str) -> None:
+        """Remove what work that was cut short has left of it. Asked after a start, and every few minutes."""
+        return
+
     def close(self) -> None:
         """The process ends; exports are served on."""
         return
@@ -105,9 +109,17 @@ class VolumeDriver(ABC):
     def reimage(self, volume: Volume, image: Image, check: Check) -> None:
         """It has no exports. Its snapshots stay. Raises ImageUnusable."""
 
+    def update(self, volume: Volume, image: Image, check: Check) -> None:
+        """As `reimage` with a qcow2 file of its size, but it may be left half written: so a driver can write only what
+        differs, and the rest stays shared with its snapshots."""
+        self.reimage(volume, image, check)
+
     @abstractmethod
-    def copy_out(self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check) -> None:
-        """Write its bytes of this moment into `target`, an empty file of the machine's `owner`."""
+    def copy_out(
+        self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check, snapshot_id: str | None = None
+    ) -> None:
+        """Write its bytes of this moment, or that snapshot's (VolumeNotFound), into `target`, an empty file of the
+        machine's `owner`. The copy is as large as the volume was then."""
 
     @abstractmethod
     def exports(self, volume_id: str) -> tuple[Export, ...]: ...

@@ -7,6 +7,7 @@ from nova0.controller.conductor.operation import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
 from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.image import ImageRef
@@ -21,9 +22,13 @@ class Create(VolumeOperation):
 
     def schedule(self) -> Done:
         """In the transaction, so that no two are promised the same space."""
+        store, is_new = self.context.store, self.wrapped_key() == ""
+        wrapped = wrapping.new(self.context.state_dir, store.read(keys.any_wrapped)) if is_new else ""
 
         def commit() -> None:
             row = self.stored()
+            if row.key_id and wrapped:
+                keys.fill(row.key_id, wrapped)
             host, backend = scheduler.choose(row, self.context.liveness.is_alive, self.data["hints"])
             status = "downloading" if self.data["from_image"] and row.status == "creating" else row.status
             work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
@@ -32,16 +37,22 @@ class Create(VolumeOperation):
 
     def act(self) -> Done | RetryAfter:
         source, image = self.context.store.read(lambda: (_source(self.stored()), image_of(self.data["from_image"])))
-        return self.call_step(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image)
+        key = None if source else self.key()
+        return self.call_step(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image, key)
 
 
 def _source(row: VolumeRow) -> Source | None:
     if row.snapshot_id is None:
-        return None if row.source_volume_id is None else Source(volume_id=row.source_volume_id)
+        return None if row.source_volume_id is None else Source(volume_id=_in_pool(row.source_volume_id))
     snapshot = VolumeSnapshotRow.one("id", row.snapshot_id)
     if snapshot is None:
         raise Failed(f"snapshot {row.snapshot_id} was deleted meanwhile")
-    return Source(volume_id=snapshot.volume_id, snapshot_id=snapshot.id)
+    return Source(volume_id=_in_pool(snapshot.volume_id), snapshot_id=snapshot.id)
+
+
+def _in_pool(volume_id: str) -> str:
+    row = VolumeRow.one("id", volume_id)
+    return row.id_in_pool if row else volume_id
 
 
 def image_of(image_id: str | None) -> ImageRef | None:

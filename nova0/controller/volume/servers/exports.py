@@ -7,12 +7,15 @@ import logging
 import secrets
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import gevent
 
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import Store
+from nova0.controller.volume.encryption import keys, wrapping
+from nova0.controller.volume.migration import holds
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
@@ -32,9 +35,13 @@ _TAKING_IN = ("preparing", "running", "post-migrating")  # of a live migration w
 IsDown = Callable[[str], bool]
 
 
-def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, attachment_id: str) -> Connection:
+def connection(
+    store: Store, bus: Bus, is_down: IsDown, state_dir: Path, host: str, uuid: str, attachment_id: str
+) -> Connection:
     """See ConductorAPI.volume_connection. Why it fails may reach a member, and so does not name the volume's host."""
     volume_id, name = store.write(partial(_grant, host, uuid, attachment_id))
+    wrapped = store.read(partial(_wrapped_key, volume_id))
+    key = None if wrapped is None else wrapping.unwrap(state_dir, wrapped)
     try:
         exports, targets = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
     except MeshError as error:
@@ -47,7 +54,12 @@ def connection(store: Store, bus: Bus, is_down: IsDown, host: str, uuid: str, at
     export = next((one for one in exports if one.name == name), None)
     if export is None or (target := target_of(export, targets)) is None:
         raise VolumeError(f"volume {volume_id} was taken from server {uuid} meanwhile")
-    return Connection(export=export, target=target)
+    return Connection(export=export, target=target, key=key)
+
+
+def _wrapped_key(volume_id: str) -> str | None:
+    row = VolumeRow.one("id", volume_id)
+    return keys.wrapped(row.key_id) if row and row.key_id else None
 
 
 def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
@@ -58,6 +70,8 @@ def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
         raise InstanceNotFound(f"{host}: server {uuid} is not placed there")
     if attachment is None or attachment.server_id != uuid or not attachment.device or attachment.status == "reserved":
         raise VolumeError(f"{host}: server {uuid} has no attachment {attachment_id}")
+    if holds.is_copied(attachment.volume_id):
+        raise VolumeError(f"volume {attachment.volume_id} is being migrated: start the server when that is over")
     table = VolumeExportRow
     withdraw((table.attachment_id == attachment_id) & table.host.not_in(list(hosts)))
     export = table.get_or_none(attachment_id=attachment_id, host=host)
