@@ -27,6 +27,8 @@ from socket import IPPROTO_TCP, TCP_NODELAY, create_server  # noqa: E402
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
+from tests import ceph  # noqa: E402
+from tests.unit.volumes.ceph_lab import CephLab, Guest  # noqa: E402
 from tests.unit.volumes.storage_lab import StorageLab, an_export, does, new_id, until  # noqa: E402
 
 LOADS = {  # bytes, at once, requests, writes
@@ -115,10 +117,62 @@ def rates(lab: StorageLab, runs: int) -> None:
         plain.wait()
 
 
+def ceph_rows(runs: int) -> None:
+    """Plain is Ceph's administrator on an image with Ceph's default features."""
+    cluster = ceph.Cluster(cephx=True)
+    with tempfile.TemporaryDirectory(prefix="nova0-") as folder:
+        lab = CephLab(Path(folder), f"pool:rbd:{cluster.pool('volumes')}")
+        try:
+            lab.host()
+            lab.ready()
+            volume, found = lab.create(), dict[str, list[float]]()
+            for _ in range(runs):
+                export = an_export("lab1")
+                found.setdefault("export", []).append(seconds(partial(lab.export, volume, export)))
+                with Guest(lab.export(volume, export)[0].target):
+                    snapshot = partial(lab.api.snapshot, lab.next(volume), new_id())
+                    found.setdefault("snapshot in use", []).append(seconds(snapshot))
+                    found.setdefault("close", []).append(seconds(partial(lab.export, volume)))
+            for what, some in found.items():
+                print(f"{'rbd: ' + what:36} {statistics.median(some):6.3f} s, at most {max(some):.3f}")
+            cluster.run("rbd", "create", "volumes/plain", "--size=1G")
+            target, conf = lab.attach(lab.create()), Path(folder) / "export.conf"
+            conf.write_text(f"[global]\nmon host = {cluster.host}:{cluster.port}\nkey = {target.key}\n")
+            names = (f"plain:conf={cluster.conf}", f"{target.image}:id={target.user}:conf={conf}")
+            ways = [["-f", "raw", f"rbd:volumes/{name}"] for name in names]
+            for way in ways:
+                bench(way, 1 << 20, 4, 256, True)
+            print(f"{'rbd: requests a second':36} {'plain':>7} {'ours':>7}  of plain")
+            for what, load in LOADS.items():
+                rounds = [[bench(way, *load) for way in ways] for _ in range(runs)]
+                theirs, ours = (statistics.median(some) for some in zip(*rounds, strict=True))
+                print(f"{what:36} {theirs:7.0f} {ours:7.0f} {ours / theirs:9.2f}")
+        finally:
+            lab.close()
+            cluster.remove()
+
+
+def bench(way: list[str], size: int, depth: int, count: int, writes: bool) -> float:
+    """Requests a second, by `qemu-img bench`. It takes no secret object, so a key comes in a configuration file."""
+    words = ["-t", "none", "-s", str(size), "-d", str(depth), "-c", str(count), *(["-w", "--pattern=7"] * writes)]
+    done = subprocess.run(["qemu-img", "bench", *words, *way], capture_output=True, text=True, check=True, timeout=300)
+    return count / float(done.stdout.split()[-2])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, default=5)
-    runs = parser.parse_args().runs
+    parser.add_argument("--rbd", action="store_true", help="only the rows of Ceph")
+    args = parser.parse_args()
+    if not args.rbd:
+        file_rows(args.runs)
+    if ceph.is_installed():
+        ceph_rows(args.runs)
+    else:
+        print("rbd: Ceph is not installed")
+
+
+def file_rows(runs: int) -> None:
     with tempfile.TemporaryDirectory(prefix="nova0-") as folder:
         lab = StorageLab(Path(folder), "pool:file")
         try:

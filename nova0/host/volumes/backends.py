@@ -24,7 +24,8 @@ declare(
             "volume_backends",
             default=["auto"],
             help="The pools in which this host keeps volumes, each NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. "
-            "ssd:file:/mnt/ssd. auto: file:file, which is below state_path; with the fake driver fake:fake. "
+            "ssd:file:/mnt/ssd, or for Ceph NAME:rbd:POOL[:CONF[:USER]]. "
+            "auto: file:file, which is below state_path; with the fake driver fake:fake. "
             "Empty: none.",
         ),
     ]

@@ -322,12 +322,19 @@ class Volumes:
     def _adopt(self, volume_id: str, backend: str) -> None:
         """Make a record of one that another host has made in a shared pool."""
         driver, record = self.drivers.get(backend), self.records.get(volume_id)
-        if driver and driver.shared and (not record or record.state == "creating") and (size := driver.size_of(volume_id)):
+        if (
+            driver
+            and driver.shared
+            and (not record or record.state == "creating")
+            and (size := driver.size_of(volume_id))
+        ):
             self.records.note_pool(backend, driver.entry)
             with self.records.lock:
                 if self.records.get(volume_id) == record:
                     generation, (size_gb, header) = record.volume.generation if record else 0, divmod(size, GIB)
-                    volume = Volume(id=volume_id, generation=generation, backend=backend, size_gb=size_gb, encrypted=header > 0)
+                    volume = Volume(
+                        id=volume_id, generation=generation, backend=backend, size_gb=size_gb, encrypted=header > 0
+                    )
                     self.records.put(Record(volume=volume, state="whole"))
                     driver.admit(volume)
 

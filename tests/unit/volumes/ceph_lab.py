@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import signal
 import subprocess
@@ -74,4 +73,13 @@ def key_file(target: RbdTarget, folder: Path) -> list[str]:
     """The words by which Ceph's own programs are that export's user."""
     (folder / "key").write_text(target.key)
     monitor = target.monitors[0]
-    return ["-c", "/dev/null", "-m", f"{monitor.address}:{monitor.port}", "--id", target.user, "--keyfile", str(folder / "key")]
+    return [
+        "-c",
+        "/dev/null",
+        "-m",
+        f"{monitor.address}:{monitor.port}",
+        "--id",
+        target.user,
+        "--keyfile",
+        str(folder / "key"),
+    ]

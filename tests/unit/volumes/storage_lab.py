@@ -48,7 +48,10 @@ def qemu_words(target: RbdTarget) -> list[str]:
     monitor = target.monitors[0]
     node = {"driver": "rbd", "pool": target.pool, "image": target.image, "user": target.user, "key-secret": "key"}
     node |= {"server": [{"host": monitor.address, "port": str(monitor.port)}], "conf": "/dev/null"}
-    return [f"--object=secret,id=key,format=base64,data={target.key}", f"json:{json.dumps({'driver': 'raw', 'file': node})}"]
+    return [
+        f"--object=secret,id=key,format=base64,data={target.key}",
+        f"json:{json.dumps({'driver': 'raw', 'file': node})}",
+    ]
 
 
 def qemu_io(socket: Path | RbdTarget, *commands: str, read_only: bool = False) -> subprocess.CompletedProcess[str]:

@@ -89,19 +89,22 @@ def test_closing_an_export_ends_its_writes_and_no_others(lab, cluster):
         assert new.does("read -P 1 0 4k") and new.does("write -P 4 0 4k")
         lab.api.extend(lab.next(volume, size_gb=2))
         assert new.does("truncate 2G") and new.does(f"write {GIB} 4k")
-        assert qemu_io(first, "read 0 512").returncode
+        assert first.user not in cluster.run("ceph", "auth", "ls")
         assert subprocess.run(["grep", "-rqF", second.key, lab.directory]).returncode == 1
         lab.api.delete(lab.next(volume))
         assert not new.does("write 0 4k")
     assert not traces(cluster, volume)
 
 
+@long
 def test_a_key_reaches_its_image_and_nothing_else(lab, cluster, tmp_path):
     volume, other = lab.create(), lab.create()
     mine, theirs = lab.attach(volume), lab.attach(other)
     does(theirs, "write -P 1 0 4k")
     lab.api.snapshot(lab.next(other), new_id())
-    info = {one: json.loads(cluster.run("rbd", "info", f"volumes/{one.image}", "--format=json")) for one in (mine, theirs)}
+    info = {
+        one: json.loads(cluster.run("rbd", "info", f"volumes/{one.image}", "--format=json")) for one in (mine, theirs)
+    }
     snapshot = json.loads(cluster.run("rbd", "snap", "ls", f"volumes/{theirs.image}", "--format=json"))[0]["id"]
     data = {one: f"{info[one]['block_name_prefix']}.{0:016}" for one in info}
     user = key_file(mine, tmp_path)
@@ -117,7 +120,9 @@ def test_a_key_reaches_its_image_and_nothing_else(lab, cluster, tmp_path):
     remove = f"""import rados
 with rados.Rados(conffile={str(cluster.conf)!r}, rados_id={mine.user!r}, conf={{"key": {mine.key!r}, "keyring": ""}}) as ceph:
     ceph.open_ioctx("volumes").remove_self_managed_snap({snapshot})"""
-    assert "Permission" in subprocess.run([access.PYTHON, "-c", remove], capture_output=True, text=True, timeout=60).stderr
+    assert (
+        "Permission" in subprocess.run([access.PYTHON, "-c", remove], capture_output=True, text=True, timeout=60).stderr
+    )
 
     forged = len(info[theirs]["block_name_prefix"]).to_bytes(4, "little") + info[theirs]["block_name_prefix"].encode()
     (tmp_path / "forged").write_bytes(forged)

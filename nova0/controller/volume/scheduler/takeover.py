@@ -22,7 +22,8 @@ def successors(is_alive: IsSo, is_down: IsSo, leaving: str = "") -> dict[Place, 
     shared = [view for view in pools.everything(is_alive) if view.pool.shared]
     found = {}
     for view in shared:
-        if view.host == leaving or (not leaving and not _serves(view) and (view.pool.trouble or is_down(view.host))):
+        forced_down = is_alive(view.host) and not view.alive
+        if view.host == leaving if leaving else (view.pool.trouble or forced_down or is_down(view.host)):
             others = [one for one in shared if one.pool.shared == view.pool.shared and one.host != view.host]
             best = max(others, key=lambda one: (_serves(one), not one.disabled, one.zone == view.zone), default=None)
             if best and (leaving or _serves(best)):
