@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from nova0.host.volumes.encryption import luks
 from nova0.objects.errors import ImageUnusable, VolumeError
 from nova0.objects.volume import LUKS_HEADER_BYTES, Source, Volume, VolumeKey
+from tests import ceph
 from tests.unit.volumes.searching import places_of, spellings
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id, qemu_io
 
@@ -139,3 +140,34 @@ def test_a_connector_takes_no_other_header_than_that_of_its_key(lab, key, tmp_pa
     (tmp_path / "fields").write_bytes(fields)
     does(lab.attach(volume), f"write -s {tmp_path / 'fields'} 0 4k", "write -P 1 4k 1M")  # its key slot is never read
     assert start_of(unlocked(lab, volume, key)) == marker
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not ceph.is_installed(), reason="needs Ceph")
+class TestInCeph:
+    @pytest.fixture
+    def cluster(self):
+        made = ceph.Cluster(cephx=True)
+        yield made
+        made.remove()
+
+    @pytest.fixture
+    def entry(self, cluster):
+        return f"pool:rbd:{cluster.pool('volumes')}"
+
+    def test_a_connector_opens_it_and_ceph_has_only_ciphertext(self, cluster, lab, key, tmp_path):
+        first = secrets.token_bytes(32)
+        volume = encrypted(lab, image=lab.images.add("one", first * 16), key=key)
+        old = unlocked(lab, volume, key, "lab1")
+        assert start_of(old) == first
+        second = write_marker(old, tmp_path)
+        assert start_of(unlocked(lab, volume, key, "lab2")) == second
+        assert qemu_io(old, "write 0 512").returncode, "its export is closed"
+        clone = encrypted(lab, source=Source(volume_id=volume.id))
+        assert start_of(unlocked(lab, clone, key, read_only=True)) == second
+        for name in cluster.run("rbd", "ls", "volumes").split():
+            cluster.run("rbd", "export", f"volumes/{name}", exported := tmp_path / f"{name}.raw")
+            with open(exported, "rb") as file:
+                start = file.read(2 * LUKS_HEADER_BYTES)
+            assert start.startswith(luks.header(key)) and first not in start and second not in start
+        assert not places_of(second, lab.directory) + places_of(key.secret, lab.directory)
