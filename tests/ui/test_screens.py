@@ -246,6 +246,18 @@ def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, vis
     expect(tab.main).to_contain_text(re.compile("No volumes yet.*No backups yet.", re.S))
 
 
+def test_an_encrypted_volume_is_shown_as_one(cloud, visit):
+    luks = cloud.ask("POST", "/volume/v3/types", {"volume_type": {"name": "luks"}})["volume_type"]["id"]
+    how = {"provider": "luks", "control_location": "front-end"}
+    cloud.ask("POST", f"/volume/v3/types/{luks}/encryption", {"encryption": how})
+    cloud.ask("POST", "/volume/v3/volumes", {"volume": {"name": "payroll", "size": 1, "volume_type": luks}})
+    tab = visit()
+    tab.go("volumes")
+    expect(tab.row("payroll")).to_contain_text(re.compile("available.*1 GiB Encrypted"))
+    tab.do("Delete", within=tab.row("payroll"))
+    expect(tab.main).to_contain_text("No volumes yet.")
+
+
 def test_keys_are_made_and_a_private_one_is_not_sent(cloud, visit):
     tab = visit("demo")
     tab.go("keys")

@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+from pathlib import Path
 
 import gevent
 import pytest
@@ -57,7 +58,9 @@ def test_a_connector_that_hangs_is_ended_so_that_its_guest_gets_another(quick, l
 def test_a_snapshot_needs_room_for_what_is_written_over_and_a_copy_does_not(lab, monkeypatch):
     volume, empty = lab.create(), lab.create()
     does(lab.attach(volume), "write 0 16M")
-    monkeypatch.setattr(shutil, "disk_usage", lambda folder: (1 << 40, 0, 8 * MIB))
+    roomy = shutil.disk_usage(lab.directory)._replace(free=1 << 40)
+    full = roomy._replace(free=8 * MIB)
+    monkeypatch.setattr(shutil, "disk_usage", lambda folder: full if Path(folder).name == "pool" else roomy)
     with pytest.raises(NoSpace, match=r"store: .* 8 MiB free"):
         lab.api.snapshot(lab.next(volume), new_id())
     assert not list(lab.directory.rglob("*.snapshot"))
