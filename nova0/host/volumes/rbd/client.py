@@ -86,7 +86,9 @@ class Ceph:
         access = "rx" if read_only else "rwx"
         caps = [f"allow {access} object_prefix {one}" for one in (f"rbd_header.{image['id']}", f"{image['data']}.")]
         caps += [f"allow rx pool={self.pool} object_prefix {one}" for one in (f"rbd_id.{image['name']}", "rbd_info")]
-        made = self.ask("auth get-or-create", entity=f"client.{user}", caps=["mon", MONITOR_CAPS, "osd", ", ".join(caps)])
+        made = self.ask(
+            "auth get-or-create", entity=f"client.{user}", caps=["mon", MONITOR_CAPS, "osd", ", ".join(caps)]
+        )
         return str(made[0]["key"])
 
     def capacity(self) -> tuple[int, int]:
@@ -311,7 +313,14 @@ class Volume:
 
     def _target(self, user: str, image: dict[str, Any], read_only: bool, monitors: Any) -> dict[str, Any]:
         key = self.ceph.let_in(user, image, read_only)
-        return {"type": "rbd", "monitors": monitors, "pool": self.ceph.pool, "image": image["name"], "user": user, "key": key}
+        return {
+            "type": "rbd",
+            "monitors": monitors,
+            "pool": self.ceph.pool,
+            "image": image["name"],
+            "user": user,
+            "key": key,
+        }
 
     def _current(self) -> dict[str, Any]:
         if "current" not in self.record.values:
