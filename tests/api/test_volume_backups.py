@@ -8,6 +8,9 @@ import uuid
 
 import pytest
 from compute_cloud import HOST, joined
+from test_image_import import options as options
+from test_image_s3_store import bucket as bucket
+from test_image_s3_store import gateway as gateway
 from volume_requests import V, act, at, becomes, make, messages, shown
 
 from nova0.config import CONF
@@ -192,3 +195,22 @@ def test_an_encrypted_volume_comes_back_with_its_key(cloud, pool, me):
     me.delete(f"{V}/volumes/{new}")
     me.delete(f"{V}/backups/{backup}")
     eventually(lambda: not cloud.store.read(VolumeKeyRow.select().exists))
+
+
+@pytest.mark.long
+@pytest.mark.root
+def test_they_lie_in_a_bucket_and_one_that_was_cut_leaves_nothing_there(cloud, pool, me, bucket):
+    id = make(me, size=1)
+    io(pool, id, "write -P 1 0 12M")
+    bucket.left = MIB
+    assert "Image store s3" in shown(me, make(me, "backup", "error", volume_id=id), "backup")["fail_reason"]
+    bucket.heal()
+    bucket.becomes()
+    full = make(me, "backup", volume_id=id)
+    io(pool, id, "write -P 2 1M 64k")
+    second = make(me, "backup", volume_id=id, incremental=True)
+    assert len(bucket.keys()) == 6 and not objects(cloud, full)
+    io(pool, restore(me, second), "read -P 1 0 1M", "read -P 2 1M 64k")
+    for one in (second, full):
+        me.delete(f"{V}/backups/{one}")
+    bucket.becomes()

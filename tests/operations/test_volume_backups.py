@@ -47,7 +47,7 @@ def nothing_stays(world, monkeypatch):
 
 
 @pytest.mark.parametrize("victim", ["host", pytest.param("controller", marks=pytest.mark.long)])
-@pytest.mark.parametrize("what", ["create", "restore", "restore anew"])
+@pytest.mark.parametrize("what", ["create", "restore", "restore to a new one"])
 def test_it_ends_well_whenever_a_machine_is_killed(world, what, victim):
     volume = world.new_volume()
     first = back_up(world, volume)

@@ -83,6 +83,8 @@ ALLOWED = {
     ("nova0/host/image/tiny/build.py", "_build"): "a folder of its own, whose files are renamed when all are there",
     ("nova0/host/image/tiny/build.py", "build"): "a folder of its own",
     ("nova0/host/image/debian.py", "build"): "a folder of its own, whose file is renamed when it is whole",
+    ("nova0/controller/volume/operations/backup.py", "CreateBackup.keep"): "scratch, made again when its step is",
+    ("nova0/controller/volume/operations/backup.py", "RestoreBackup.assemble"): "the same",
     ("nova0/host/image/debian.py", "_disk"): "in that folder",
     ("nova0/cli/servers/adding_images.py", "_nameless"): "a file without a name, which is gone with its process",
 }  # fmt: skip

@@ -23,13 +23,13 @@ def begin(
     context: RequestContext,
     *,
     supersedes: bool = False,
-    told_of: Stored | None = None,
+    notified: Stored | None = None,
     **data: Any,
 ) -> OperationRow:
     """Record an operation. That of a snapshot or backup has its volume for a subject, so that they take turns.
-    `told_of`: what the notification is about, where that is something else."""
+    `notified`: what the notification is about, where that is something else."""
     signals.work_recorded()
-    notifications.add(f"{kind}.start", told_of or about)
+    notifications.add(f"{kind}.start", notified or about)
     return OperationRow.create(
         kind=kind,
         subject=about.id if isinstance(about, VolumeRow) else about.volume_id,

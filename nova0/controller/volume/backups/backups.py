@@ -142,4 +142,4 @@ def _begin(row: VolumeBackupRow, volume: VolumeRow, context: RequestContext, **d
         )
     work.change(row, status="restoring")
     work.change(volume, status=RESTORING)
-    work.begin("backup.restore", volume, context, told_of=row, backup_id=row.id, copy=new_id(), **data)
+    work.begin("backup.restore", volume, context, notified=row, backup_id=row.id, copy=new_id(), **data)

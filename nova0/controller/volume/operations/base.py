@@ -143,9 +143,9 @@ class VolumeOperation(Operation):
         def commit() -> None:
             if about := self.about(self.row):
                 text = for_its_user(error, self.row.request_id)
-                told = messages.record(about, self.action, text, self.row.request_id, controller=self.context.bus.host)
+                text = messages.record(about, self.action, text, self.row.request_id, controller=self.context.bus.host)
                 if isinstance(about, VolumeBackupRow):
-                    work.change(about, fail_reason=told)
+                    work.change(about, fail_reason=text)
 
         return commit
 
