@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+from pathlib import Path
 
 import gevent
 import pytest
@@ -21,7 +22,7 @@ MIB = 1024**2
 
 
 @pytest.fixture
-def impatient(monkeypatch):
+def quick(monkeypatch):
     monkeypatch.setattr(storage_daemon, "PROBE_S", 0.1)
     monkeypatch.setattr(storage_daemon, "HANGS_S", 1.0)
     monkeypatch.setattr(storage_daemon, "ASK_S", 0.1)
@@ -34,7 +35,7 @@ def snapshots_in(lab):
 
 
 @pytest.mark.parametrize("in_a_snapshot", [False, True])
-def test_a_storage_daemon_that_hangs_is_replaced_and_its_guest_goes_on(impatient, lab, in_a_snapshot):
+def test_a_storage_daemon_that_hangs_is_replaced_and_its_guest_goes_on(quick, lab, in_a_snapshot):
     socket = lab.attach(volume := lab.create())
     does(socket, "write -P 1 0 4k")
     [pid] = lab.daemons()
@@ -47,7 +48,7 @@ def test_a_storage_daemon_that_hangs_is_replaced_and_its_guest_goes_on(impatient
     does(socket, "read -P 1 0 4k", "write 4k 4k")
 
 
-def test_a_connector_that_hangs_is_ended_so_that_its_guest_gets_another(impatient, lab):
+def test_a_connector_that_hangs_is_ended_so_that_its_guest_gets_another(quick, lab):
     lab.attach(lab.create())
     [pid] = lab.daemons("endpoint=client")
     os.kill(pid, signal.SIGSTOP)
@@ -57,7 +58,9 @@ def test_a_connector_that_hangs_is_ended_so_that_its_guest_gets_another(impatien
 def test_a_snapshot_needs_room_for_what_is_written_over_and_a_copy_does_not(lab, monkeypatch):
     volume, empty = lab.create(), lab.create()
     does(lab.attach(volume), "write 0 16M")
-    monkeypatch.setattr(shutil, "disk_usage", lambda folder: (1 << 40, 0, 8 * MIB))
+    roomy = shutil.disk_usage(lab.directory)._replace(free=1 << 40)
+    full = roomy._replace(free=8 * MIB)
+    monkeypatch.setattr(shutil, "disk_usage", lambda folder: full if Path(folder).name == "pool" else roomy)
     with pytest.raises(NoSpace, match=r"store: .* 8 MiB free"):
         lab.api.snapshot(lab.next(volume), new_id())
     assert not list(lab.directory.rglob("*.snapshot"))
