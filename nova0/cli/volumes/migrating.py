@@ -46,9 +46,9 @@ def _follow(cloud: Cloud, args: argparse.Namespace, id: str) -> Volume:
             now: Volume = cloud.get(SERVICE, f"/volumes/{id}")["volume"]
             targets = _listed(cloud, migration_status=f"target:{id}")
             if now["migration_status"] in _UNDER_WAY:
-                said: dict[str, str] = next((one["metadata"] for one in targets if one["status"] == "creating"), {})
-                if "stage" in said:
-                    progress.stage(f"{name_of(now)}: {said['stage']}", said.get("progress", ""))
+                reported: dict[str, str] = next((one["metadata"] for one in targets if one["status"] == "creating"), {})
+                if "stage" in reported:
+                    progress.stage(f"{name_of(now)}: {reported['stage']}", reported.get("progress", ""))
             elif all(one["status"] != "deleting" for one in targets):
                 return now
             time.sleep(servers.POLL_S)  # polling: as any client of the Block Storage API
