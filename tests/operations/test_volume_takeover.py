@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 from functools import partial
 
 import pytest
 
 from nova0.controller.conductor import departure
 from nova0.controller.volume.operations import delete
+from nova0.host.volumes import records
 from nova0.host.volumes.rbd import driver
 from tests import ceph
 from tests.operations import world as worlds
@@ -15,27 +17,32 @@ from tests.operations.client import HOST
 from tests.operations.test_server_volumes import attach, cinder, detach
 from tests.operations.world import CONTROLLER, HOSTS
 
-pytestmark = [
-    pytest.mark.long,
-    pytest.mark.once,
-    pytest.mark.skipif(not ceph.is_installed(), reason="Ceph is not installed"),
-]
+pytestmark = [pytest.mark.long, pytest.mark.once, pytest.mark.root]
 
 
 @pytest.fixture
 def cluster(world, monkeypatch):
     made = ceph.Cluster(cephx=True)
     entries = (f"ceph:rbd:{made.pool('volumes')}",)
-    monkeypatch.setattr(worlds, "start_host", partial(worlds.start_host, volume_backends=entries))
     monkeypatch.setattr(driver, "FIRST_LOOK_S", 60)
     monkeypatch.setattr(delete, "LOOK_S", 0.02)
-    for name in HOSTS:
+    monkeypatch.setattr(world, "timeout_s", 120)
+    with monkeypatch.context() as patch:
+        patch.setattr(worlds, "start_host", partial(worlds.start_host, volume_backends=entries))
+        start_afresh(world)
+        yield made
+    start_afresh(world)
+    made.remove()
+
+
+def start_afresh(world):
+    for name in set(HOSTS) & set(world.machines):
         world.kill(name)
+    for name in HOSTS:
+        shutil.rmtree(world.host_dirs[name] / records.FOLDER, ignore_errors=True)
     world.heal()
     for name in HOSTS:
         world.machines[name].resources.report()
-    yield made
-    made.remove()
 
 
 def keeper(world, volume):
@@ -76,4 +83,3 @@ def test_work_goes_on_without_the_volumes_host_and_the_pool_is_counted_once(worl
         cinder(world, "DELETE", f"/volumes/{id}")
     world.wait_idle()
     assert not cluster.run("rbd", "ls", "volumes")
-    world.machines[second].resources.report()

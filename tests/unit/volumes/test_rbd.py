@@ -21,7 +21,7 @@ from tests.unit.volumes.ceph_lab import CephLab, Guest, key_file
 from tests.unit.volumes.driver_contract import BytesContract, DriverContract
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id, qemu_io, until
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not ceph.is_installed(), reason="Ceph is not installed")]
+pytestmark = [pytest.mark.slow, pytest.mark.root]
 long = pytest.mark.long
 
 
@@ -118,7 +118,8 @@ def test_a_key_reaches_its_image_and_nothing_else(lab, cluster, tmp_path):
     assert not may("rbd", "ls", "volumes") and not may("ceph", "osd", "blocklist", "add", "192.0.2.1")
     assert qemu_io(replace(mine, image=theirs.image), "read 0 512", read_only=True).returncode
     remove = f"""import rados
-with rados.Rados(conffile={str(cluster.conf)!r}, rados_id={mine.user!r}, conf={{"key": {mine.key!r}, "keyring": ""}}) as ceph:
+key = {{"key": {mine.key!r}, "keyring": ""}}
+with rados.Rados(conffile={str(cluster.conf)!r}, rados_id={mine.user!r}, conf=key) as ceph:
     ceph.open_ioctx("volumes").remove_self_managed_snap({snapshot})"""
     assert (
         "Permission" in subprocess.run([access.PYTHON, "-c", remove], capture_output=True, text=True, timeout=60).stderr

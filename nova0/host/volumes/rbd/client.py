@@ -81,9 +81,10 @@ class Ceph:
 
     def let_in(self, user: str, image: dict[str, Any], read_only: bool) -> str:
         """Its key. What it may write names no pool: who may write anything in a pool by name may have the monitors
-        remove all its snapshots. An image's id is the only one in the cluster."""
-        access = "rx" if read_only else "rwx"
-        caps = [f"allow {access} object_prefix {one}" for one in (f"rbd_header.{image['id']}", f"{image['data']}.")]
+        remove all its snapshots. An image's id is the only one in the cluster. QEMU watches the header also where it
+        only reads, which Ceph counts as a write."""
+        caps = [f"allow rwx object_prefix rbd_header.{image['id']}"]
+        caps += [f"allow {'rx' if read_only else 'rwx'} object_prefix {image['data']}."]
         caps += [f"allow rx pool={self.pool} object_prefix {one}" for one in (f"rbd_id.{image['name']}", "rbd_info")]
         made = self.ask(
             "auth get-or-create", entity=f"client.{user}", caps=["mon", MONITOR_CAPS, "osd", ", ".join(caps)]
