@@ -114,9 +114,11 @@ class Ceph:
             record = Record(self, client.split("_")[1])
             if client.split()[0] in record.all("export"):
                 record.put({f"client {client}": None})
-        Record(self, "none")  # the monitors may answer where no OSD does
+        marks = Record(self, "pool")  # only who reaches the pool can claim its volumes
+        if not marks.values:
+            marks.put({secrets.token_hex(16): None})
         total, free = self.capacity()
-        shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}"
+        shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}:{min(marks.values)}"
         return {"total": total, "free": free, "shared": shared, "seen": now}
 
 

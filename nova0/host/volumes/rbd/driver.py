@@ -124,7 +124,6 @@ class RbdVolumeDriver(VolumeDriver):
         except Stale:
             if self.size_of(volume_id):  # else another host has done it
                 raise
-        self._generations.pop(volume_id, None)
 
     def extend(self, volume: Volume) -> None:
         self._change("extend", volume.id, size=volume.size_bytes)
