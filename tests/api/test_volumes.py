@@ -61,6 +61,7 @@ def test_versions_are_found_and_negotiated(cloud):
     catalog = cloud.demo.get("/identity/v3/auth/catalog").json()["catalog"]
     assert {s["type"] for s in catalog if s["endpoints"][0]["url"] == cloud.url + V} == {"volumev3", "block-storage"}
     assert cloud.demo.get(f"{V}/volumes", **at("latest")).headers["OpenStack-API-Version"] == "volume 3.71"
+    assert cloud.demo.get(f"{V}/attachments", headers={"OpenStack-API-Version": "volumev3 3.27"}).ok
     assert [cloud.demo.get(f"{V}/volumes", **at(v)).status_code for v in ("3.72", "2.1", "x")] == [406, 406, 400]
     assert cloud.demo.get(f"{V}/{cloud.demo.project_id}/volumes/detail").json() == {"volumes": []}
     assert cloud.demo.get(f"{V}/{cloud.admin.project_id}/volumes").status_code == 400

@@ -223,7 +223,7 @@ class Service:
             return value
         if value is None and chosen.action is None:
             raise ApiError(400, "This request needs a JSON body.", kind="HTTPBadRequest")
-        validation.check(schema, value, legacy=self.legacy, brief=self.name == "compute")
+        validation.check(schema, value, legacy=self.legacy, brief=self.name in ("compute", "volume"))
         return value
 
     def _checked_query(self, chosen: Route, version: Version, text: str) -> Query:

@@ -19,6 +19,7 @@ from nova0.controller.services import Services
 
 MINIMUM = Version(3, 0)
 MAXIMUM = Version(3, 71)
+_NAMES = ("volume", "volumev3", "block-storage")  # gophercloud sends the type that it found in the catalog
 
 route = partial(resource.route, since=str(MINIMUM), until="3.999")
 
@@ -35,7 +36,7 @@ class VolumeService(Service):
 
 def _asked(header: str) -> Version:
     """ApiError 400 malformed, 406 out of range."""
-    ours = [words[1:] for part in header.lower().split(",") if (words := part.split())[:1] == ["volume"]]
+    ours = [words[1:] for part in header.lower().split(",") if (words := part.split()) and words[0] in _NAMES]
     text = " ".join(ours[-1]) if ours else str(MINIMUM)
     version = MAXIMUM if text == "latest" else microversion.parse(text)
     if not MINIMUM <= version <= MAXIMUM:
