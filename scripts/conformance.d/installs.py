@@ -14,7 +14,7 @@ FOLDER = Path(os.environ.get("NOVA0_CONFORMANCE_VENV", REPO / ".venv-conformance
 SDK = "openstacksdk==4.22.0"
 CLIENTS = (
     SDK, "python-openstackclient==10.5.0", "python-novaclient==18.13.1", "python-glanceclient==4.13.0",
-    "osc-placement==4.9.1", "keystoneauth1==5.20.0", "apache-libcloud==3.9.1",
+    "python-cinderclient==9.10.0", "osc-placement==4.9.1", "keystoneauth1==5.20.0", "apache-libcloud==3.9.1",
     # what their tests import
     "tempest==47.0.0", "oslotest==6.2.0", "testscenarios==0.7.0", "requests-mock==1.12.1", "ddt==1.7.2",
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""the acceptance tests of gophercloud 0.12.0, as Debian packs them: identity, image, compute, networking"""
+"""the acceptance tests of gophercloud 0.12.0, as Debian packs them: identity, image, compute, networks, volumes"""
 
 import re
 
@@ -21,6 +21,8 @@ _TESTED = {  # what its tests are called here -> a package
     "identity": "identity/v3",
     "imageservice": "imageservice/v2",
     "compute": "compute/v2",
+    "blockstorage": "blockstorage/v3",
+    "volume-extensions": "blockstorage/extensions",
     "networking": "networking/v2",
     "extensions": "networking/v2/extensions",
     **{name.replace("/", "-"): f"networking/v2/extensions/{name}" for name in _EXTENSIONS},

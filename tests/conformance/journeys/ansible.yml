@@ -98,6 +98,48 @@
       failed_when: floating.floating_ips | map(attribute="status") | list != ["ACTIVE"]
     - name: add to its metadata
       server_metadata: {name: play, metadata: {tier: front}}
+    - name: make a volume type
+      volume_type: {name: play, is_public: true, extra_specs: {thin_provisioning_support: "<is> True"}}
+    - name: make a volume
+      volume: &volume {name: play, size: 1, volume_type: play, metadata: {role: data}, timeout: 60}
+    - name: make the volume again
+      volume: *volume
+      <<: *unchanged
+    - name: extend the volume
+      volume: {name: play, size: 2, timeout: 60}
+    - name: attach the volume
+      server_volume: &attached {server: play, volume: play, timeout: 60}
+    - name: attach the volume again
+      server_volume: *attached
+      <<: *unchanged
+    - name: take a snapshot of the volume
+      volume_snapshot: {name: play, volume: play, force: true, timeout: 60}
+    - name: back the volume up
+      volume_backup: {name: play, volume: play, force: true, timeout: 60}
+    - name: make a volume of the snapshot
+      volume: {name: copy, size: 2, snapshot: play, timeout: 60}
+    - name: boot a server from a volume
+      server:
+        {name: backed, image: cirros, flavor: m1.nano, network: play, auto_ip: false, boot_from_volume: true, volume_size: 1,
+         terminate_volume: true, volumes: [copy], timeout: 60}
+    - name: find the volumes as they should be
+      volume_info: {details: true}
+      register: result
+      failed_when: result.volumes | map(attribute="status") | list != ["in-use"] * 3
+    - name: delete the server and its root
+      server: {name: backed, state: absent, timeout: 60}
+    - name: detach the volume
+      server_volume: {server: play, volume: play, state: absent, timeout: 60}
+    - name: delete the backup
+      volume_backup: &gone {name: play, state: absent, timeout: 60}
+    - name: delete the snapshot
+      volume_snapshot: *gone
+    - name: delete the copy
+      volume: {name: copy, state: absent, timeout: 60}
+    - name: delete the volume
+      volume: *gone
+    - name: delete the volume type
+      volume_type: {name: play, state: absent}
     - name: stop it
       server_action: {name: play, action: stop, timeout: 60}
     - name: start it
