@@ -7,14 +7,14 @@ import json
 import os
 import re
 import signal
+from functools import partial
 
 import pytest
 
-from nova0.host.volumes import connectors
-from nova0.host.volumes.storage_daemon import StorageDaemon, running
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST, until
+from tests.vm import writer
 from tests.vm.test_operations import real  # noqa: F401 - a fixture
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
@@ -52,8 +52,18 @@ def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it
     assert cloud.ssh(SUM) == after != before
 
 
+def test_no_acknowledged_write_is_lost_in_ten_kills(cloud):
+    if cloud.volume(cloud.data)["status"] == "available":
+        cloud.nova0("volume", "attach", "data", "one")
+    writing = writer.Writer(cloud, cloud.server, "killed")
+    kills = {writer.kill_daemon: 10, writer.kill_connector: 1, writer.kill_agent: 1}
+    writer.through_kills(writing, 10, {partial(kill, cloud, cloud.data): often for kill, often in kills.items()})
+    writing.end()
+    writing.found_in(writer.disk_of(cloud, cloud.data))
+
+
 @pytest.mark.long
-def test_it_has_its_volume_after_each_operation_and_after_its_connector_was_killed(cloud):
+def test_it_has_its_volume_after_each_operation(cloud):
     if cloud.volume(cloud.data)["status"] == "available":
         cloud.nova0("volume", "attach", "data", "one")
     before = written(cloud)
@@ -61,11 +71,6 @@ def test_it_has_its_volume_after_each_operation_and_after_its_connector_was_kill
         for action in actions:
             cloud.do(cloud.server, action, {"name": "copy"} if action == "createImage" else None)
         assert cloud.ssh(SUM) == before, actions
-    [attachment] = cloud.connectors(host := cloud.show(cloud.server)[HOST])
-    connector = StorageDaemon(cloud.host_dirs[host] / connectors.FOLDER / f"{attachment}.qmp", running())
-    os.kill(connector.pid, signal.SIGKILL)
-    connector.let_go()
-    assert cloud.ssh(SUM) == before
     checker.settle(cloud)
 
 
