@@ -69,7 +69,7 @@ def test_a_guest_that_migrates_meanwhile_is_notified_where_it_arrives(world):
     assert (world.rested(server)[HOST] != source, reported_gb(world, server)) == (True, [2])
 
 
-def test_a_failure_is_said_and_an_encrypted_volume_is_refused(world, option):
+def test_a_failure_is_reported_and_an_encrypted_volume_is_refused(world, option):
     volume, _, server, _ = apart(world)
     option("fail", {"extend_volume": "*"}, "fake")
     extend(world, volume, 2)

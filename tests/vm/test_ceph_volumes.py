@@ -53,6 +53,15 @@ def cloud(switch, capability_cache, tiny_image):
         cluster.remove()
 
 
+@pytest.fixture(autouse=True)
+def _leaves_nothing(cloud):
+    yield
+    print(*re.findall(".* WARNING .*", (cloud.controller_dir / "log/controller.log").read_text()), sep="\n")
+    cloud.clear()
+    checker.settle(cloud)
+    assert not keys(cloud) and not any(secrets(cloud, host) for host in cloud.host_dirs)
+
+
 def launch(cloud, name, image="tiny"):
     """Its id, and that of its root volume."""
     server = json.loads(cloud.nova0("launch", image, name, "--flavor", "small", "--json"))["id"]
@@ -96,9 +105,6 @@ def test_a_guest_with_its_root_in_ceph_writes_and_sees_it_grow_and_no_disk_has_i
     for path in (*(folder / "libvirt").rglob("*"), *folder.glob("log/*"), *folder.glob("instances-records/*")):
         content = path.read_bytes() if path.is_file() else b""
         assert key.encode() not in content and base64.b64decode(key) not in content, path
-    cloud.do(server, "forceDelete")
-    checker.settle(cloud)
-    assert (secrets(cloud, host), keys(cloud)) == ([], {})
 
 
 @pytest.mark.long
@@ -134,7 +140,6 @@ def test_the_life_of_a_volume(cloud):
             cloud.do(one, action)
         assert cloud.ssh(f"{SUM}; cat /root/data") == f"{second}\nprecious", actions
     checker.settle(cloud)
-    cloud.do(one, "forceDelete")
 
 
 def kill_libvirtd(cloud, host):
