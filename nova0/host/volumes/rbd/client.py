@@ -81,9 +81,10 @@ class Ceph:
 
     def let_in(self, user: str, image: dict[str, Any], read_only: bool) -> str:
         """Its key. What it may write names no pool: who may write anything in a pool by name may have the monitors
-        remove all its snapshots. An image's id is the only one in the cluster."""
-        access = "rx" if read_only else "rwx"
-        caps = [f"allow {access} object_prefix {one}" for one in (f"rbd_header.{image['id']}", f"{image['data']}.")]
+        remove all its snapshots. An image's id is the only one in the cluster. QEMU watches the header also where it
+        only reads, which Ceph counts as a write."""
+        caps = [f"allow rwx object_prefix rbd_header.{image['id']}"]
+        caps += [f"allow {'rx' if read_only else 'rwx'} object_prefix {image['data']}."]
         caps += [f"allow rx pool={self.pool} object_prefix {one}" for one in (f"rbd_id.{image['name']}", "rbd_info")]
         made = self.ask(
             "auth get-or-create", entity=f"client.{user}", caps=["mon", MONITOR_CAPS, "osd", ", ".join(caps)]
@@ -113,9 +114,11 @@ class Ceph:
             record = Record(self, client.split("_")[1])
             if client.split()[0] in record.all("export"):
                 record.put({f"client {client}": None})
-        Record(self, "none")  # the monitors may answer where no OSD does
+        marks = Record(self, "pool")  # only who reaches the pool can claim its volumes
+        if not marks.values:
+            marks.put({secrets.token_hex(16): None})
         total, free = self.capacity()
-        shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}"
+        shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}:{min(marks.values)}"
         return {"total": total, "free": free, "shared": shared, "seen": now}
 
 
