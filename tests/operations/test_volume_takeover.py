@@ -29,6 +29,8 @@ def cluster(world, monkeypatch):
     monkeypatch.setattr(world, "timeout_s", 120)
     with monkeypatch.context() as patch:
         patch.setattr(worlds, "start_host", partial(worlds.start_host, volume_backends=entries))
+        exported = "SELECT attachment_id FROM volume_export WHERE host = ?"  # in Ceph that is all that a guest needs
+        patch.setattr(world, "connectors", lambda host: {id for (id,) in world.sql(exported, host)})
         start_afresh(world)
         yield made
     start_afresh(world)
@@ -72,6 +74,7 @@ def test_work_goes_on_without_the_volumes_host_and_the_pool_is_counted_once(worl
     assert world.outcome(asked) == ("done", None) and world.show(server)[HOST] != first
     assert cluster.run("ceph", "auth", "ls").count(f"client.nova0_{volume}") == 1
     assert detach(world, server, volume) == ("done", None)
+    world.ask(server, "delete", "POST", "/action", {"forceDelete": None})
     world.new_volume(source_volid=volume)
 
     world.heal()

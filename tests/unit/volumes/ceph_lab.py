@@ -21,12 +21,12 @@ class Guest(contextlib.AbstractContextManager):
     def __init__(self, target: RbdTarget) -> None:
         pipe, command = subprocess.PIPE, ["qemu-io", "-t", "none", *qemu_words(target)]
         self.process = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL)
-        self._said()
+        self._output()
 
     def does(self, command: str) -> bool:
         self.process.stdin.write(f"{command}\n".encode())
         self.process.stdin.flush()
-        return "failed" not in self._said()
+        return "failed" not in self._output()
 
     def freeze(self) -> None:
         os.kill(self.process.pid, signal.SIGSTOP)
@@ -34,13 +34,13 @@ class Guest(contextlib.AbstractContextManager):
     def thaw(self) -> None:
         os.kill(self.process.pid, signal.SIGCONT)
 
-    def _said(self) -> str:
-        said = b""
-        while not said.endswith(b"qemu-io> "):
+    def _output(self) -> str:
+        output = b""
+        while not output.endswith(b"qemu-io> "):
             more = self.process.stdout.read1(4096)
-            assert more, f"qemu-io has ended: {said!r}"
-            said += more
-        return said.decode()
+            assert more, f"qemu-io has ended: {output!r}"
+            output += more
+        return output.decode()
 
     def __exit__(self, *error: Any) -> None:
         with self.process:

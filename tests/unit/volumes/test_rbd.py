@@ -15,11 +15,13 @@ from nova0.drivers.findings import WARNING, Look
 from nova0.host.volumes import backends, removal
 from nova0.host.volumes.rbd import access, driver
 from nova0.objects.errors import Stale, VolumeError
-from nova0.objects.volume import Source, Volume, target_of
+from nova0.objects.volume import Source, Volume, VolumeKey, target_of
 from tests import ceph
 from tests.unit.volumes.ceph_lab import CephLab, Guest, key_file
 from tests.unit.volumes.driver_contract import BytesContract, DriverContract
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id, qemu_io, until
+from tests.unit.volumes.test_copies import send
+from tests.unit.volumes.test_encryption import encrypted, unlocked
 
 pytestmark = [pytest.mark.slow, pytest.mark.root]
 long = pytest.mark.long
@@ -44,7 +46,7 @@ def lab_kind():
 
 
 @pytest.fixture(autouse=True)
-def patient_start(monkeypatch):
+def long_first_look(monkeypatch):
     monkeypatch.setattr(driver, "FIRST_LOOK_S", 60)
 
 
@@ -234,6 +236,20 @@ def test_a_ceph_that_is_away_is_a_trouble_and_stops_nothing_else(lab, cluster, m
         os.kill(cluster.monitor.pid, signal.SIGCONT)
     until(lambda: lab.conductor.reports[-1].pools[0].total_gb, 60)
     does(lab.attach(volume), "read 0 512")
+
+
+@long
+def test_an_encrypted_volume_is_copied_in_from_elsewhere_and_taken_over(lab):
+    key, snapshot_id = VolumeKey(secret=os.urandom(32)), new_id()
+    source = encrypted(lab, key=key)
+    does(unlocked(lab, source, key), "write -P 1 0 4k", f"write -P 1 {GIB - 4096} 4k")
+    lab.api.snapshot(lab.next(source), snapshot_id)
+    target = replace(source, id=new_id())
+    send(lab, source, target, snapshot_id)
+    lab.host("heir")
+    clone = replace(source, id=new_id())
+    lab.ready("heir").create(clone, Source(volume_id=target.id), key=key)
+    does(unlocked(lab, clone, key), "read -P 1 0 4k", f"read -P 1 {GIB - 4096} 4k")
 
 
 def test_doctor_names_what_is_wrong(cluster, option, tmp_path):

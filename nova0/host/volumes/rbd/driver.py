@@ -205,10 +205,10 @@ class RbdVolumeDriver(VolumeDriver):
     @contextlib.contextmanager
     def _reading(self, source: Source, converter: Converter) -> Iterator[tuple[str, int]]:
         """Its name for qemu-img, and its bytes."""
-        lent, read = self._ceph.ask("read_from", source.volume_id, snapshot=source.snapshot_id), None
+        reading, read = self._ceph.ask("read_from", source.volume_id, snapshot=source.snapshot_id), None
         try:
-            yield converter.image(msgspec.convert(lent["target"], RbdTarget), lent["snapshot"]), lent["size"]
-            read = lent["snapshot"]
+            yield converter.image(msgspec.convert(reading["target"], RbdTarget), reading["snapshot"]), reading["size"]
+            read = reading["snapshot"]
         finally:
             self._untidy.add(source.volume_id)
             self._ceph.ask("end_copies", source.volume_id, read=read)
