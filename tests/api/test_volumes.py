@@ -158,7 +158,7 @@ def test_metadata_flags_and_type_are_changed(compute, me):
         assert admin.post(f"{V}/types", {"volume_type": {"name": name, "extra_specs": specs}}).ok
     act(me, id, "os-set_bootable", bootable=True), act(me, id, "os-update_readonly_flag", readonly=True)
     act(me, id, "os-set_image_metadata", metadata={"os_distro": "debian"}), act(me, id, "os-retype", new_type="gold")
-    assert "migration" in act(me, id, "os-retype", new_type="elsewhere", migration_policy="on-demand").text
+    assert "can't be migrated" in act(me, id, "os-retype", new_type="elsewhere", migration_policy="on-demand").text
     now = shown(me, id)
     assert (now["bootable"], now["volume_type"], now["metadata"]) == ("true", "gold", {"b": "2", "readonly": "True"})
     assert now["volume_image_metadata"] == {"os_distro": "debian"}
