@@ -118,7 +118,7 @@ def test_the_life_of_a_volume(cloud):
     cloud.nova0("volume", "create", "clone", "1", "--volume", "data")
     cloud.nova0("volume", "detach", "data")
     assert len(keys(cloud)) == sum(len(secrets(cloud, host)) for host in cloud.host_dirs) == 2
-    cloud.nova0("volume", "revert", "data")
+    cloud.nova0("volume", "revert", "data", "--yes")
     cloud.nova0("volume", "attach", "data", "two")
     cloud.nova0("volume", "attach", "clone", "one")
     assert (cloud.ssh(SUM, "two"), cloud.ssh(SUM)) == (first, second) and first != second
