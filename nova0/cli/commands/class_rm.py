@@ -4,7 +4,7 @@ It says what goes, and asks first.
 
 Example:
     $ nova0 class rm os101
-    Delete class os101 for good: 30 users, 30 projects, 41 servers, 9 volumes, 2 images, 30 networks? [y/N] y
+    Delete class os101 for good: 30 users, 30 projects, 41 servers, 9 volumes, 3 backups, 2 images, 30 networks? [y/N] y
     class os101 is gone
 """
 

@@ -115,10 +115,11 @@ def test_a_term(box, tmp_path):
     use_all_of_networks(signed_in(one.clouds, "nova0-admin"), signed_in(out / "alice/clouds.yaml", "nova0"))
     assert "creating" in student("openstack --os-cloud nova0 volume create --size 2 data")
     assert "quota is 2G" in student("openstack --os-cloud nova0 volume create --size 1 more")
+    student("nova0 volume backup data full && nova0 volume backup data later --incremental")
     one.run("class", "expire", "os101", "now")
     assert "The user alice expired at" in student("nova0 ps")
     assert (
-        "3 users, 2 projects, 1 servers, 1 volumes, 1 images, 2 networks"
+        "3 users, 2 projects, 1 servers, 1 volumes, 2 backups, 1 images, 2 networks"
         in one.run("class", "rm", "os101", code=2).stderr
     )
     one.run("class", "rm", "os101", "--yes")
