@@ -19,6 +19,7 @@ from nova0.controller.volume import attachments, volumes, work
 from nova0.controller.volume.migration import targets
 from nova0.controller.volume.servers import exports, mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.objects.errors import ControllerUnavailable
 from nova0.objects.states import VmState
 from nova0.objects.volume import Mirror
 
@@ -68,7 +69,8 @@ class SwapVolume(ChangeVolume):
     def mirror(self) -> Done | RetryAfter:
         try:
             percent = self._tell("mirror_volume", self.context.store.read(self._wanted))
-        except HostSilent as error:
+        except (HostSilent, ControllerUnavailable) as error:
+            self.next_round()
             return self._later(error)
 
         def show() -> None:
@@ -130,7 +132,7 @@ class SwapVolume(ChangeVolume):
         self.data["silences"] = 0
         return answer
 
-    def _later(self, error: HostSilent) -> RetryAfter:
+    def _later(self, error: Exception) -> RetryAfter:
         """QEMU goes on while its agent is started again."""
         self.data["silences"] = self.data.get("silences", 0) + 1
         if self.data["silences"] >= staged.TRANSFER_TRIES:

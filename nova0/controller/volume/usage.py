@@ -9,7 +9,14 @@ from collections import Counter, defaultdict
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow, VolumeUsageRow
+from nova0.controller.volume.tables import (
+    NO_PROJECT,
+    Stored,
+    VolumeBackupRow,
+    VolumeRow,
+    VolumeSnapshotRow,
+    VolumeUsageRow,
+)
 
 KINDS = {VolumeRow: "volume", VolumeSnapshotRow: "snapshot", VolumeBackupRow: "backup"}
 _PAST = "SELECT kind, project_id, size_gb, began_at, ended_at FROM volume_usage"

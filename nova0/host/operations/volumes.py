@@ -8,8 +8,8 @@ from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import Mirroring, Record, checked_uuid
 from nova0.host.virt.volumes import VolumeSource
-from nova0.mesh.errors import Busy
-from nova0.objects.errors import DriverError, NotSupported, Stale
+from nova0.mesh.errors import Busy, CallTimeout, OutcomeUnknown, Unreachable
+from nova0.objects.errors import ControllerUnavailable, DriverError, NotSupported, Stale
 from nova0.objects.instance import Instance
 from nova0.objects.states import PowerState
 from nova0.objects.volume import Mirror
@@ -57,7 +57,11 @@ def mirror(guests: Guests, uuid: str, generation: int, wanted: Mirror) -> int:
             guests.records.keep(record)
         if not mirroring.begun:
             if mirrors.progress(uuid, wanted) is None:
-                mirrors.begin(uuid, wanted, guests.volumes.connect(record, [wanted.to])[wanted.to.attachment_id])
+                try:
+                    sources = guests.volumes.connect(record, [wanted.to])
+                except (Unreachable, CallTimeout, OutcomeUnknown) as error:
+                    raise ControllerUnavailable(f"{guests.host}: no connection was given ({error.message})") from error
+                mirrors.begin(uuid, wanted, sources[wanted.to.attachment_id])
             crash_point("host.volumes.mirrored")
             mirroring.begun = True
             guests.records.keep(record)
