@@ -92,7 +92,7 @@ def test_a_silent_host_owes_it_and_the_volume_grows_no_more_before(world):
     assert reported_gb(world, server) == [2]
 
 
-def test_no_crash_leaves_a_guest_untold(world):
+def test_no_crash_leaves_a_guest_at_the_old_size(world):
     volume, _, server, _ = apart(world)
     sizes, points, kill = iter(range(2, 99)), [], []
 

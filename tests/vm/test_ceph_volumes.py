@@ -108,6 +108,7 @@ def test_a_guest_with_its_root_in_ceph_writes_and_sees_it_grow_and_no_disk_has_i
 
 
 @pytest.mark.long
+@pytest.mark.timeout(1200)
 def test_the_life_of_a_volume(cloud):
     (one, _), (two, _) = launch(cloud, "one"), launch(cloud, "two")
     cloud.nova0("volume", "create", "data", "1")
