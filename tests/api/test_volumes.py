@@ -66,9 +66,9 @@ def test_versions_are_found_and_negotiated(cloud):
     assert cloud.demo.get(f"{V}/{cloud.demo.project_id}/volumes/detail").json() == {"volumes": []}
     assert cloud.demo.get(f"{V}/{cloud.admin.project_id}/volumes").status_code == 400
     assert cloud.demo.get(f"{V}/volumes/none").json()["itemNotFound"]["code"] == 404
-    assert cloud.demo.get(f"{V}/backups/detail").json() == {"backups": []}
-    refused = cloud.demo.post(f"{V}/backups", {"backup": {}})
-    assert refused.status_code == 501 and "backups of volumes" in refused.text
+    assert cloud.demo.get(f"{V}/consistencygroups/detail").json() == {"consistencygroups": []}
+    refused = cloud.demo.post(f"{V}/consistencygroups", {"consistencygroup": {}})
+    assert refused.status_code == 501 and "groups of volumes" in refused.text
 
 
 def test_the_life_of_a_volume(compute, me):
@@ -159,7 +159,7 @@ def test_metadata_flags_and_type_are_changed(compute, me):
         assert admin.post(f"{V}/types", {"volume_type": {"name": name, "extra_specs": specs}}).ok
     act(me, id, "os-set_bootable", bootable=True), act(me, id, "os-update_readonly_flag", readonly=True)
     act(me, id, "os-set_image_metadata", metadata={"os_distro": "debian"}), act(me, id, "os-retype", new_type="gold")
-    assert "migration" in act(me, id, "os-retype", new_type="elsewhere", migration_policy="on-demand").text
+    assert "can't be migrated" in act(me, id, "os-retype", new_type="elsewhere", migration_policy="on-demand").text
     now = shown(me, id)
     assert (now["bootable"], now["volume_type"], now["metadata"]) == ("true", "gold", {"b": "2", "readonly": "True"})
     assert now["volume_image_metadata"] == {"os_distro": "debian"}

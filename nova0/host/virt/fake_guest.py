@@ -30,8 +30,8 @@ class FakeGuest(msgspec.Struct, gc=False):
     memory_mb: int = 0
     volumes: dict[str, str] = {}  # attachment -> volume
     grown: dict[str, int] = {}  # attachment -> the bytes that it was told of while it ran
-    frozen: bool = False
     mirrors: dict[str, int] = {}  # attachment that is mirrored -> percent
+    frozen: bool = False
     macs: dict[str, str] = {}  # by tap
     # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
     migration: str = ""
