@@ -33,7 +33,7 @@ from nova0.controller.flavors import flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.image import catalogue
 from nova0.controller.operations import boot, delete, live_migrate, rebuild, snapshot, staged, swap_volume
-from nova0.controller.volume.operations import migrate
+from nova0.controller.volume.operations import copying, migrate
 from nova0.controller.volume.servers import exports
 from nova0.host.disk import shared_storage
 from nova0.host.guests import lease, records
@@ -58,7 +58,7 @@ SHORTER = (
     (live_migrate, "RESTART_S", 0.1), (outgoing, "WATCH_S", 0.05),
     (boot, "VOLUMES_LOOK_S", 0.02), (rebuild, "VOLUMES_LOOK_S", 0.02), (snapshot, "VOLUMES_LOOK_S", 0.02),
     (exports, "PAUSE_S", 0.01), (swap_volume, "LOOK_S", 0.0), (migrate, "SWAP_LOOK_S", 0.02),
-    (migrate, "DROP_LOOK_S", 0.02),
+    (copying, "DROP_LOOK_S", 0.02),
 )  # fmt: skip
 
 

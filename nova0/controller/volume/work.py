@@ -12,7 +12,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
 MIGRATING = ("migrating", "completing")
 
@@ -40,6 +40,13 @@ def begin(
         supersedes=supersedes,
         data=data | ({trace.KEY: context.traceparent} if context.traceparent else {}),
     )
+
+
+def follow_with(operation: OperationRow, kind: str, subject: str, **data: object) -> None:
+    """Work that nobody waits for."""
+    signals.work_recorded()
+    whose = {"request_id": operation.request_id, "user_id": operation.user_id, "project_id": NO_PROJECT}
+    OperationRow.create(kind=kind, subject=subject, subject_kind="volume", data=data, **whose)
 
 
 def under_way(volume_id: str) -> list[OperationRow]:

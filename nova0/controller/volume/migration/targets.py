@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from nova0.controller.conductor import signals
 from nova0.controller.conductor.operation import Failed
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -138,11 +137,4 @@ def end(operation: OperationRow) -> None:
         work.change(row, status=status, migration_status="success" if row.migration_status == "completing" else "error")
     if target and target.status != "deleting":
         work.change(target, status="deleting")
-        follow_with(operation, "volume.delete", target.id, of_migration=True)
-
-
-def follow_with(operation: OperationRow, kind: str, subject: str, **data: object) -> None:
-    """Work that nobody waits for."""
-    signals.work_recorded()
-    whose = {"request_id": operation.request_id, "user_id": operation.user_id, "project_id": NO_PROJECT}
-    OperationRow.create(kind=kind, subject=subject, subject_kind="volume", data=data, **whose)
+        work.follow_with(operation, "volume.delete", target.id, of_migration=True)

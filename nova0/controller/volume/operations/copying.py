@@ -4,13 +4,21 @@ from __future__ import annotations
 
 import logging
 
-from nova0.controller.conductor.operation import Done, Failed, RetryAfter, Wait, message_of
+import msgspec
+
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, Wait, message_of
+from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.volume import work
 from nova0.controller.volume.operations.base import VolumeOperation, for_its_user
+from nova0.controller.volume.orders import on_the_wire
+from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoSpace
+from nova0.objects.volume import Volume
 
 log = logging.getLogger(__name__)
+DROP_LOOK_S = 3.0  # how often a silent host is looked for
 
 
 class Copying(VolumeOperation):
@@ -42,6 +50,8 @@ class Copying(VolumeOperation):
     def drop_copy(self) -> None:
         try:
             self.tell("drop_copy", self.data["copy"])
+        except HostSilent:
+            self.write(lambda: DropCopy.owe(self.row, self.stored(), self.data["copy"]))
         except MeshError as error:
             log.warning("a copy of volume %s stays on its host until that is deleted: %s", self.uuid, error.message)
 
@@ -49,3 +59,27 @@ class Copying(VolumeOperation):
         """After the way back only this is left of the error."""
         log.warning("%s of %s, %s: %s", self.kind, self.uuid, self.row.request_id, message_of(error))
         return for_its_user(error, self.row.request_id)
+
+
+class DropCopy(VolumeOperation):
+    """A copy that was left on a silent host: its debt, until it answers or leaves. The subject is the copy, so that no
+    work on the volume waits for it."""
+
+    kind = "volume.drop_copy"
+    steps = ("await_host",)
+
+    @classmethod
+    def owe(cls, after: OperationRow, volume: VolumeRow, copy_id: str) -> None:
+        """In a transaction."""
+        work.follow_with(after, cls.kind, copy_id, host=volume.host, volume=msgspec.to_builtins(on_the_wire(volume)))
+
+    def await_host(self) -> Done | RetryAfter:
+        host = self.data["host"]
+        try:
+            if self.context.store.read(lambda: HostRow.one("host", host)):
+                self.ask(host, "drop_copy", msgspec.convert(self.data["volume"], Volume), self.uuid, timeout_s=0)
+        except HostSilent:
+            return RetryAfter(seconds=DROP_LOOK_S)
+        except MeshError as error:
+            log.warning("a copy stays on %s until its volume is deleted: %s", host, error.message)
+        return Done()

@@ -23,7 +23,7 @@ from nova0.controller.conductor.operation import (
     RetryAfter,
 )
 from nova0.controller.db.base_table import new_id
-from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
@@ -32,15 +32,14 @@ from nova0.controller.operations.swap_volume import SWAP
 from nova0.controller.volume import snapshots
 from nova0.controller.volume.migration import holds, targets
 from nova0.controller.volume.operations.base import ASK_S, VolumeOperation
+from nova0.controller.volume.operations.copying import DropCopy
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
-from nova0.mesh.errors import FileIncomplete, MeshError
-from nova0.objects.volume import Volume
+from nova0.mesh.errors import FileIncomplete
 
 log = logging.getLogger(__name__)
 SWAP_LOOK_S = 0.5
-DROP_LOOK_S = 3.0
 
 
 class Migrate(VolumeOperation):
@@ -158,8 +157,7 @@ class Migrate(VolumeOperation):
     def abandoned(cls, row: OperationRow) -> None:
         volume, left = VolumeRow.one("id", row.subject), row.data.get("parts", [])[row.data.get("done", 0) :]
         if volume and volume.host and left:
-            source = msgspec.to_builtins(on_the_wire(volume))
-            targets.follow_with(row, DropCopy.kind, left[0][2], host=volume.host, volume=source)
+            DropCopy.owe(row, volume, left[0][2])
         targets.end(row)
         super().abandoned(row)
 
@@ -204,22 +202,3 @@ class Migrate(VolumeOperation):
         row = self._target()
         volume = msgspec.structs.replace(on_the_wire(row), **changes)
         self.ask(row.host or "", method, volume, *args, on_progress=self.progress, timeout_s=ASK_S)
-
-
-class DropCopy(VolumeOperation):
-    """What a migration that failed has left on its source's host: that host's debt, until it answers or leaves. Its
-    subject is the copy, so that no work on the volume waits for it."""
-
-    kind = "volume.drop_copy"
-    steps = ("await_host",)
-
-    def await_host(self) -> Done | RetryAfter:
-        host = self.data["host"]
-        try:
-            if self.context.store.read(lambda: HostRow.one("host", host)):
-                self.ask(host, "drop_copy", msgspec.convert(self.data["volume"], Volume), self.uuid, timeout_s=0)
-        except HostSilent:
-            return RetryAfter(seconds=DROP_LOOK_S)
-        except MeshError as error:
-            log.warning("a copy stays on %s until its volume is deleted: %s", host, error.message)
-        return Done()
