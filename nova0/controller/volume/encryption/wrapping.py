@@ -16,7 +16,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives import keywrap
 from oslo_config import cfg
 
-from nova0 import atomic_file, core_dumps
+from nova0 import atomic_file, memfd
 from nova0.config import CONF, declare
 from nova0.native import offload
 from nova0.objects.errors import VolumeError
@@ -77,7 +77,7 @@ def _source(state_dir: Path) -> str:
 
 
 def _read(state_dir: Path, may_make: bool = False) -> bytes:
-    core_dumps.forbid()
+    memfd.forbid_core_dumps()
     command = CONF.volume.key_encryption_key_command
     secret = (_printed(command) if command else _kept(state_dir / FILE, may_make)).strip()
     if len(secret) < LEAST:

@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from nova0 import memfd
 from nova0.host.disk import overlay
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
@@ -46,7 +47,7 @@ def of(
 
 def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | None, target: Path, check: Check) -> None:
     source, size = _source(qemu_img, image, volume) if image else ("", 0)
-    with luks.in_memory(offload(luks.header, key)) as header, luks.in_memory(luks.passphrase(key).encode()) as secret:
+    with memfd.holding(offload(luks.header, key)) as header, memfd.holding(luks.passphrase(key).encode()) as secret:
         os.ftruncate(header, LUKS_HEADER_BYTES + -(-size // luks.SECTOR) * luks.SECTOR)
         from_header, unlock = qemu_img.passed(header), f"secret,id=key,file={qemu_img.passed(secret)}"
         qemu_img.run(["convert", "-f", "raw", "-O", "qcow2", from_header, qemu_img.name(target)], check)

@@ -6,17 +6,12 @@ all the rest. What is derived must never change: tests/unit/volumes/test_encrypt
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
-import os
-import posix
 import struct
 import uuid
-from collections.abc import Iterator
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from nova0 import atomic_file, core_dumps
 from nova0.objects.volume import LUKS_HEADER_BYTES, VolumeKey
 
 SECTOR, KEY_BYTES, STRIPES, SLOTS = 512, 64, 4000, 8  # AES-256 in XTS has two keys
@@ -55,18 +50,6 @@ def header(key: VolumeKey) -> bytes:
         Cipher(aes, modes.XTS((at // SECTOR).to_bytes(16, "little"))).encryptor().update(split[at : at + SECTOR])
         for at in range(0, len(split), SECTOR)
     )
-
-
-@contextlib.contextmanager
-def in_memory(content: bytes = b"") -> Iterator[int]:
-    """The descriptor of a file that is on no disk. Programs started from here on dump no core."""
-    core_dumps.forbid()
-    descriptor = os.memfd_create("nova0")
-    try:
-        atomic_file.write_all(descriptor, content)
-        yield descriptor
-    finally:
-        posix.close(descriptor)
 
 
 def _derived(key: VolumeKey, use: str, length: int) -> bytes:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 import gevent
 
+from nova0 import memfd
 from nova0.host.volumes.encryption import luks
 from nova0.host.volumes.storage_daemon import ANSWER_S, StorageDaemon
 from nova0.objects.errors import VolumeError
@@ -58,7 +59,7 @@ def by(key: VolumeKey | None) -> Iterator[Unlocking]:
     if key is None:
         yield Unlocking(None)
         return
-    with luks.in_memory(luks.header(key)) as header, luks.in_memory(bytes(luks.FIELDS_BYTES)) as found:
+    with memfd.holding(luks.header(key)) as header, memfd.holding(bytes(luks.FIELDS_BYTES)) as found:
         yield Unlocking(key, (header, found))
 
 

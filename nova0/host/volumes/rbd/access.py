@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from nova0 import memfd
 from nova0.host.disk.copies import QemuImg
 from nova0.host.volumes.driver import Check
 from nova0.objects.errors import NoSpace, Stale, VolumeError, VolumeNotFound
@@ -94,8 +95,6 @@ class Converter(QemuImg):
         self.run(["convert", *self._keys, *words], check)
 
     def _in_memory(self, text: str) -> str:
-        descriptor = os.memfd_create("nova0")
-        self.callback(os.close, descriptor)
-        os.write(descriptor, text.encode())
+        descriptor = self.enter_context(memfd.holding(text.encode()))
         self._descriptors.append(descriptor)
         return f"/proc/self/fd/{descriptor}"
