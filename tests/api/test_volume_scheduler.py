@@ -65,6 +65,7 @@ def test_chance_takes_any_that_is_up_and_has_room(cloud):
         ("VsaSchedulerMostAvailCapacity", {"lab1@ssd"}),
     ],
 )
+@pytest.mark.covers("S108")
 def test_drives_go_to_hosts_that_report_their_type(cloud, policy, chosen):
     hosts = {"lab1": {"ssd": 500, "tape": 100}, "lab2": {"ssd": 100, "sata": 9000}, "lab3": {"sata": 9000}}
     _, admin = cloud(f"scheduler_driver = {policy}", **hosts)

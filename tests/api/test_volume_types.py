@@ -105,6 +105,7 @@ def test_a_guests_host_gets_the_limits_of_its_volume(cloud, admin, compute):
     assert "QoS" in demo("POST", f"/volumes/{volume}/action", {"os-retype": {"new_type": "__DEFAULT__"}}, 400)
 
 
+@pytest.mark.covers("S343", "S344")
 def test_quotas_hold_in_all_and_by_type_also_for_requests_at_once(admin, member):
     one, type_id = member(), admin.type("dear")
     admin.quota(one.project_id, volumes=3, gigabytes=12, per_volume_gigabytes=5, volumes_dear=1)

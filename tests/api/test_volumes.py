@@ -94,6 +94,7 @@ def test_the_life_of_a_volume(compute, me):
     assert HOST not in "".join(lines)
 
 
+@pytest.mark.covers("S342")
 def test_others_reach_nothing_of_it(compute, me):
     id, stranger = make(me, size=1), compute.cloud.stranger
     snapshot = make(me, "snapshot", volume_id=id)
