@@ -3,9 +3,9 @@
     scripts/bench volumes              five alternating rounds (about a minute)
     scripts/bench volumes --runs 9
 
-The client is qemu-io: `qemu-img bench` has no TLS. Plain is a storage daemon with TLS and no cache that flushes only
-when asked. Direct is our storage daemon, which flushes every write; ours has the connector before that. The machine
-should have nothing else to do.
+The client of `file` is qemu-io: `qemu-img bench` has no TLS. Local is the same image opened as a file. Plain is a
+storage daemon with TLS and no cache that flushes only when asked. Direct is our storage daemon, which flushes every
+write; ours has the connector before that. The machine should have nothing else to do.
 """
 
 from gevent import monkey
@@ -96,6 +96,7 @@ def rates(lab: StorageLab, runs: int) -> None:
 
     disk = lab.directory / "store/volumes/pool" / volume.id / "disk.qcow2"
     copy = shutil.copy(disk, lab.directory / "store/plain.qcow2")
+    local = shutil.copy(disk, lab.directory / "store/local.qcow2")
     tls = ["--object", f"tls-creds-x509,id=tls,endpoint=server,dir={server.folder}"]
     with create_server(("127.0.0.1", 0)) as listener:  # as ours: without TCP_NODELAY each read takes 40 ms
         listener.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
@@ -106,12 +107,12 @@ def rates(lab: StorageLab, runs: int) -> None:
     try:
         ways = [direct(port, "v"), direct(connection.target.port, connection.export.name)]
         until(lambda: not subprocess.run(["qemu-io", "-c", "length", *ways[0]], capture_output=True).returncode)
-        ways.append(["-f", "raw", f"nbd+unix://?socket={socket}"])
-        print(f"{'requests a second':36} {'plain':>7} {'direct':>7} {'ours':>7}  of plain  of direct")
+        ways += [["-f", "raw", f"nbd+unix://?socket={socket}"], ["-n", "-f", "qcow2", str(local)]]
+        print(f"{'requests a second':36} {'plain':>7} {'direct':>7} {'ours':>7} {'local':>7}  of plain  of direct")
         for what, load in LOADS.items():
             rounds = [[rate(way, *load) for way in ways] for _ in range(runs)]
-            theirs, straight, ours = (statistics.median(some) for some in zip(*rounds, strict=True))
-            print(f"{what:36} {theirs:7.0f} {straight:7.0f} {ours:7.0f} {ours / theirs:9.2f} {ours / straight:10.2f}")
+            theirs, straight, ours, _ = medians = [statistics.median(some) for some in zip(*rounds, strict=True)]
+            print(f"{what:36}", *(f"{one:7.0f}" for one in medians), f"{ours / theirs:9.2f} {ours / straight:10.2f}")
     finally:
         plain.kill()
         plain.wait()
