@@ -180,4 +180,5 @@ def test_sessions_that_have_ended_hold_no_memory(cloud, compute, server, stack):
     tracemalloc.start()
     stack.callback(tracemalloc.stop)
     before = held_after(2)
-    assert held_after(20) - before < 40 * 20_000
+    between = held_after(10)  # a table of the process may grow once; a leak shows both times
+    assert min(between - before, held_after(10) - between) < 20 * 20_000

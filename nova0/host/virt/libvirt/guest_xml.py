@@ -318,10 +318,10 @@ def _volumes(domain: ET.Element) -> dict[str, ET.Element]:
     """Each is known by its source, which names the attachment: its alias outlasts a swap."""
     found = {}
     for disk in domain.iterfind("devices/disk"):
-        if any(alias.attrib["name"].startswith(VOLUME) for alias in disk.iterfind("alias")):
+        if aliases := [one.attrib["name"] for one in disk.iterfind("alias") if one.attrib["name"].startswith(VOLUME)]:
             names = [secret.attrib["uuid"] for secret in disk.iterfind("source/auth/secret")]
             names += [Path(host.attrib["socket"]).name for host in disk.iterfind("source/host[@socket]")]
-            found[names[0]] = disk
+            found[names[0] if names else aliases[0].removeprefix(VOLUME)] = disk  # somebody may have edited it
     return found
 
 
