@@ -41,10 +41,10 @@ def backup_type(plan: BackupPlanRow) -> str:
     return f"{plan.period}-{plan.id[:8]}"
 
 
-def error_of(run: dict[str, Any]) -> str | None:
-    """In a transaction: why that backup failed, if it did."""
+def error_of(run: dict[str, Any], for_admin: bool = False) -> str | None:
+    """In a transaction: why that backup failed, if it did. What a host said names it."""
     operation = OperationRow.one("uuid", run.get("operation", ""))
-    if operation and operation.error and operation.kind in of_volumes.KINDS:
+    if operation and operation.error and (operation.kind in of_volumes.KINDS or not for_admin):
         return of_volumes.failure(operation.request_id)
     return operation.error if operation else run.get("error")
 
@@ -94,7 +94,7 @@ def _meant(plan: BackupPlanRow) -> dict[str, InstanceRow | VolumeRow]:
         columns = (table.uuid, table.name, table.task_state)
         for row in table.select(*columns).where(named, table.project_id == plan.project_id, table.deleted_at.is_null()):
             disks = attachments.of_server(row.uuid)
-            if disks and table.known("uuid", row.uuid).spec.root_volume:
+            if disks and table.known("uuid", row.uuid).shown_spec.root_volume:
                 ids += [one.volume_id for one in disks]
             else:
                 found[row.uuid] = row

@@ -7,6 +7,7 @@ import itertools
 import pytest
 
 from nova0.controller.api.compute.views import times
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.image import storage
 from nova0.controller.volume import usage
 from nova0.controller.volume.operations import base
@@ -143,6 +144,39 @@ def test_a_full_quota_and_an_absent_host_are_shown_and_stop_no_other_plan(world,
     world.heal()
     assert a_day(world)[1] == ""
     assert [one["status"] for one in listed(world, "snapshots")] == ["available"] * 3
+
+
+def test_a_server_whose_record_is_broken_stops_no_plan(world):
+    server, volume = backed(world), world.new_volume()
+    plan(world, server_id=server)
+    plan(world, volume_id=volume)
+    [(spec,)] = world.sql("SELECT spec FROM instance WHERE uuid = ?", server)
+
+    def put(text):
+        world.store.write(lambda: DATABASE.execute_sql("UPDATE instance SET spec = ? WHERE uuid = ?", (text, server)))
+
+    put("{}")
+    try:
+        broken, fine = a_day(world)
+    finally:
+        put(spec)
+    assert broken and not fine and [one["volume_id"] for one in listed(world, "snapshots")] == [volume]
+
+
+def test_only_admins_read_what_a_host_said_of_a_planned_backup_of_a_server(world, option):
+    plan(world, server_id=world.boot(host="lab1"))
+    option("fail", {"export_disk": "*"}, "fake")
+    assert "lab1" in a_day(world)[0]
+    [run] = world.users.demo.get(PLANS).json()["backup_plans"][0]["last_runs"]
+    assert "req-" in run["error"] and "lab1" not in run["error"]
+
+
+def test_a_transfer_within_a_project_ends_no_period_of_usage(world):
+    volume = world.new_volume()
+    offer = world.request("POST", f"{V}/os-volume-transfer", {"transfer": {"volume_id": volume}}).json()["transfer"]
+    accept = {"accept": {"auth_key": offer["auth_key"]}}
+    assert world.request("POST", f"{V}/os-volume-transfer/{offer['id']}/accept", accept).ok
+    assert not world.sql("SELECT id FROM volume_usage WHERE resource_id = ?", volume)
 
 
 def test_usage_counts_each_size_for_as_long_as_it_was_there(world, monkeypatch):

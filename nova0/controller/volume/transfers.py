@@ -59,7 +59,7 @@ def accept(transfer_id: str, key: str, context: RequestContext) -> VolumeTransfe
     if volume.project_id != context.project_id:
         size_gb = volume.size_gb + sum(one.size_gb for one in snapshots)
         quotas.check(context.project_id, type_, 1, len(snapshots), size_gb, size_gb=volume.size_gb)
-    usage.close(volume, *snapshots)
+        usage.close(volume, *snapshots)
     owner = {"project_id": context.project_id, "user_id": context.user_id}
     VolumeRow.change({"id": volume.id}, **owner)
     VolumeSnapshotRow.change({"volume_id": volume.id}, **owner)

@@ -28,7 +28,7 @@ _FIELDS = {
 
 @route("GET", "/backup-plans", needs="reader")
 def index(request: Request) -> dict[str, Any]:
-    return {"backup_plans": request.store.read(lambda: [_view(plan) for plan in _own(request)])}
+    return {"backup_plans": request.store.read(lambda: [_view(request, plan) for plan in _own(request)])}
 
 
 @route(
@@ -52,7 +52,8 @@ def create(request: Request) -> dict[str, Any]:
                 raise Conflict(f"Backup plan {plan.id} does that already: remove it first.")
         if len(plans) >= MOST:
             raise Forbidden(f"A project has at most {MOST} backup plans: one for a tag covers many servers.")
-        return _view(BackupPlanRow.create(project_id=request.project_id, user_id=request.context.user_id, **wanted))
+        made = BackupPlanRow.create(project_id=request.project_id, user_id=request.context.user_id, **wanted)
+        return _view(request, made)
 
     return {"backup_plan": request.store.write(closure)}
 
@@ -73,12 +74,12 @@ def _own(request: Request) -> list[BackupPlanRow]:
     return list(table.select().where(table.project_id == request.project_id).order_by(table.created_at, table.id))
 
 
-def _view(plan: BackupPlanRow) -> dict[str, Any]:
+def _view(request: Request, plan: BackupPlanRow) -> dict[str, Any]:
     runs = [
         {
             "volume_id" if "volume_id" in run else "server_id": id,
             "time": times.seconds_z(run["time"]),
-            "error": backup_plans.error_of(run),
+            "error": backup_plans.error_of(run, request.context.is_admin),
         }
         for id, run in plan.runs.items()
     ]
