@@ -5,17 +5,24 @@ import json
 import shutil
 import subprocess
 import uuid
+from types import SimpleNamespace
 
+import gevent
 import pytest
 from compute_cloud import HOST, joined
+from msgspec.structs import force_setattr
 from test_image_import import options as options
 from test_image_s3_store import bucket as bucket
 from test_image_s3_store import gateway as gateway
 from volume_requests import V, act, at, becomes, make, messages, shown
 
 from nova0.config import CONF
+from nova0.controller.conductor import signals
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import storage
-from nova0.controller.volume.tables import VolumeKeyRow, VolumeRow
+from nova0.controller.volume.operations import base
+from nova0.controller.volume.tables import VolumeBackupRow, VolumeKeyRow, VolumeRow
+from nova0.mesh.surface import LONG
 from nova0.objects.errors import NoSpace
 from tests.unit.host.lab import eventually, kill_host
 
@@ -195,6 +202,88 @@ def test_an_encrypted_volume_comes_back_with_its_key(cloud, pool, me):
     me.delete(f"{V}/volumes/{new}")
     me.delete(f"{V}/backups/{backup}")
     eventually(lambda: not cloud.store.read(VolumeKeyRow.select().exists))
+
+
+def test_a_restore_does_not_pile_up_metadata(pool, me):
+    id = make(me, size=1, metadata={f"old{n}": "" for n in range(100)})
+    backup, own = make(me, "backup", volume_id=id), {f"new{n}": "" for n in range(100)}
+    assert me.put(f"{V}/volumes/{id}/metadata", {"metadata": own}).ok
+    kept = shown(me, restore(me, backup, volume_id=id))["metadata"]
+    assert len(kept) == 128 and own.items() < kept.items()
+
+
+@pytest.mark.parametrize("what", ["backup", "restore"])
+def test_it_stops_when_others_have_taken_the_controllers_room(cloud, pool, me, monkeypatch, what):
+    """Of many that are asked for at once each finds room at its start; and the store lies on that disk."""
+
+    def usage(path):
+        found, coming = real(path), list(storage.folder(cloud.services.state_dir).glob("copy-*"))
+        most.append(sum(file.stat().st_blocks * 512 for file in coming))
+        return found._replace(free=60 * MIB) if most[-1] else found
+
+    id, real, most = make(me, size=1), shutil.disk_usage, []
+    io(pool, id, "write -P 1 0 40M")
+    backup = make(me, "backup", volume_id=id) if what == "restore" else None
+    monkeypatch.setattr(storage, "shutil", SimpleNamespace(disk_usage=usage))
+    if backup:
+        restore(me, backup, volume_id=id)
+    else:
+        id = make(me, "backup", "error", volume_id=id)
+    assert ["takes no more bytes" in text for text in messages(me, id)] == [True] and max(most) < 30 * MIB
+
+
+def test_a_restore_may_take_longer_than_other_calls(pool, me, monkeypatch):
+    """Half an hour, which is theirs, is not enough for a large volume."""
+    id, reimage = make(me, size=1), pool.reimage
+    backup = make(me, "backup", volume_id=id)
+    monkeypatch.setattr(pool, "reimage", lambda *words: (gevent.sleep(0.3), reimage(*words)))
+    monkeypatch.setattr(base, "ASK_S", 0)
+    CONF.set_override("host_timeout", 0, "volume")
+    total_s = LONG.total_s
+    force_setattr(LONG, "total_s", 0.2)
+    try:
+        restore(me, backup, volume_id=id)
+    finally:
+        force_setattr(LONG, "total_s", total_s)
+        CONF.clear_override("host_timeout", "volume")
+
+
+def as_it_was(cloud, kind, step, volume, status, generation):
+    """In a transaction: a store is restored whose backup was made during the first such operation."""
+    first = OperationRow.where("subject = ? AND kind = ? ORDER BY id", volume, kind)[0]
+    VolumeRow.change({"id": volume}, generation=generation, status=status)
+    OperationRow.change({"uuid": first.uuid}, state="ready", step=step, attempt=9, finished_at=None)
+    signals.work_recorded()
+
+
+def test_a_restored_store_does_not_restore_a_volume_once_more(cloud, pool, me):
+    id = make(me, size=1)
+    backup = make(me, "backup", volume_id=id)
+    restore(me, backup, volume_id=id)
+    generation = cloud.store.read(lambda: VolumeRow.known("id", id).generation)
+    io(pool, id, "write -P 2 0 64k")
+    make(me, "snapshot", volume_id=id)
+    cloud.store.write(lambda: as_it_was(cloud, "backup.restore", "assemble", id, "restoring-backup", generation))
+    eventually(lambda: shown(me, id)["status"] != "restoring-backup", 20)
+    io(pool, id, "read -P 2 0 64k")
+    assert "store was restored" in messages(me, id)[0]
+    restore(me, backup, volume_id=id)  # what is asked after that is done
+    io(pool, id, "read -P 0 0 64k")
+
+
+def test_a_restored_store_does_not_put_later_bytes_in_place_of_a_backup(cloud, pool, me):
+    def restored():
+        VolumeBackupRow.change({"id": backup}, status="creating", stored_as=None, manifest=None)
+        as_it_was(cloud, "backup.create", "act", id, "backing-up", 2)
+
+    id = make(me, size=1)
+    backup = make(me, "backup", volume_id=id)
+    before = [file.read_bytes() for file in objects(cloud, backup)]
+    io(pool, id, "write -P 2 0 64k")
+    cloud.store.write(restored)
+    becomes(me, id, "available")
+    assert [file.read_bytes() for file in objects(cloud, backup)] == before
+    assert "store was restored" in shown(me, backup, "backup")["fail_reason"]
 
 
 @pytest.mark.long

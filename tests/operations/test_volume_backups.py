@@ -163,7 +163,7 @@ def test_a_server_whose_record_is_broken_stops_no_plan(world):
     assert broken and not fine and [one["volume_id"] for one in listed(world, "snapshots")] == [volume]
 
 
-def test_only_admins_read_what_a_host_said_of_a_planned_backup_of_a_server(world, option):
+def test_only_admins_read_a_hosts_error_of_a_planned_backup_of_a_server(world, option):
     plan(world, server_id=world.boot(host="lab1"))
     option("fail", {"export_disk": "*"}, "fake")
     assert "lab1" in a_day(world)[0]

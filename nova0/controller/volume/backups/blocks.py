@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from typing import IO
 
@@ -29,8 +29,11 @@ def write_index(whole: Iterable[bytes], index: IO[bytes], parent: Iterable[bytes
                 offload(new.writelines, [block for digest, block in some if not _first_place(known, digest)])
 
 
-def assemble(index: Iterable[bytes], sources: Iterable[Iterable[bytes]], target: IO[bytes]) -> int:
-    """Write the file of that index of whatever blocks these have. Returns how many none of them had."""
+def assemble(
+    index: Iterable[bytes], sources: Iterable[Iterable[bytes]], target: IO[bytes], watch: Callable[[], None]
+) -> int:
+    """Write the file of that index of whatever blocks these have. Returns how many none of them had. `watch` is called
+    before each write."""
 
     def put(found: list[tuple[int]], block: bytes) -> None:
         for (number,) in found:
@@ -43,6 +46,7 @@ def assemble(index: Iterable[bytes], sources: Iterable[Iterable[bytes]], target:
                 for digest, block in some:
                     found = wanted.execute("SELECT number FROM place WHERE hash = ?", (digest,))
                     while numbers := found.fetchmany(AT_ONCE):
+                        watch()
                         offload(put, numbers, block)
                     wanted.execute("DELETE FROM place WHERE hash = ?", (digest,))
         return int(wanted.execute("SELECT count(*) FROM place").fetchone()[0])

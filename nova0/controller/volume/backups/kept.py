@@ -101,6 +101,18 @@ class Shelf:
     def check(self) -> None:
         enabled.get(self.state_dir, self.name).check()
 
+    def watch_room(self) -> None:
+        """While a file grows on the controller's disk: others take room too, and the store needs what is spare."""
+        self.watch()
+        storage.check_room(self.state_dir, None)
+
+    def has(self, stored_as: str) -> bool:
+        """False also where the image store fails."""
+        try:
+            return any(self._read(names(stored_as)[2], MOST_MANIFEST_BYTES))
+        except ImageStoreFailed:
+            return False
+
     def put(self, store: Store, stored_as: str, files: Sequence[Path], record: Callable[[], None]) -> None:
         """`files`: in the order of `names`. They are removed again unless `record` deletes their `removals`."""
         with ExitStack() as stack:
@@ -121,7 +133,7 @@ class Shelf:
         """The file of the first, whose ancestors follow it."""
         storage.check_room(self.state_dir, chain[0].file_bytes)
         sources = (self._read(names(one.id)[0], one.stored_bytes) for one in chain)
-        if missing := blocks.assemble(self.index(chain[0]), sources, target):
+        if missing := blocks.assemble(self.index(chain[0]), sources, target, self.watch_room):
             raise ImageStoreFailed(self.name, f"{missing} block(s) of the backup are damaged or missing")
 
     def _read(self, name: str, most: int, sha512: str = "") -> Iterator[bytes]:

@@ -8,11 +8,13 @@ import os
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
+from itertools import islice
 from pathlib import Path
 from typing import ClassVar
 
 import msgspec
 
+from nova0.controller.api.validation import MOST_PROPERTIES
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.image_tables import ImageRemovalRow
 from nova0.controller.db.operation_tables import OperationRow
@@ -92,10 +94,10 @@ class CreateBackup(OfBackup):
 
     def fetch(self) -> Done | RetryAfter:
         row, path = self.context.store.read(self.backup), self.file("qcow2")
-        with self.shelf(row):
+        with self.shelf(row) as shelf:
             try:
                 if not path.exists():
-                    self._fetch(path)
+                    self._fetch(path, shelf)
             except (HostSilent, FileIncomplete) as error:
                 self.next_round()
                 return self.later(error)
@@ -107,12 +109,12 @@ class CreateBackup(OfBackup):
                 raise Failed(f"What the volume's host sent is refused: {error}") from error
         return Done()
 
-    def _fetch(self, path: Path) -> None:
+    def _fetch(self, path: Path, shelf: kept.Shelf) -> None:
         offer = self.tell("offer_copy", self.data["copy"], self.context.bus.host)
         offer.ticket.check_of(self.volume().host)
         if offer.size > self.data["most_bytes"]:
             raise Failed(f"The volume's host offers {offer.size} bytes, more than it was allowed.")
-        fetch_offered(Files(self.context.bus), offer, path, lambda *_: self.raise_if_interrupted())
+        fetch_offered(Files(self.context.bus), offer, path, lambda *_: shelf.watch_room())
 
     def _size(self, row: VolumeBackupRow) -> int:
         return msgspec.structs.replace(on_the_wire(self.volume()), size_gb=row.size_gb).size_bytes
@@ -122,14 +124,20 @@ class CreateBackup(OfBackup):
         if row.manifest:
             return Done()
         parent = kept.manifest_of(older[0]) if older else None
+        was_cut = self.context.store.read(ImageRemovalRow.select().where(kept.removals(row.id)).exists)
         with self.shelf(row) as shelf:
+            if not was_cut and shelf.has(row.id):
+                raise Failed(
+                    "The store was restored since this was asked, and the backup had been made meanwhile: its bytes "
+                    "were not written over. An administrator who has its record imports that."
+                )
             data, index = self.new_file("blocks") if parent else self.file("qcow2"), self.new_file("index")
             with (
                 open(self.file("qcow2"), "rb") as whole,
                 open(index, "wb") as hashes,
                 open(data, "wb") if parent else nullcontext() as new,
             ):
-                pieces = storage.blocks_of(whole, self.raise_if_interrupted)
+                pieces = storage.blocks_of(whole, shelf.watch_room if parent else shelf.watch)
                 blocks.write_index(pieces, hashes, shelf.index(parent) if parent else (), new)
             manifest = self._manifest(row, parent, data, index)
             offload(self.new_file("manifest").write_bytes, manifest.encoded())
@@ -183,7 +191,7 @@ class RestoreBackup(OfBackup):
 
     kind = "backup.restore"
     action = "restore backup"
-    steps = ("order", "assemble", "close", "act", "clean")
+    steps = ("order", "close", "assemble", "act", "clean")
     undo: ClassVar[dict[str, str]] = {"assemble": "drop"}
     during = (backups.RESTORING,)
     overwrites = True
@@ -198,21 +206,26 @@ class RestoreBackup(OfBackup):
 
         return Done(commit=commit)
 
+    def close(self) -> Done | RetryAfter:
+        """The host may not have heard of the last detach yet. It comes before the long step: a store that is restored
+        from within that must not catch up with the host, and write over the volume once more."""
+        if self.data["is_new"]:
+            return Done()
+        self._refuse_attached()
+        return self.call_step(lambda: None, "set_exports", ())
+
+    def _refuse_attached(self) -> None:
+        if self.context.store.read(lambda: attachments.of_volume(self.uuid)):
+            raise Failed("The volume was attached meanwhile: detach it, and restore again.")
+
     def assemble(self) -> Done:
         chain = self.chain()
         with self.shelf(chain[0]) as shelf, open(self.new_file("qcow2"), "wb") as target:
             shelf.assemble([kept.manifest_of(row) for row in chain], target)
             offload(target.flush)
             offload(os.fsync, target.fileno())
+        self._refuse_attached()
         return Done()
-
-    def close(self) -> Done | RetryAfter:
-        """The host may not have heard of the last detach yet."""
-        if self.data["is_new"]:
-            return Done()
-        if self.context.store.read(lambda: attachments.of_volume(self.uuid)):
-            raise Failed("The volume was attached meanwhile: detach it, and restore again.")
-        return self.call_step(lambda: None, "set_exports", ())
 
     def act(self) -> Done | RetryAfter:
         try:
@@ -227,10 +240,11 @@ class RestoreBackup(OfBackup):
         def commit() -> None:
             row, had = self.stored(), self.backup().volume
             own, backed_up = row.properties, had["properties"]
+            merged = own | backed_up | (own if self.data["is_new"] else {})
             work.change(
                 row,
                 status=attachments.resting_status(row.id) if row.status in self.during else row.status,
-                properties=backed_up | own if self.data["is_new"] else own | backed_up,
+                properties=dict(islice(merged.items(), max(len(own), MOST_PROPERTIES))),
                 bootable=had["bootable"],
                 image_properties=had["image_properties"],
             )

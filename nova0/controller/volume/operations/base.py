@@ -34,6 +34,8 @@ declare(
 
 LOOK_S = 1.0  # how often a silent host is looked for
 ASK_S = 8.0  # how long one that is not known to be down is asked in one go
+COPY_S = 86_400.0  # for a call that copies a whole volume, as long as its host says that it is at work
+COPIES = ("make_copy", "offer_copy", "take_copy")
 
 
 class VolumeOperation(Operation):
@@ -77,7 +79,12 @@ class VolumeOperation(Operation):
     def host(self, name: str, method: str, on_progress: Callable[[Any], None] | None = None) -> Any:
         about = instance_actions.about(self.row)
         return self.context.bus.stub(
-            VolumeAPI, name, request_id=self.request_id(method), context=about, on_progress=on_progress
+            VolumeAPI,
+            name,
+            request_id=self.request_id(method),
+            timeout_s=COPY_S if method in COPIES else None,
+            context=about,
+            on_progress=on_progress,
         )
 
     def tell(self, method: str, *args: Any) -> Any:
