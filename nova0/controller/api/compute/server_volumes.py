@@ -85,7 +85,7 @@ def update(request: Request, server_id: str, volume_id: str) -> None:
         preconditions.check("update a volume of", preconditions.UPDATE, server, request.context)
         shown = _view(request, row)
         for name in ("device", "tag", "serverId", "id"):
-            if given.get(name, shown[name]) != shown[name]:
+            if name in given and given[name] != shown[name]:
                 raise BadRequest(f"The {name} property is not editable and should match: {shown[name]}")
         if "delete_on_termination" in given:
             VolumeAttachmentRow.change({"id": row.id}, delete_on_termination=v.truth(given["delete_on_termination"]))
