@@ -81,7 +81,10 @@ def _move(cloud: Cloud, args: argparse.Namespace, volume: Volume, host: str) -> 
         if _listed(cloud, id=source):
             _follow(cloud, args, source)
         if left := _listed(cloud, id=volume["id"]):
-            raise Failure(f"it is {left[0]['status']}: `openstack volume delete --force {volume['id']}`")
+            raise Failure(
+                f"it is {left[0]['status']}. If the store was restored, it may have the only bytes of volume {source}; "
+                f"else `openstack volume delete --force {volume['id']}`"
+            )
         if _listed(cloud, id=source, host=host):
             return f"has ended here, and {_move(cloud, args, _listed(cloud, id=source)[0], host)}"
         return "has ended"

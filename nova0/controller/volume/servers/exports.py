@@ -188,5 +188,8 @@ def _paid(volume_id: str, generation: int) -> None:
 
 
 def _catch_up(volume_id: str, known: int) -> None:
-    """A store that was restored is behind the host."""
-    VolumeRow.update(generation=known + 1).where(VolumeRow.id == volume_id, VolumeRow.generation < known).execute()
+    """A store that was restored is behind the host. A migration's target stays so: it may have become the volume, and
+    would be deleted."""
+    row = VolumeRow.one("id", volume_id)
+    if row and row.generation < known and not row.is_migration_target:
+        VolumeRow.change({"id": volume_id}, generation=known + 1)
