@@ -15,6 +15,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import ApiError
 from nova0.controller.quota.limits import CLASS, UNLIMITED, fits
 from nova0.controller.volume import types
+from nova0.controller.volume.tables import NO_PROJECT
 from nova0.controller.volume.type_tables import VolumeTypeRow
 
 COUNTED = ("volumes", "snapshots", "gigabytes")  # also of each type
@@ -38,6 +39,12 @@ _USED = """
     UNION ALL SELECT 'snapshots', v.type_id, count(*), sum(s.size_gb) FROM volume_snapshot AS s
         JOIN volume AS v ON v.id = s.volume_id WHERE s.project_id = ? GROUP BY v.type_id
 """
+_RETYPED = """
+    SELECT t.type_id, v.size_gb, count(s.id), coalesce(sum(s.size_gb), 0) FROM volume AS v
+        JOIN volume AS t ON t.project_id = ? AND t.migration_status = 'target:' || v.id AND t.type_id <> v.type_id
+        LEFT JOIN volume_snapshot AS s ON s.volume_id = v.id
+        WHERE v.project_id = ? AND v.migration_status = 'migrating' GROUP BY v.id, t.type_id, v.size_gb
+"""  # one that migrates for a retype counts for both types meanwhile
 _BACKUPS = "SELECT count(*), coalesce(sum(size_gb), 0) FROM volume_backup WHERE project_id = ?"
 
 
@@ -67,6 +74,9 @@ def used_by(project_id: str, kept_as: dict[str, str] | None = None) -> dict[str,
     for what, type_id, count, size_gb in DATABASE.rows(_USED, (project_id, project_id)):
         for suffix in ("", f"_{type_id}"):
             used.update({what + suffix: int(count), "gigabytes" + suffix: int(size_gb)})
+    for type_id, size_gb, count, more_gb in DATABASE.rows(_RETYPED, (NO_PROJECT, project_id)):
+        for what, more in zip(COUNTED, (1, count, size_gb + more_gb), strict=True):
+            used[f"{what}_{type_id}"] += int(more)
     for count, size_gb in DATABASE.rows(_BACKUPS, (project_id,)):
         used.update(backups=int(count), backup_gigabytes=int(size_gb))
     return {name: used[kept] for name, kept in (kept_as or resources()).items()}
