@@ -96,6 +96,8 @@ def _startable(guests: Guests, uuid: str) -> Record:
         raise StartRefused(
             f"{guests.host}: {uuid} is evacuated automatically, and may run elsewhere: this start is the controller's"
         )
+    if record.mirroring:  # what it wrote might be on the volume that the store does not choose
+        raise StartRefused(f"{guests.host}: a volume of {uuid} is being swapped: this start is the controller's")
     if not record.leased:
         raise StartRefused(
             f"{guests.host}: {uuid} never ran here as it is now, or a move of it has begun: this start is the "
