@@ -68,9 +68,14 @@ def forget_evicted(store: Store, evicted: Collection[str]) -> list[str]:
         empty = [host for host in out if not InstanceRow.select().where(InstanceRow.host == host).exists()]
         return [host for host in empty if not migrations.is_sending(host)]
 
+    def forget(host: str) -> None:
+        """It may not be known to be down yet, and so have volumes of a shared pool still."""
+        takeover.hand_over(takeover.successors(lambda one: one not in evicted, lambda _: False, leaving=host))
+        _forget(host)
+
     gone = store.read(with_nothing)
     for host in gone:
-        store.write(partial(_forget, host))
+        store.write(partial(forget, host))
     return gone
 
 
