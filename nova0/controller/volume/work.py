@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
+
 from nova0 import trace
 from nova0.controller.conductor import signals
 from nova0.controller.context import RequestContext
@@ -12,6 +14,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import volumes as notifications
+from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
 MIGRATING = ("migrating", "completing")
@@ -47,6 +50,11 @@ def follow_with(operation: OperationRow, kind: str, subject: str, **data: object
     signals.work_recorded()
     whose = {"request_id": operation.request_id, "user_id": operation.user_id, "project_id": NO_PROJECT}
     OperationRow.create(kind=kind, subject=subject, subject_kind="volume", data=data, **whose)
+
+
+def drop_copy_later(after: OperationRow, volume: VolumeRow, copy_id: str) -> None:
+    """From its present host, when that answers."""
+    follow_with(after, "volume.drop_copy", copy_id, host=volume.host, volume=msgspec.to_builtins(on_the_wire(volume)))
 
 
 def under_way(volume_id: str) -> list[OperationRow]:

@@ -11,8 +11,6 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import work
 from nova0.controller.volume.operations.base import VolumeOperation, for_its_user
-from nova0.controller.volume.orders import on_the_wire
-from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoSpace
 from nova0.objects.volume import Volume
@@ -51,7 +49,7 @@ class Copying(VolumeOperation):
         try:
             self.tell("drop_copy", self.data["copy"])
         except HostSilent:
-            self.write(lambda: DropCopy.owe(self.row, self.stored(), self.data["copy"]))
+            self.write(lambda: work.drop_copy_later(self.row, self.stored(), self.data["copy"]))
         except MeshError as error:
             log.warning("a copy of volume %s stays on its host until that is deleted: %s", self.uuid, error.message)
 
@@ -67,11 +65,6 @@ class DropCopy(VolumeOperation):
 
     kind = "volume.drop_copy"
     steps = ("await_host",)
-
-    @classmethod
-    def owe(cls, after: OperationRow, volume: VolumeRow, copy_id: str) -> None:
-        """In a transaction."""
-        work.follow_with(after, cls.kind, copy_id, host=volume.host, volume=msgspec.to_builtins(on_the_wire(volume)))
 
     def await_host(self) -> Done | RetryAfter:
         host = self.data["host"]

@@ -29,10 +29,9 @@ from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.operations.swap_volume import SWAP
-from nova0.controller.volume import snapshots
+from nova0.controller.volume import snapshots, work
 from nova0.controller.volume.migration import holds, targets
 from nova0.controller.volume.operations.base import ASK_S, VolumeOperation
-from nova0.controller.volume.operations.copying import DropCopy
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
@@ -157,7 +156,7 @@ class Migrate(VolumeOperation):
     def abandoned(cls, row: OperationRow) -> None:
         volume, left = VolumeRow.one("id", row.subject), row.data.get("parts", [])[row.data.get("done", 0) :]
         if volume and volume.host and left:
-            DropCopy.owe(row, volume, left[0][2])
+            work.drop_copy_later(row, volume, left[0][2])
         targets.end(row)
         super().abandoned(row)
 

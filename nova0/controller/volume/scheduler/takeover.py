@@ -6,7 +6,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store
+from nova0.controller.volume import work
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.scheduler.pools import PoolView
 from nova0.controller.volume.tables import VolumeRow
@@ -45,11 +47,23 @@ def hand_over(places: dict[Place, Place]) -> int:
     """In a transaction. All of a place go together, so a copy that is being made stays beside its source."""
     count = 0
     for (host, backend), (next_host, next_backend) in places.items():
+        _owe_copies(host, backend)
         change = VolumeRow.update(host=next_host, backend=next_backend, generation=VolumeRow.generation + 1)
         if moved := change.where(VolumeRow.host == host, VolumeRow.backend == backend).execute():
             log.warning("%s takes over %d volume(s) of the pool %s from %s", next_host, moved, backend, host)
             count += moved
     return count
+
+
+def _owe_copies(host: str, backend: str) -> None:
+    """Copies that work under way has on that host are of no use now, and their volume's delete does not come there."""
+    for operation in OperationRow.where(f"subject_kind = 'volume' AND state IN {UNFINISHED}"):
+        data = operation.data
+        parts = data.get("parts", [])[data.get("done", 0) :]
+        if copy_id := parts[0][2] if parts else data.get("copy"):
+            ends = (operation.subject, data.get("target", ""))
+            for row in VolumeRow.where("id IN (?, ?) AND host = ? AND backend = ?", *ends, host, backend):
+                work.drop_copy_later(operation, row, copy_id)
 
 
 def _serves(view: PoolView) -> bool:
