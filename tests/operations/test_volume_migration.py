@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+from dataclasses import replace
+
 import pytest
+from msgspec import structs
 
 from nova0.controller.conductor import signals
-from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import DebtRow, OperationRow
 from nova0.controller.volume.operations import base, delete
-from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.scheduler import pools, takeover
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.host.operations import by_person
 from nova0.host.volumes import volumes as host_volumes
-from nova0.objects.errors import DriverError, VolumeError
+from nova0.objects.errors import DriverError, StartRefused, VolumeError
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST, until
@@ -59,6 +66,15 @@ def one_place(world, volume):
     assert not [path for name in HOSTS for path in world.host_dirs[name].glob("volume-copies/*")]
     assert world.sql("SELECT id FROM volume") == [(volume,)]
     return host
+
+
+@contextmanager
+def zone(world, name, host):
+    made = world.request("POST", "/v2.1/os-aggregates", {"aggregate": {"name": name, "availability_zone": name}})
+    path = f"/v2.1/os-aggregates/{made.json()['aggregate']['id']}"
+    assert world.request("POST", f"{path}/action", {"add_host": {"host": host}}).ok
+    yield
+    assert world.request("POST", f"{path}/action", {"remove_host": {"host": host}}).ok
 
 
 def refused(answer, words, status=400):
@@ -155,22 +171,67 @@ def test_a_store_that_was_restored_from_before_the_decision_deletes_no_target_th
     world.store.write(lambda: (VolumeRow.delete().execute(), VolumeRow.put(**now.__data__)))
 
 
+def test_nor_does_one_that_was_restored_from_the_midst_of_a_mirror(world):
+    volume, _, server, _ = apart(world)
+    tables = (VolumeRow, VolumeAttachmentRow, VolumeExportRow, VolumeExportDebtRow, InstanceRow, DebtRow)
+
+    def saved():
+        return world.store.read(lambda: {table: list(table.select()) for table in tables})
+
+    def restore(rows, operations=()):
+        for table in tables:
+            table.delete().execute()
+            for row in rows[table]:
+                table.put(**row.__data__)
+        for one in operations:
+            OperationRow.put(**one.__data__ | {"state": "ready"})
+        signals.work_recorded()
+
+    with world.held("mirror_volume", "after") as reached:
+        migrate(world, volume)
+        reached()
+        then, operations = saved(), world.store.read(lambda: OperationRow.where("finished_at IS NULL"))
+    world.wait_idle()
+    host, name, now = one_place(world, volume), world.volume(volume)[NAME_ID], saved()
+    world.store.write(lambda: restore(then, operations))
+    world.wait_idle()
+    world.conductor.close_volume_exports()
+    status = world.volume(name)["status"]
+    world.store.write(lambda: restore(now))
+    assert status == "error_deleting" and name in world.machines[host].volumes.drivers["fake"].volumes
+    world.act(server, "forceDelete")
+
+
+def test_a_retype_under_way_counts_for_the_quota_of_its_new_type(world):
+    first, second = world.new_volume(), world.new_volume()
+    kind = {"name": "dear", "extra_specs": {"RESKEY:availability_zones": "dear"}}
+    assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
+    assert cinder(world, "PUT", f"/os-quota-sets/{world.project}", {"quota_set": {"volumes_dear": 1}}).ok
+    taken = {host for (host,) in world.sql("SELECT host FROM volume")}
+    with zone(world, "dear", min(set(HOSTS) - taken)):
+        with world.held("take_copy") as reached:
+            assert act(world, first, "os-retype", new_type="dear", migration_policy="on-demand").status_code == 202
+            reached()
+            again = act(world, second, "os-retype", new_type="dear", migration_policy="on-demand")
+            used = cinder(world, "GET", f"/os-quota-sets/{world.project}?usage=true").json()["quota_set"]
+        world.wait_idle()
+    refused(again, "volumes_dear", 413)
+    assert [used[name]["in_use"] for name in ("volumes", "volumes_dear", "gigabytes_dear")] == [2, 1, 1]
+
+
 def test_a_retype_migrates_only_on_demand(world):
     volume = world.new_volume()
     target = next(name for name in HOSTS if name != one_place(world, volume))
-    made = world.request("POST", "/v2.1/os-aggregates", {"aggregate": {"name": "far", "availability_zone": "far"}})
-    path = f"/v2.1/os-aggregates/{made.json()['aggregate']['id']}"
-    assert world.request("POST", f"{path}/action", {"add_host": {"host": target}}).ok
     kind = {"name": "far", "extra_specs": {"RESKEY:availability_zones": "far"}}
     assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
-    refused(act(world, volume, "os-retype", new_type="far"), "on-demand")
-    with world.held("take_copy") as reached:
-        assert act(world, volume, "os-retype", new_type="far", migration_policy="on-demand").status_code == 202
-        reached()
-        assert (world.volume(volume)["status"], world.volume(volume)["volume_type"]) == ("retyping", "__DEFAULT__")
-    world.wait_idle()
-    shown = world.volume(volume)
-    assert world.request("POST", f"{path}/action", {"remove_host": {"host": target}}).ok
+    with zone(world, "far", target):
+        refused(act(world, volume, "os-retype", new_type="far"), "on-demand")
+        with world.held("take_copy") as reached:
+            assert act(world, volume, "os-retype", new_type="far", migration_policy="on-demand").status_code == 202
+            reached()
+            assert (world.volume(volume)["status"], world.volume(volume)["volume_type"]) == ("retyping", "__DEFAULT__")
+        world.wait_idle()
+        shown = world.volume(volume)
     assert [shown[name] for name in ("status", "volume_type", "availability_zone")] == ["available", "far", "far"]
     assert one_place(world, volume) == target
 
@@ -224,7 +285,8 @@ def test_a_swap_has_novas_rules_and_hands_on_the_device(world):
     tried = [(old, small), (old, server), (new, small), (old, old)]
     assert [world.swap_volume(server, *pair, "2.84").status for pair in tried] == [400, 400, 404, 400]
     with world.held("pivot_volume", "after") as reached:
-        asked = world.swap_volume(server, old, new)
+        asked = world.swap_volume(server, old, new, "2.1")
+        assert asked.status == 202
         reached()
         assert [world.volume(one)["status"] for one in (old, new)] == ["detaching", "attaching"]
         assert [one["volumeId"] for one in world.request("GET", path).json()["volumeAttachments"]] == [old]
@@ -258,6 +320,48 @@ def test_a_guest_that_has_pivoted_without_the_stores_word_never_runs_on_with_tha
     world.wait_idle()
     assert (world.guests(host)[server]["power"], in_guest(world, server)) == (4, [old])
     assert [world.volume(one)["status"] for one in (old, new)] == ["in-use", "available"]
+
+
+def test_no_person_at_its_host_starts_a_guest_again_before_the_swap_is_decided(world):
+    old, _, server, (host, _) = apart(world)
+    new = world.new_volume()
+    with world.held("pivot_volume", "after") as reached:
+        world.swap_volume(server, old, new)
+        reached()
+        with pytest.raises(StartRefused, match="being swapped"):
+            by_person.reboot(world.machines[host].guests, server, 0)
+    assert world.rested(server)["status"] == "ACTIVE" and in_guest(world, server) == [new]
+
+
+def test_the_volumes_of_an_evicted_host_in_a_shared_pool_go_to_another_before_it_is_forgotten(world, monkeypatch):
+    volume = world.new_volume()
+    host, real = one_place(world, volume), pools.everything
+    row = world.store.read(lambda: VolumeRow.known("id", volume))
+
+    def shared(is_alive):
+        return [replace(view, pool=structs.replace(view.pool, shared="ceph")) for view in real(is_alive)]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(pools, "everything", shared)
+        patch.setattr(world.conductor.controller.bus, "evicted_hosts", lambda: {host: ("", 0.0)})
+        world.conductor.forget_evicted_hosts()
+    shown = world.volume(volume)
+    world.store.write(lambda: VolumeRow.put(**row.__data__))
+    world.machines[host].resources.report()
+    assert shown["status"] == "available" and not shown[POOL].startswith(host)
+
+
+def test_a_host_whose_volume_is_taken_over_keeps_no_copy_that_it_had_made_of_it(world):
+    volume = world.new_volume()
+    host = one_place(world, volume)
+    own, other = (host, "fake"), (min(set(HOSTS) - {host}), "fake")
+    with world.held("make_copy", "after") as reached:
+        migrate(world, volume, max(set(HOSTS) - {host}))
+        reached()
+        world.store.write(lambda: takeover.hand_over({own: other}))
+    world.wait_idle()
+    world.store.write(lambda: takeover.hand_over({other: own}))
+    assert one_place(world, volume) == host
 
 
 def _run(world, volume, at=None, controller=True, returns=True):
