@@ -80,7 +80,7 @@ def test_a_reader_looks_and_changes_nothing(cloud):
     ("body", "word"),
     [
         ({"cidr": "10.0.0.0/33"}, "cidr"),
-        ({"cidr": "10.0.0.5/24"}, "10.0.0.0/24"),
+        ({"cidr": "10.0.0.5/31"}, "10.0.0.4/31"),
         ({"cidr": "10.0.0.0/31"}, "/30"),
         ({"cidr": "169.254.0.0/24"}, "guests"),
         ({"cidr": "0.0.0.0/8"}, "guests"),

@@ -39,12 +39,10 @@ def canonical(field: str, text: str) -> str:
 
 
 def range_for_guests(field: str, text: str) -> Range:
-    """Of a CIDR in a request. ApiError 400."""
+    """Of a CIDR in a request, without its host bits, as in Neutron. ApiError 400."""
     if "/" not in text:
         raise errors.BadRequest(f"{field}: {text} has no prefix length, e.g. /24.", "InvalidInput")
     cidr = ip_network(text, strict=False)
-    if cidr.network_address != ip_address(text.partition("/")[0]):
-        raise errors.BadRequest(f"{field}: {text} has host bits set; did you mean {cidr}?", "InvalidInput")
     for kept, purpose in NOT_FOR_GUESTS.items():
         if cidr.version == kept.version and cidr.overlaps(kept):
             example = "10.20.0.0/24" if cidr.version == 4 else "fd00:20::/64"
