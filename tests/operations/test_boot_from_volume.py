@@ -63,7 +63,7 @@ def test_it_boots_from_a_volume_by_the_first_syntax_and_a_flavor_can_ask_for_one
 def test_a_bad_mapping_leaves_nothing(world):
     plain, first = world.new_volume(), mapping("blank", volume_size=1)
     for devices, more, words in (
-        ([mapping("volume", plain, boot_index=0)], {}, "not bootable"),
+        ([mapping("volume", plain, boot_index=0)], {"imageRef": ""}, "not bootable"),
         ([first, mapping("volume", world.image)], {}, "could not be found"),
         ([first, mapping("volume", plain)], {"min_count": 2}, "status must be available"),
         ([mapping("image", world.image, boot_index=0)], {}, "volume_size"),
@@ -75,6 +75,7 @@ def test_a_bad_mapping_leaves_nothing(world):
         asked = world.create(block_device_mapping_v2=devices, **more)
         assert asked.status == 400 and words in json.dumps(asked.body), asked
     assert world.sql("SELECT id, status FROM volume") == [(plain, "available")]
+    world.boot(block_device_mapping_v2=[mapping("volume", plain, boot_index=0)])  # beside an image Nova takes it
 
 
 def test_a_boot_that_fails_holds_its_volumes_until_it_is_deleted(world):

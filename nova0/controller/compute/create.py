@@ -155,7 +155,7 @@ def _disks(
             if not (root := volumes.root_on_volume(flavor, image)):
                 return image, devices
             devices = [root, *devices[1:]]
-    return volumes.root_of(devices[0], context), devices
+    return volumes.root_of(devices[0], context, beside_image=bool(wanted.image_id)), devices
 
 
 def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:

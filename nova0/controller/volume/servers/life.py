@@ -46,8 +46,8 @@ def check_named_by(image_id: str, devices: list[Device], context: RequestContext
             raise BadRequest(f"{_INVALID}: image {image_id} names {row.id}, which is another project's than its own.")
 
 
-def root_of(device: Device, context: RequestContext) -> RootVolume:
-    """Raises BadRequest."""
+def root_of(device: Device, context: RequestContext, *, beside_image: bool) -> RootVolume:
+    """`beside_image`: the request names one, too; then Nova does not ask for a bootable volume. Raises BadRequest."""
     source, properties = device["source_type"], dict[str, str]()
     try:
         if source == "image":
@@ -56,7 +56,7 @@ def root_of(device: Device, context: RequestContext) -> RootVolume:
             properties = snapshots.get(device["uuid"], context).image_properties
         elif source == "volume":
             volume = volumes.get(device["uuid"], context)
-            if not volume.bootable:
+            if not volume.bootable and not beside_image:
                 raise BadRequest(f"Block Device {volume.id} is not bootable: openstack volume set --bootable.")
             properties = volume.image_properties
     except NotFound as error:
