@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from dataclasses import replace
 
+import gevent
 import pytest
 from msgspec import structs
 
@@ -376,7 +377,8 @@ def _run(world, volume, at=None, controller=True, returns=True):
     until(lambda: not world.machines[CONTROLLER].engine._pool, "the last commit of what came before")
     world.on_point = on_point
     migrate(world, volume)
-    until(lambda: all(step == "await_host" or kind == "volume.drop_copy" for kind, _, step, _ in world.unfinished()),
+    awaited = ("volume.drop_copy", *(() if returns else ("volume.delete",)))  # these may wait for a host
+    until(lambda: all(step == "await_host" or kind in awaited for kind, _, step, _ in world.unfinished()),
           world.unfinished, world.timeout_s)  # fmt: skip
     world.on_point = lambda *point: None
     world.heal()
@@ -405,3 +407,20 @@ def test_no_crash_loses_doubles_or_leaks_a_volume(world, option, use, victims):
             if server and world.show(server)["status"] == "SHUTOFF":
                 assert not returns
                 world.do(server, "os-start")
+
+
+def test_the_old_place_is_kept_until_the_new_one_knows_that_it_is_the_volume(world):
+    """Else a store that is restored meanwhile would take the only copy for a target that has failed."""
+    volume = world.new_volume()
+    old = one_place(world, volume)
+    with world.held("drop_copy", "after") as reached:
+        migrate(world, volume)
+        reached()
+        world.cut.update(set(HOSTS) - {old})
+    until(lambda: world.volume(volume)["migration_status"] == "success", world.unfinished)
+    until(lambda: [(kind, step) for kind, _, step, _ in world.unfinished()] == [("volume.delete", "act")], "", 5)
+    gevent.sleep(10 * delete.LOOK_S)  # no event says that nothing happens
+    assert volume in world.machines[old].volumes.drivers["fake"].volumes
+    world.heal()
+    world.wait_idle()
+    assert one_place(world, volume) != old

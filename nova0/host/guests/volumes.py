@@ -126,7 +126,7 @@ class Volumes:
     def _direct(self, volume: AttachedVolume, connection: Connection) -> RbdSource | None:
         """None for one that needs a connector. The forms of its fields were checked where it was decoded."""
         target = connection.target
-        if not isinstance(target, RbdTarget) or connection.key is not None:
+        if not isinstance(target, RbdTarget):
             return None
         refused = f"{self._driver.host}: volume {volume.volume_id}: its host names"
         if not all(fields.one_machines(monitor.address) for monitor in target.monitors):
@@ -135,5 +135,7 @@ class Volumes:
             key = base64.b64decode(target.key, validate=True)
         except binascii.Error:
             raise VolumeError(f"{refused} a key that is none of Ceph's: an administrator looks at that host") from None
+        if connection.key is not None:
+            return None
         monitors = tuple((monitor.address, monitor.port) for monitor in target.monitors)
         return RbdSource(monitors=monitors, pool=target.pool, image=target.image, user=target.user, key=key)

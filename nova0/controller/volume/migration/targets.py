@@ -137,4 +137,5 @@ def end(operation: OperationRow) -> None:
         work.change(row, status=status, migration_status="success" if row.migration_status == "completing" else "error")
     if target and target.status != "deleting":
         work.change(target, status="deleting")
-        work.follow_with(operation, "volume.delete", target.id, of_migration=True)
+        moved = row.id if row and row.migration_status == "success" else None
+        work.follow_with(operation, "volume.delete", target.id, of_migration=True, old_place_of=moved)

@@ -19,6 +19,7 @@ from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.scheduler import takeover
+from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import Stale
@@ -35,7 +36,10 @@ class Delete(VolumeOperation):
     failed = "error_deleting"
 
     def act(self) -> Done | RetryAfter:
-        row = self.volume()
+        row, context = self.volume(), self.context
+        owed = [one for one in context.store.read(exports.owed) if one == self.data.get("old_place_of")]
+        if exports.pay(context.store, context.bus, context.liveness.is_down, owed):
+            return RetryAfter(seconds=LOOK_S)  # the new place has yet to hear that it is the volume
         try:
             if row.host:
                 self.tell("delete")

@@ -138,7 +138,7 @@ class Migrate(VolumeOperation):
         return Done(commit=lambda: targets.decide(self.uuid, self.data["target"]))
 
     def settle(self) -> Done:
-        """The new place hears that it is the volume before the old one is deleted; if it is silent, when it is back."""
+        """The new place hears that it is the volume before the old one is deleted, which waits for that."""
         context = self.context
         exports.pay(context.store, context.bus, context.liveness.is_down, [self.uuid])
 
