@@ -58,6 +58,7 @@ class Wanted:
     spec: Callable[..., ServerSpec] = ServerSpec
     devices: list[dict[str, Any]] = field(default_factory=list)  # as `block_devices.normalised`
     multiattach: bool = False  # its microversion knows such volumes
+    names_image: bool = False  # also where a volume takes its place
     at_least: int = 1
     at_most: int = 1
     hostname: str | None = None
@@ -155,7 +156,7 @@ def _disks(
             if not (root := volumes.root_on_volume(flavor, image)):
                 return image, devices
             devices = [root, *devices[1:]]
-    return volumes.root_of(devices[0], context, beside_image=bool(wanted.image_id)), devices
+    return volumes.root_of(devices[0], context, beside_image=wanted.names_image), devices
 
 
 def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:

@@ -80,6 +80,7 @@ def _wanted(request: Request) -> Wanted:
         flavor_id=str(body["flavorRef"]).rsplit("/", 1)[-1],
         image_id=image_id,
         devices=devices,
+        names_image=bool(body.get("imageRef")),
         multiattach=request.at_least("2.60"),
         at_least=at_least,
         at_most=at_most,
