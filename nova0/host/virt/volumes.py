@@ -21,7 +21,7 @@ class RbdSource:
     key: bytes = field(repr=False)
 
 
-VolumeSource = Path | RbdSource  # a path is a connector's UNIX socket: NBD, the export without a name
+VolumeSource = Path | RbdSource  # a path is a connector's UNIX socket, named as its attachment: NBD, no export's name
 
 
 class Mirrors(ABC):

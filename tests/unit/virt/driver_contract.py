@@ -195,10 +195,10 @@ class DriverContract:
             for device in ("vdb", "vdc")
         )
         instance = replace(self.defined(driver, tmp_path), volumes=(first,))
-        sockets = {first.attachment_id: tmp_path / "first"}
+        sockets = {first.attachment_id: tmp_path / first.attachment_id}
         driver.define(instance, dataclasses.replace(self.disks(instance, tmp_path), volumes=sockets))
         for _ in range(2):
-            volumes.attach(instance.uuid, second, tmp_path / "second")
+            volumes.attach(instance.uuid, second, tmp_path / second.attachment_id)
         assert volumes.attached(instance.uuid) == {first.attachment_id, second.attachment_id}
         for _ in range(2):
             volumes.detach(instance.uuid, first.attachment_id, lambda: None)
