@@ -82,7 +82,7 @@ def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool])
         if named == [own.name]:
             raise BadRequest("Invalid host: Destination host must be different than the current host.")
         yield lambda view: view.name in named, "none is the one named"
-    yield lambda view: view.name != own.name, "none is another than its own"
+    yield lambda view: view.name != own.name, "none is another than its own: an admin adds one to volume_backends"
     if own.pool.driver != "fake":
         yield lambda view: view.pool.driver != "fake", "none keeps bytes: the fake back end does not"
 
