@@ -21,8 +21,10 @@ KEPT = Path(tempfile.gettempdir()) / "nova0-tests"  # outlives a run: the image 
 
 @pytest.fixture(scope="session")
 def capability_cache() -> Path:
+    """One for each state of QEMU's programs and modules: libvirt drops what it has of another."""
     KEPT.mkdir(exist_ok=True)
-    return KEPT / "libvirt-cache-without-kvm"
+    installed = [*Path("/usr/bin").glob("qemu-system-*"), *Path("/usr/lib").glob("*/qemu")]
+    return KEPT / f"libvirt-cache-without-kvm-{max((int(one.stat().st_ctime) for one in installed), default=0)}"
 
 
 @pytest.fixture(scope="module")
