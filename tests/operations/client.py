@@ -156,8 +156,9 @@ class Client:
         return rested
 
     def outcome(self, asked: Asked) -> tuple[str, str | None]:
-        """State and error of its operation."""
-        return tuple(self.sql("SELECT state, error FROM operation WHERE request_id = ?", asked.request_id)[0])
+        """State and error of its operation: the server's, for those of its volumes bear the same request."""
+        query = "SELECT state, error FROM operation WHERE request_id = ? ORDER BY subject_kind"
+        return tuple(self.sql(query, asked.request_id)[0])
 
     def show(self, server: str) -> dict[str, Any]:
         return self.request("GET", f"/v2.1/servers/{server}").json().get("server", {"status": "gone"})
