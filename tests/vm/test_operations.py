@@ -62,6 +62,14 @@ class RealCloud(Client):
         )
 
     def guests(self, host: str) -> dict[str, dict[str, Any]]:
+        while True:
+            try:
+                return self._guests(host)
+            except libvirt.libvirtError as error:
+                if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:  # removed while it was looked at
+                    raise
+
+    def _guests(self, host: str) -> dict[str, dict[str, Any]]:
         found = {}
         with self.libvirt(host) as connection:
             for domain in connection.listAllDomains():
