@@ -9,7 +9,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.conductor import instance_actions
-from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilent, Operation, RetryAfter
+from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilent, Operation, RetryAfter, Wait
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
@@ -120,6 +120,13 @@ class VolumeOperation(Operation):
         except HostSilent as error:
             return self.later(error)
         return Done(commit=commit)
+
+    def run_step(self) -> Done | RetryAfter | Wait:
+        """Each step has all of `host_timeout`."""
+        outcome = super().run_step()
+        if isinstance(outcome, Done):
+            self.data.pop("silent_since", None)
+        return outcome
 
     def later(self, error: Exception) -> RetryAfter:
         """The step runs again, and keeps its turn. Raises the error once `host_timeout` is over."""

@@ -6,7 +6,7 @@ import logging
 
 import msgspec
 
-from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, Wait, message_of
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, message_of
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import work
@@ -37,13 +37,6 @@ class Copying(VolumeOperation):
                 f"Its bytes are more than the {most_bytes // 2**20} MiB for which there is quota and room in the "
                 "cloud's image storage: delete images or backups, or ask an administrator."
             ) from error
-
-    def run_step(self) -> Done | RetryAfter | Wait:
-        """Steps are long: each has all of `host_timeout`."""
-        outcome = super().run_step()
-        if isinstance(outcome, Done):
-            self.data.pop("silent_since", None)
-        return outcome
 
     def drop_copy(self) -> None:
         try:

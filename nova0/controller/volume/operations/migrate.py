@@ -160,12 +160,6 @@ class Migrate(VolumeOperation):
         targets.end(row)
         super().abandoned(row)
 
-    def step_ended(self) -> None:
-        """Each silence has all of `host_timeout`."""
-        if self.data.get("silent_at") != (at := [self.step, self.data.get("done")]):
-            self.data["silent_at"] = at
-            self.data.pop("silent_since", None)
-
     def progress(self, value: Any) -> None:
         percent = value.get("percent") if isinstance(value, dict) else None
         if isinstance(percent, int) and 0 <= percent <= 100:
