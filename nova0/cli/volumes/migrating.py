@@ -51,6 +51,8 @@ def _follow(cloud: Cloud, args: argparse.Namespace, id: str) -> Volume:
                     progress.stage(f"{name_of(now)}: {reported['stage']}", reported.get("progress", ""))
             elif all(one["status"] != "deleting" for one in targets):
                 return now
+            else:
+                progress.stage(f"{name_of(now)}: removing the other copy, once both hosts answer")
             time.sleep(servers.POLL_S)  # polling: as any client of the Block Storage API
     except KeyboardInterrupt:
         raise Failure("interrupted: the migration that was begun goes on, and ends by itself", code=130) from None
