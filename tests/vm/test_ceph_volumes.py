@@ -28,19 +28,12 @@ COUNT = f"{PUT}; n=0; while n=$((n + 1)); put $n $n; do echo wrote $n > /dev/tty
 COUNTED = f"{FORGET}; dd if=/dev/vdb bs=512 skip=16385 count=20000 2> /dev/null | tr -d ' \\000'"
 
 
-class CephLab(Lab):
-    backend = ""
-
-    def environment(self, name: str) -> dict[str, str]:
-        return super().environment(name) | {"NOVA0_VOLUME_BACKENDS": self.backend if name == "lab1" else ""}
-
-
 @pytest.fixture(scope="module")
 def cloud(switch, capability_cache, tiny_image):
     cluster = ceph.Cluster(cephx=True, host="10.77.0.1", inside=("ip", "netns", "exec", switch.namespace))
-    lab = CephLab(switch, capability_cache, tiny_image.manifest.parent, hosts=2)
+    lab = Lab(switch, capability_cache, tiny_image.manifest.parent, hosts=2)
     try:
-        lab.backend = f"ceph:rbd:{cluster.pool('volumes')}"
+        lab.backends = {"lab1": f"ceph:rbd:{cluster.pool('volumes')}", "lab2": ""}
         lab.start()
         with lab.first.inside():
             made = RealCloud(lab)

@@ -54,6 +54,7 @@ class Lab:
     def __init__(self, switch: Switch, cache: Path, image: Path, hosts: int = 3) -> None:
         self.hosts: dict[str, Host] = {}
         self.options: dict[str, str] = {}  # more of every machine's environment
+        self.backends: dict[str, str] = {}  # the volume_backends of those that have not the default
         for _ in range(hosts):
             host = switch.host(cache)
             self.hosts[host.name] = host
@@ -86,6 +87,7 @@ class Lab:
             "NOVA0_MY_IP": host.address,
             "NOVA0_LIBVIRT__CONNECTION_URI": "own",
             "NOVA0_LIBVIRT__VIRT_TYPE": "qemu",
+            **({"NOVA0_VOLUME_BACKENDS": self.backends[name]} if name in self.backends else {}),
             **self.options,
         }
 

@@ -21,19 +21,12 @@ pytestmark = [
 ]
 
 
-class MixedLab(Lab):
-    backend = ""
-
-    def environment(self, name: str) -> dict[str, str]:
-        return super().environment(name) | {"NOVA0_VOLUME_BACKENDS": self.backend if name == "lab1" else "file:file"}
-
-
 @pytest.fixture
 def cloud(switch, capability_cache, tiny_image):
     cluster = ceph.Cluster(cephx=True, host="10.77.0.1", inside=("ip", "netns", "exec", switch.namespace))
-    lab = MixedLab(switch, capability_cache, tiny_image.manifest.parent, hosts=2)
+    lab = Lab(switch, capability_cache, tiny_image.manifest.parent, hosts=2)
     try:
-        lab.backend = f"ceph:rbd:{cluster.pool('volumes')}"
+        lab.backends = {"lab1": f"ceph:rbd:{cluster.pool('volumes')}", "lab2": "file:file"}
         lab.start()
         with lab.first.inside():
             yield RealCloud(lab)
