@@ -80,7 +80,6 @@ def test_a_reader_looks_and_changes_nothing(cloud):
     ("body", "word"),
     [
         ({"cidr": "10.0.0.0/33"}, "cidr"),
-        ({"cidr": "10.0.0.5/31"}, "10.0.0.4/31"),
         ({"cidr": "10.0.0.0/31"}, "/30"),
         ({"cidr": "169.254.0.0/24"}, "guests"),
         ({"cidr": "0.0.0.0/8"}, "guests"),
@@ -108,6 +107,11 @@ def test_a_bad_subnet_names_its_field_and_makes_nothing(cloud, body, word):
     refused(cloud.demo.post(V2 + "/subnets", {"subnet": wanted}), 400, word)
     assert cloud.demo.get(f"{V2}/networks/{network['id']}").json()["network"]["subnets"] == []
     cloud.demo.delete(f"{V2}/networks/{network['id']}")
+
+
+def test_a_range_loses_its_host_bits(cloud):
+    subnet = make_subnet(cloud.demo, make_network(cloud.demo, "bits"), "10.30.0.5/24")
+    assert (subnet["cidr"], subnet["gateway_ip"]) == ("10.30.0.0/24", "10.30.0.1")
 
 
 def test_a_gateway_may_lie_outside_the_range(cloud):
