@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import tempfile
 from pathlib import Path
 
-from nova0 import atomic_file
+from nova0 import atomic_file, programs
 from nova0.native import offload
 from nova0.objects.errors import DriverError, NoSpace
 from nova0.objects.instance import BlankDisk
@@ -32,13 +31,11 @@ def make(path: Path, blank: BlankDisk, label: str) -> None:
 
 
 def _run(package: str, name: str, *words: str | Path) -> None:
-    program = shutil.which(name, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
-    if program is None:
-        raise DriverError(f"making a blank disk: no {name} here: install {package}")
+    env = {**os.environ, "PATH": f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"}
     try:
-        done = subprocess.run(
-            [program, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S
-        )
+        done = programs.run([name, *map(str, words)], env=env, timeout_s=TIMEOUT_S)
+    except FileNotFoundError:
+        raise DriverError(f"making a blank disk: no {name} here: install {package}") from None
     except subprocess.TimeoutExpired:
         raise DriverError(f"making a blank disk: {name} took more than {TIMEOUT_S} s: ask for a smaller one") from None
     if "No space left" in done.stderr:
