@@ -56,10 +56,12 @@ if [ "$NOVA0_FRESH_BOOT" = 1 ]; then
 fi
 
 step "after a reboot"
-# A guest inside an emulated machine boots only while little else runs, so this waits without starting Python.
+# A guest inside an emulated machine boots only while little else runs, so these wait without starting Python.
+timeout 1200 sh -c 'until [ -e /run/libvirt/qemu/instance-00000001.pid ]; do sleep 10; done'
+grep -h KVM /var/lib/nova0/log/*.log || true
+virsh dumpxml instance-00000001 | grep "<domain type='kvm'"
 timeout 1200 sh -c 'until [ "$(cat /var/lib/nova0/instances/*/console.log | grep -c "ready:")" = 2 ]; do sleep 10; done'
 retry in_guest "grep kept /root/data && head -n 1 /dev/vdb | grep on-volume"
-virsh dumpxml instance-00000001 | grep "<domain type='kvm'"
 if [ $route = demo ]; then exit 0; fi
 
 step "a removal of the package"

@@ -39,6 +39,12 @@ def test_a_slow_start_of_qemu_does_not_count(probe):
     assert probe(f"sleep {kvm_probe.ANSWER_S + 0.3}; {READY}; {SUCCEEDS}") == (True, "")
 
 
+def test_a_slow_cpu_gets_more_time(probe, monkeypatch):
+    monkeypatch.setattr(kvm_probe, "ANSWER_S", 0.01)
+    uses_the_cpu = """until read -r stat < /proc/$$/stat; set -- $stat; [ ${14} -ge 20 ]; do :; done"""
+    assert probe(f"{uses_the_cpu}; {READY}; sleep 0.3; {SUCCEEDS}") == (True, "")
+
+
 def test_time_spent_waiting_for_a_cpu_does_not_count(probe, monkeypatch):
     waited = iter(range(10**6))
     monkeypatch.setattr(kvm_probe, "ANSWER_S", 0.01)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import os
 import platform
 import select
@@ -21,9 +22,13 @@ from nova0 import atomic_file, clock
 from nova0.objects.architecture import AARCH64, X86_64
 from nova0.system_packages import install_hint
 
+log = logging.getLogger(__name__)
+
 STARTUP_TIMEOUT_S = 60.0  # QEMU may be loading from a cold disk while the machine boots.
 ANSWER_S = 2.0  # This time starts when QEMU is ready, and excludes the time in which it waits for a CPU.
-MAX_ANSWER_S = 30.0
+# A slow CPU gets this multiple of the CPU time that QEMU needed to start. On a fast one, that is less than ANSWER_S.
+STARTUP_FACTOR = 30
+MAX_ANSWER_S = 60.0
 _EXIT_PORT, _EXIT_VALUE = 0xF4, 0x21
 _EXIT_STATUS = (_EXIT_VALUE << 1) | 1  # what QEMU's isa-debug-exit makes of the value
 
@@ -104,10 +109,13 @@ def _run(command: list[str], errors: int) -> int | None:
             child.stdin.write(b'{"execute": "qmp_capabilities"}\n')
         if not _becomes_ready(child.stdout.fileno()):
             return None
-        began, queued_s = time.monotonic(), _queued_s(child.pid)
-        while time.monotonic() - began < min(ANSWER_S + _queued_s(child.pid) - queued_s, MAX_ANSWER_S):
+        began, queued_s, startup_s = time.monotonic(), _queued_s(child.pid), _cpu_s(child.pid)
+        allowed_s = max(ANSWER_S, STARTUP_FACTOR * startup_s)
+        while time.monotonic() - began < min(allowed_s + _queued_s(child.pid) - queued_s, MAX_ANSWER_S):
             with contextlib.suppress(subprocess.TimeoutExpired):
-                return child.wait(0.1)
+                child.wait(0.1)
+                break
+        log.info("the KVM test took %.1f s, and its limit was %.1f s", time.monotonic() - began, allowed_s)
         return child.poll()
     finally:
         child.kill()
@@ -127,6 +135,14 @@ def _becomes_ready(monitor: int) -> bool:
             break
         received += data
     return True
+
+
+def _cpu_s(pid: int) -> float:
+    """Return the CPU time that the process has used, or 0 if it is unknown."""
+    with contextlib.suppress(OSError, ValueError):
+        user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+    return 0.0
 
 
 def _queued_s(pid: int) -> float:
