@@ -11,8 +11,10 @@ from msgspec.structs import replace
 
 from nova0.cli.operations.importing import image_properties
 from nova0.controller.compute.devices import requested
+from nova0.drivers.findings import Look
 from nova0.host.disk.ownership import ours
 from nova0.host.virt.libvirt import uefi
+from nova0.host.virt.libvirt.checks import machine
 from nova0.host.virt.libvirt.domain import firmware_state
 from nova0.host.virt.libvirt.guest_xml import guest_xml
 from nova0.objects.devices import MAX_STATE_BYTES, FirmwareState
@@ -182,3 +184,24 @@ def test_a_host_without_a_bios_gives_uefi_to_a_server_that_did_not_ask():
     devices = requested(INSTANCE.flavor, {"architecture": "aarch64"})
     assert devices.requirements() == []
     assert devices.on_host(("hw_firmware_type=uefi",)).keeps_state
+
+
+def test_doctor_finds_arm64_firmware_by_its_descriptor(tmp_path, monkeypatch):
+    monkeypatch.setattr(machine.platform, "machine", lambda: "aarch64")
+    monkeypatch.setattr(machine.kvm_probe, "answers", lambda state_dir: (True, ""))
+
+    def is_missing():
+        return any("arm64 guests boot with it" in repr(one) for one in machine.check(Look(tmp_path, root=tmp_path)))
+
+    assert is_missing()
+    (tmp_path / "firmware.fd").touch()
+    file = {"filename": str(tmp_path / "firmware.fd"), "format": "raw"}
+    descriptor = {
+        "interface-types": ["uefi"],
+        "mapping": {"executable": file, "nvram-template": file},
+        "targets": [{"architecture": "aarch64", "machines": ["virt-*"]}],
+        "features": [],
+    }
+    (tmp_path / "etc/qemu/firmware").mkdir(parents=True)
+    (tmp_path / "etc/qemu/firmware/arm.json").write_text(json.dumps(descriptor))
+    assert not is_missing()

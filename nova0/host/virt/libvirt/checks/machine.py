@@ -5,15 +5,12 @@ from __future__ import annotations
 import importlib.util
 import os
 import platform
-from pathlib import Path
 
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
-from nova0.host.virt.libvirt import kvm_probe
+from nova0.host.virt.libvirt import kvm_probe, uefi
 from nova0.host.virt.libvirt.connection import SYSTEM_SOCKETS
 from nova0.objects.architecture import AARCH64
 from nova0.system_packages import install_hint
-
-_ARM_FIRMWARE = ("usr/share/AAVMF/AAVMF_CODE.fd", "usr/share/edk2/aarch64")
 
 
 def check(look: Look) -> list[Finding]:
@@ -52,7 +49,8 @@ def _emulator(look: Look) -> list[Finding]:
         found = [Finding(name, OK, emulator)]
     else:
         found = look.programs({name: kvm_probe.EMULATOR_PACKAGE}, "the libvirt driver")
-    if platform.machine() == AARCH64 and not any(Path(look.root, path).exists() for path in _ARM_FIRMWARE):
+    descriptors = tuple(look.root / directory.relative_to("/") for directory in uefi.DIRECTORIES)
+    if platform.machine() == AARCH64 and not uefi.installed(AARCH64, descriptors):
         remedy = install_hint("qemu-efi-aarch64", look.root)
         found.append(Finding("UEFI firmware", BLOCKS, "not installed (arm64 guests boot with it)", remedy))
     return found
