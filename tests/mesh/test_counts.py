@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 
 import pytest
 from cluster import Cluster
@@ -19,8 +20,6 @@ from nova0.mesh.errors import NotAllowed, Unreachable
 from nova0.mesh.mesh_api import MeshAPI
 from nova0.mesh.transport import counts
 from tests.waiting import wait_until
-
-WAIT_S = 20
 
 
 @pytest.fixture
@@ -55,6 +54,7 @@ def paint(name, method, **labels):
 def test_both_ends_of_a_call_count_it_by_method_and_outcome(pair):
     controller, _, _ = pair
     stub = controller.stub(PaintAPI, "lab1")
+    began = time.monotonic()
     for _ in range(3):
         assert stub.add(1) == 11
     with pytest.raises(OutOfPaint):
@@ -69,7 +69,7 @@ def test_both_ends_of_a_call_count_it_by_method_and_outcome(pair):
     assert here[paint("calls_asked_total", "near", outcome="NotAllowed")] == 1
     for seen, name in ((there, "answered_seconds"), (here, "asked_seconds")):
         assert seen[paint(f"{name}_count", "add")] == 3 == seen[paint(f"{name}_bucket", "add", le="+Inf")]
-        assert 0 < seen[paint(f"{name}_sum", "add")] < 3 * WAIT_S
+        assert 0 < seen[paint(f"{name}_sum", "add")] < time.monotonic() - began
 
 
 @pytest.mark.design("O2")
