@@ -53,10 +53,13 @@ UNIT
     # The tree's own QEMU is used, because Linux 6.12 panics at random under the emulator of QEMU 7.2. Without
     # no_timer_check, it can panic on a busy machine.
     kernel="root=/dev/vda rw console=ttyS0 mitigations=off no_timer_check systemd.default_timeout_start_sec=600"
-    unshare --mount --net --pid --fork --kill-child=KILL --mount-proc="$root/proc" sh -c \
+    kernel="$kernel sysctl.kernel.printk_ratelimit=0" # The rate limit could hide an AppArmor denial.
+    network="unshare --net" nic=user,restrict=on
+    if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi
+    $network unshare --mount --pid --fork --kill-child=KILL --mount-proc="$root/proc" sh -c \
         'mount --rbind /dev "$0/dev" && exec chroot "$0" "$@"' "$root" \
         qemu-system-x86_64 -accel tcg -cpu max -smp 2 -m 3072 -M q35 -display none -monitor none \
-        -nic user,model=virtio-net-pci,restrict=on -device virtio-rng-pci \
+        -nic "$nic,model=virtio-net-pci" -device virtio-rng-pci \
         -drive "file=$files/disk.raw,format=raw,if=virtio,cache=unsafe" \
         -serial "file:$files/console.log" -serial stdio -serial "file:$files/code" \
         -kernel /vmlinuz -initrd /initrd.img -append "$kernel" < /dev/null
