@@ -84,8 +84,7 @@ class Tab:
         """A button, also one in a menu."""
         place = within or self.main
         button = place.get_by_role("button", name=name, exact=True, include_hidden=True).first
-        button.wait_for(state="attached")
-        if not button.is_visible():
+        if button.evaluate("(button) => button.closest('details:not([open])') !== null"):
             button.locator("xpath=ancestor::details/summary").click()
         button.click()
 

@@ -212,6 +212,7 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
     tab.do("Extend", {"size": "2"}, data)
     expect(data).to_contain_text(re.compile("available.*2 GiB"))
     tab.do("Revert", within=tab.row("then"))
+    wait_until(lambda: cloud.ask("GET", "/volume/v3/snapshots")["snapshots"][0]["status"] == "available", "the revert")
     expect(tab.row("then").get_by_role("button", name="Revert")).to_be_visible()
     tab.do("Make a volume of it", {"name": "copy"})
     expect(tab.row("copy")).to_contain_text(re.compile("available.*1 GiB"))
