@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -206,7 +207,8 @@ def test_guests_are_machines_of_the_lab_and_nothing_of_the_cloud_is_on_its_wire(
             one.sends(packets.ether(packets.EVERY, own, 0x800, datagram))
         run(*world, "ip", "route", "add", METADATA, "dev", "br0")
         assert " 0 received" in run(*world, "ping", "-c1", "-W0.3", METADATA, check=False)
-    assert [frame[42:] for frame in frames if frame[42:43] == b"<"] == [f"<{one.port.ip} 9>".encode()]
+    marked = [found[0] for frame in frames if (found := re.search(rb"<10\.77\.0\.\d+ \d+>", frame))]
+    assert marked == [f"<{one.port.ip} 9>".encode()]
     assert not [frame for frame in frames if packets.mac(network.view(lab1).gateway_mac) in frame[:12]]
     assert not [frame for frame in frames if frame[12:14] == b"\x08\x00" and frame[34:38] == b"\0\x44\0\x43"]
     inside = lab1.within(network.id, "ip", "-br", "addr")
