@@ -169,11 +169,14 @@ def test_a_restarted_controller_of_many_waits_for_those_it_knows_before_it_speak
 
 @pytest.mark.design("L10")
 def test_a_link_is_dialled_again_at_random_moments_further_and_further_apart(tmp_path, monkeypatch):
-    drawn = []
+    by_link = {}  # Each link dials in its own greenlet, and the patch reaches every link of this process.
 
     def uniform(low, high):
-        drawn.append((low, high))
+        by_link.setdefault(gevent.getcurrent(), []).append((low, high))
         return low
+
+    def at_the_longest_pause():
+        return next((drawn for drawn in by_link.values() if drawn[-3:] == [(0.04, 0.08)] * 3), None)
 
     monkeypatch.setattr(link, "random", SimpleNamespace(uniform=uniform))
     lab = Cluster(tmp_path, reconnect_s=(0.01, 0.08))
@@ -183,9 +186,9 @@ def test_a_link_is_dialled_again_at_random_moments_further_and_further_apart(tmp
         host = lab.bus("lab1")
         host.start()
         wait_until(lambda: up(host) == up(main) == 2)
-        drawn.clear()
+        by_link.clear()
         main.stop()
-        wait_until(lambda: drawn.count((0.04, 0.08)) >= 3, "it dials again and again")
+        drawn = wait_until(at_the_longest_pause, "it dials again and again")
         assert all(low == high / 2 for low, high in drawn), "anywhere in the later half of a pause"
         for before, after in pairwise(high for _, high in drawn):
             assert after in (min(0.08, before * 2), 0.01), "0.01: it had been up in between"
