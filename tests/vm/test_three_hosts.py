@@ -202,9 +202,12 @@ def test_agents_killed_are_down_within_five_seconds_and_adopt_their_guests_again
     print(f"\nkill -9: down after {took:.1f} s")
     if timed:
         assert took < 15  # about 2 to 4 on an idle machine: the benchmark holds that
-    shown = lab.servers()
-    assert {shown[s["name"]]["status"] for s in theirs} == {"ACTIVE"}, "the status stays"
-    assert {shown[s["name"]]["host_state"] for s in theirs} == {"down"}
+
+    def shown(key):
+        return {server[key] for server in lab.servers().values() if server["host"] == "lab2"}
+
+    wait_until(lambda: shown("host_state") == {"down"}, "the API reports the host as down")
+    assert shown("status") == {"ACTIVE"}, "the status stays"
     assert lab.pings(other["name"], theirs[0]["addresses"][0]), "guests run on"
     lab.nova0("lab2", "up", "--daemon")
     wait_until(lambda: lab.agents("lab1")["lab2/host"] == "up", "lab2 is back")
