@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import cast
 
 import gevent
@@ -162,17 +163,26 @@ class Engine:
             outcomes = self.context.store.write(lambda: [self._take_one(one, moment) for one in due])
         except StoreUnavailable:
             raise
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - _count_failed_start logs it
             if len(due) > 1:
                 return [row for one in due for row in self._take([one])]
             if not isinstance(error, peewee.IntegrityError):  # else another is at work on its subject
-                log.exception("%s of %s cannot be taken up; trying again", due[0].kind, due[0].subject)
+                self._count_failed_start(due[0], error)
             return []
         ended = {uuid for _, several in outcomes for uuid in several}
         for uuid in ended:
             if operation := self._under_way.get(uuid):
                 operation.interrupt()
         return [row for row, _ in outcomes if row is not None and row.uuid not in ended]
+
+    def _count_failed_start(self, row: OperationRow, error: Exception) -> None:
+        """Log that an operation could not be started or resumed, and fail it after RECORD_TRIES attempts."""
+        log.error("%s of %s cannot be resumed", row.kind, row.subject, exc_info=error)
+        if isinstance(error, peewee.OperationalError):  # The database is at fault, not the operation.
+            return
+        self._refused[row.uuid] += 1
+        if self._refused[row.uuid] >= RECORD_TRIES:
+            self._end_in_fault(row, f"{row.kind} cannot be resumed: {type(error).__name__}: {error}")
 
     def _take_one(self, due: OperationRow, moment: float) -> tuple[OperationRow | None, list[str]]:
         """In a transaction: the row as it is once it is ours (a signal or a cancel may have changed it since it was
@@ -237,11 +247,15 @@ class Engine:
 
     def _end_in_fault(self, row: OperationRow, message: str) -> None:
         self._refused.pop(row.uuid, None)
-        try:
-            self.context.store.write(lambda: end_in_fault(row, message))
-        except Exception:
-            log.exception("%s of %s cannot be ended; trying again", row.kind, row.subject)
-            gevent.sleep(LOOK_S)
+        for clean_up in (True, False):  # The fault that stops an operation can stop its cleanup, too.
+            try:
+                self.context.store.write(partial(end_in_fault, row, message, clean_up=clean_up))
+                return
+            except Exception as error:
+                log.exception("%s of %s cannot be ended; trying again", row.kind, row.subject)
+                if isinstance(error, StoreUnavailable | peewee.OperationalError):
+                    break
+        gevent.sleep(LOOK_S)
 
 
 def _kind(row: OperationRow) -> type[Operation] | None:

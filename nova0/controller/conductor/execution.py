@@ -281,9 +281,9 @@ class Execution:
         row.cancel = operation.context.store.write(closure)
 
 
-def end_in_fault(row: OperationRow, message: str) -> None:
+def end_in_fault(row: OperationRow, message: str, *, clean_up: bool = True) -> None:
     """In a transaction: the way out where the operation's own end can't be written. It fails, and its server shows
-    why."""
+    why. Without `clean_up`, no code of the operation runs, and no notification is sent."""
     message = message[:MOST_DETAILS]
     ours = {"uuid": row.uuid, "fence": row.fence, "state": row.state}
     if OperationRow.change(ours, state="failed", error=message, finished_at=now()) != 1:
@@ -295,4 +295,7 @@ def end_in_fault(row: OperationRow, message: str) -> None:
     if row.subject_kind == "server" and InstanceRow.one("uuid", row.subject) is not None:
         set_instance(row.subject, vm_state=VmState.ERROR, task_state=None)
         record_fault(row.subject, message, None)
-    wind_up(OperationRow.known("uuid", row.uuid), message)
+    if clean_up:
+        wind_up(OperationRow.known("uuid", row.uuid), message)
+    elif isinstance(row.data, dict):
+        OperationRow.change({"uuid": row.uuid}, data={key: row.data[key] for key in row.data if key != "secret"})

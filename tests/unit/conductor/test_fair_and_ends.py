@@ -8,7 +8,7 @@ import gevent
 import peewee
 import pytest
 
-from nova0.controller.conductor import signals
+from nova0.controller.conductor import engine, signals
 from nova0.controller.db.compute_tables import ActionRow, FaultRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.operations.reboot import Reboot
@@ -124,6 +124,19 @@ def test_a_failure_that_cannot_be_recorded_either_ends_in_a_fault(cloud, monkeyp
     monkeypatch.setattr(claims, "free", fail)
     uuid = cloud.boot()
     assert cloud.settled(uuid).vm_state == VmState.ERROR and "boot cannot be recorded" in faults(cloud, uuid)[0]
+
+
+def test_an_operation_that_cannot_be_started_ends_in_a_fault(cloud, monkeypatch):
+    cloud.host("lab1")
+
+    def fail(*args):
+        raise KeyError("action_id")
+
+    monkeypatch.setattr(engine, "LOOK_S", 0.01)
+    monkeypatch.setattr(engine.outbox, "of_operation", fail)  # The cleanup of a failed operation calls it, too.
+    uuid = cloud.boot()
+    assert cloud.settled(uuid).vm_state == VmState.ERROR and "boot cannot be resumed" in faults(cloud, uuid)[0]
+    assert not cloud.store.read(lambda: OperationRow.where("finished_at IS NULL"))
 
 
 def test_a_store_that_is_busy_ends_nothing(cloud, monkeypatch):
