@@ -150,13 +150,14 @@ def test_no_acknowledged_write_is_lost_in_a_hundred_kills(cloud):
 def test_writes_need_no_agent_and_a_guest_is_paused_while_its_volumes_host_stays_away(cloud):
     data = cloud.new_volume()
     writer = Writer(cloud, server := with_volume(cloud, data), "waits")
-    cloud.lab.hosts["lab2"].run("sysctl", "-qw", "net.ipv4.tcp_retries2=6")  # half a minute, not a quarter of an hour
     cloud.lab.kill_agents(BOX)
     writer.goes_on(20)
     cloud.lab.nova0(BOX, "up", "--daemon")
     with switched_off(cloud, BOX):
         began, last = time.monotonic(), writer.stands_still()
         assert cloud.show(server)["status"] == "ACTIVE"
+        wait_until(lambda: f"{data} is unreachable" in cloud.request("GET", "/nova0/v1/troubles").text, interval_s=0.5)
+        print(f"reported after {time.monotonic() - began:.0f} s")
         wait_until(
             lambda: cloud.guests("lab2")[server]["power"] == 3,
             "it is paused",
@@ -168,7 +169,6 @@ def test_writes_need_no_agent_and_a_guest_is_paused_while_its_volumes_host_stays
             lambda: "out of reach" in cloud.nova0("ps", "--json"), lambda: cloud.nova0("ps", "--json"), interval_s=1
         )
         assert writer.acknowledged() == last
-    cloud.lab.hosts["lab2"].run("sysctl", "-qw", "net.ipv4.tcp_retries2=15")
     writer.goes_on(within_s=400)
     writer.end()
     writer.found_in(disk_of(cloud, data))

@@ -49,7 +49,21 @@ class Upkeep:
         for uuid, address in self._addresses.silent().items():
             what = self._about(uuid, f"it runs, and has not taken its address {address}")
             found.append(Trouble(what=what, remedy=f"its console says more: nova0 log {uuid}", server=uuid))
-        return found
+        return found + self._unreachable_volumes()
+
+    def _unreachable_volumes(self) -> list[Trouble]:
+        """Return a health issue for each attached volume whose host is unreachable."""
+        attachments = self._guests.volumes.connectors.unreachable
+        return [
+            Trouble(
+                what=self._about(record.uuid, f"the host of its volume {volume.volume_id} is unreachable"),
+                remedy="disk requests wait until an administrator brings that host back",
+                server=record.uuid,
+            )
+            for record in (self._guests.records.all() if attachments else ())
+            for volume in record.instance.volumes
+            if volume.attachment_id in attachments
+        ]
 
     def _about(self, uuid: str, what: str) -> str:
         record = self._guests.records.get(uuid)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import hashlib
 import logging
@@ -19,7 +20,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.disk import ownership
 from nova0.host.guests.locks import Locks
-from nova0.host.volumes import storage_daemon
+from nova0.host.volumes import peer_sockets, storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.encryption import unlocking
 from nova0.host.volumes.storage_daemon import Command, StorageDaemon
@@ -56,6 +57,8 @@ class Connectors:
         self._machine, self._folder = machine, machine.state_dir / FOLDER
         self._pretended: set[str] = set()
         self._daemons: dict[str, StorageDaemon] = {}
+        self.unreachable: set[str] = set()  # The attachments whose connector has no connection to the volume's host.
+        self._reconnecting: dict[str, _socket.socket] = {}
         self._locks, self._used = Locks(), Event()
         self._watch = storage_daemon.Watch()
         self._prober: gevent.Greenlet | None = None
@@ -73,6 +76,8 @@ class Connectors:
         if self._prober is not None:
             self._prober.kill()
         self._watch.close()
+        for attachment_id in list(self._reconnecting):
+            self._end_outage(attachment_id)
         for daemon in self._daemons.values():
             daemon.let_go()
 
@@ -104,6 +109,7 @@ class Connectors:
         """One that is not there is no error. A connector holds no bytes: what it has acknowledged is on the volume."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
             self._pretended.discard(attachment_id)
+            self._end_outage(attachment_id)
             if attachment_id in self._daemons:
                 self.socket(attachment_id).unlink(missing_ok=True)
                 self._daemons[attachment_id].stop()
@@ -124,7 +130,7 @@ class Connectors:
                 whose = f"{self._machine.host}: attachment {attachment_id}"
                 self._watch.look(daemon, whose, partial(self._locks.held, attachment_id))
                 try:
-                    daemon.probe_peers()
+                    self._check_connection(attachment_id, daemon)
                 except OSError as error:
                     if daemon.pid and not warned:
                         warned = True
@@ -133,7 +139,21 @@ class Connectors:
                             "nova0 CAP_SYS_PTRACE, or lower net.ipv4.tcp_keepalive_time",
                             *(self._machine.host, error),
                         )
-            gevent.sleep(storage_daemon.PROBE_S)
+            gevent.sleep(peer_sockets.PROBE_INTERVAL_S)
+
+    def _check_connection(self, attachment_id: str, daemon: StorageDaemon) -> None:
+        """Make a disconnected connector reconnect, and mark it as unreachable if it has not by the next check."""
+        if daemon.probe_peers() or not daemon.pid:
+            self._end_outage(attachment_id)
+        elif attachment_id in self._reconnecting:
+            self.unreachable.add(attachment_id)
+        elif not self._locks.held(attachment_id):
+            self._reconnecting[attachment_id] = peer_sockets.request_read(self.socket(attachment_id))
+
+    def _end_outage(self, attachment_id: str) -> None:
+        self.unreachable.discard(attachment_id)
+        if client := self._reconnecting.pop(attachment_id, None):
+            client.close()
 
     def _serves(self, attachment_id: str, within_s: float = storage_daemon.ANSWER_S) -> set[str]:
         daemon = self._daemons.get(attachment_id)

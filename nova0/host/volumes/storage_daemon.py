@@ -7,10 +7,7 @@ reach it by its monitor (QMP) alone.
 
 from __future__ import annotations
 
-import _socket
 import contextlib
-import ctypes
-import errno
 import hashlib
 import json
 import logging
@@ -29,6 +26,7 @@ from gevent import monkey, socket, subprocess
 
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
+from nova0.host.volumes import peer_sockets
 from nova0.objects.errors import NoSpace, VolumeError
 from nova0.system_packages import install_hint
 
@@ -39,10 +37,7 @@ ANSWER_S = 20.0
 ENDS_S = 20.0  # after SIGKILL: a disk that hangs holds it for longer
 MOST_LINE = 1 << 20
 ASK_S, HANGS_S = 5.0, 20.0  # how often it is asked whether it lives, and after how long a silence it does not
-PROBE_S, PROBES = 5, 120
-PIDFD_GETFD = 438  # the system call, on every architecture
 _MARK = re.compile(rb"\0socket,id=(nova0-[0-9a-f]{32}),")
-_libc = ctypes.CDLL(None, use_errno=True)
 _poll = monkey.get_original("select", "poll")
 
 Command = tuple[str, dict[str, Any]]
@@ -180,14 +175,9 @@ class StorageDaemon:
             signal.pidfd_send_signal(self._processes[pid], signal.SIGKILL)
         return True
 
-    def probe_peers(self) -> None:
-        """Have its TCP connections probed when idle for seconds. QEMU can only ask for the kernel's two hours, for
-        which it would await an answer of a machine that has lost power and is long back."""
-        for pid, process in list(self._processes.items()):
-            for entry in list(Path(f"/proc/{pid}/fd").iterdir()):
-                with contextlib.suppress(FileNotFoundError):
-                    if os.readlink(entry).startswith("socket:"):
-                        _probe(process, int(entry.name))
+    def probe_peers(self) -> bool:
+        """Reset its connections to unreachable peers, and return whether it has a working TCP connection."""
+        return True in [peer_sockets.check(pid, process) for pid, process in list(self._processes.items())]
 
     def stop(self, graceful_s: float = 0) -> None:
         """When this returns it is gone, with all its threads: nothing more is written by it."""
@@ -279,25 +269,6 @@ def _is_stopped(pid: int) -> bool:
         return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
     except OSError:
         return False
-
-
-def _probe(process: int, number: int) -> None:
-    descriptor = _libc.syscall(PIDFD_GETFD, process, number, 0)
-    if descriptor < 0:
-        if (code := ctypes.get_errno()) not in (errno.EBADF, errno.ESRCH):  # else it has just been closed
-            raise OSError(code, os.strerror(code))
-        return
-    try:
-        theirs = _socket.socket(fileno=descriptor)  # gevent's would change the flags that we share with it
-    except OSError:
-        posix.close(descriptor)
-        return
-    with contextlib.closing(theirs):
-        if theirs.family in (socket.AF_INET, socket.AF_INET6):
-            theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_S)
-            theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, PROBES)
-            if theirs.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) != PROBE_S:
-                theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_S)
 
 
 def _has_ended(process: int) -> bool:

@@ -17,7 +17,7 @@ import gevent
 import pytest
 from msgspec.structs import replace
 
-from nova0.host.volumes import removal
+from nova0.host.volumes import peer_sockets, removal
 from nova0.host.volumes.file import serving
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import Source
@@ -235,6 +235,26 @@ def test_a_request_that_a_machine_took_before_it_lost_power_is_sent_again(lab, w
     wait_until(lab.daemons)
     _ip("-n", cable["store"], "link", "set", "cable", "up")
     writer.goes_on(within_s=20)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("idle", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_an_unreachable_volume_host_is_noticed_and_no_write_is_lost(lab, write, cable, monkeypatch, idle):
+    monkeypatch.setattr(peer_sockets, "PROBE_INTERVAL_S", 1)
+    monkeypatch.setattr(peer_sockets, "MAX_SILENCE_S", 2)
+    _, socket = over(cable, lab)
+    connectors, writer = lab.machines["lab1"].connectors, write(socket)
+    writer.goes_on()
+    if idle:
+        writer.end()
+    assert not connectors.unreachable
+    _ip("-n", cable["store"], "address", "flush", "dev", "cable")
+    wait_until(lambda: connectors.unreachable == {socket.name}, timeout_s=60)
+    _ip("-n", cable["store"], "address", "add", "10.0.0.1/24", "dev", "cable")
+    wait_until(lambda: not connectors.unreachable, timeout_s=60)
+    if not idle:
+        writer.goes_on()
+    writer.is_found_in(socket)
 
 
 def test_a_close_that_was_cut_short_is_finished_by_the_next_start(lab, monkeypatch):

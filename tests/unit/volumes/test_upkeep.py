@@ -12,7 +12,7 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from nova0.host.volumes import storage_daemon
+from nova0.host.volumes import peer_sockets, storage_daemon
 from nova0.host.volumes.file.driver import FileVolumeDriver
 from nova0.objects.errors import NoSpace
 from tests.unit.volumes.storage_lab import does, new_id
@@ -24,7 +24,7 @@ MIB = 1024**2
 
 @pytest.fixture
 def quick(monkeypatch):
-    monkeypatch.setattr(storage_daemon, "PROBE_S", 0.1)
+    monkeypatch.setattr(peer_sockets, "PROBE_INTERVAL_S", 0.1)
     monkeypatch.setattr(storage_daemon, "HANGS_S", 1.0)
     monkeypatch.setattr(storage_daemon, "ASK_S", 0.1)
 
