@@ -21,6 +21,7 @@ from nova0.controller.consoles.streams import ConsoleStreams
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.store import Store, Topic
+from nova0.controller.hosts import privacy
 from nova0.controller.hosts.auto_evacuation import AutoEvacuation
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
@@ -91,6 +92,7 @@ class Controller:
     def start(self) -> None:
         """Audit the claims, then take up the work an earlier run left."""
         storage.make_folder(self.services.state_dir)
+        self.store.write(lambda: privacy.remember(self.bus.host))
         for line in self.store.write(claims.audit):
             log.warning("claims: %s", line)
         self.store.write(images.requeue)

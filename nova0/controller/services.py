@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from nova0.controller.db.store import Store
+from nova0.controller.hosts import privacy
 from nova0.objects.diagnostics import Check, Diagnostics
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
@@ -145,6 +146,10 @@ class Services:
     placement: Placement | None = None
     traces: Traces | None = None
     extras: dict[str, Any] = field(default_factory=dict)
+
+    def redacted(self, context: RequestContext, message: str) -> str:
+        """Return a host's or an operation's error message as the caller may read it. Call it outside a transaction."""
+        return self.store.read(lambda: privacy.for_caller(context, message))
 
     def url(self, path: str) -> str:
         """As clients reach what lies at that path of the common port: /image/v2 may be https://host:9292/v2."""

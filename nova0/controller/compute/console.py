@@ -34,11 +34,14 @@ def output(services: Services, uuid: str, context: RequestContext, lines: int | 
     try:
         log = services.guests.console_log(str(row.host), uuid, MOST_BYTES)
     except InstanceNotFound:
-        raise NotFound(f"Unable to get console: {row.host} has no guest of instance {uuid}") from None
+        message = f"Unable to get console: {row.host} has no guest of instance {uuid}"
+        raise NotFound(services.redacted(context, message)) from None
     except NotSupported as error:
-        raise Unimplemented(f"The driver of {row.host} keeps no console log: {error.message}") from None
+        message = f"The driver of {row.host} keeps no console log: {error.message}"
+        raise Unimplemented(services.redacted(context, message)) from None
     except MeshError as error:
-        raise HostDoesNotAnswer(f"{row.host} does not answer for the console log now: {error.message}") from None
+        message = f"{row.host} does not answer for the console log now: {error.message}"
+        raise HostDoesNotAnswer(services.redacted(context, message)) from None
     text = log.decode("utf-8", "replace")
     # XML 1.0 and many terminals can't carry most control characters; Nova strips them too.
     text = "".join(letter for letter in text if letter >= " " or letter in "\n\r\t\x1b")
@@ -55,6 +58,7 @@ def diagnostics(services: Services, uuid: str, context: RequestContext) -> tuple
     try:
         return row, services.guests.diagnostics(row.host, uuid)
     except NotSupported as error:
-        raise Unimplemented(error.message) from None
+        raise Unimplemented(services.redacted(context, error.message)) from None
     except MeshError as error:
-        raise HostDoesNotAnswer(f"{row.host} has no diagnostics now: {error.message}") from None
+        message = f"{row.host} has no diagnostics now: {error.message}"
+        raise HostDoesNotAnswer(services.redacted(context, message)) from None

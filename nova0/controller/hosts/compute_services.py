@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, 
 from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
-from nova0.controller.hosts import zones
+from nova0.controller.hosts import privacy, zones
 from nova0.controller.hosts.liveness import unknown_status
 from nova0.controller.numbers import whole
 from nova0.controller.placement import allocations
@@ -143,6 +143,7 @@ def remove(row: HostRow, hosts: Hosts) -> None:
             aggregate.hosts = [host for host in aggregate.hosts if host != row.host]
             aggregate.save()
     allocations.forget_host(row.host)
+    privacy.remember(row.host)
     row.delete_instance()
     DebtRow.delete().where(DebtRow.host == row.host).execute()
     notify(Topic.HOSTS)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
-
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.hosts import privacy
 from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeMessageRow
 
@@ -13,18 +11,13 @@ KEPT_S = 30 * 86_400.0
 MOST = 200  # of one project: the newest
 LONGEST = 1000
 _TYPES = {VolumeRow: "VOLUME", VolumeSnapshotRow: "VOLUME_SNAPSHOT", VolumeBackupRow: "VOLUME_BACKUP"}
-_WORD = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 
 
 def record(about: Stored, action: str, text: str, request_id: str | None = None, controller: str = "") -> str:
     """`action`: in a few words, such as "create volume". The names of hosts, and of the `controller`, are taken out
     of `text`, which is returned."""
     row = VolumeMessageRow
-    text = text[:LONGEST]
-    hosts = {controller} | {
-        one.host for one in HostRow.select(HostRow.host).where(HostRow.host.in_(_WORD.findall(text)))
-    }
-    text = _WORD.sub(lambda word: "(a host)" if word[0] in hosts else word[0], text)
+    text = privacy.redact(text[:LONGEST], privacy.machine_names() | {controller})
     row.create(
         project_id=about.project_id,
         resource_type=_TYPES[type(about)],

@@ -64,7 +64,7 @@ def wait_for(request: Request, operation: OperationRow, awaited: Awaited) -> Non
             if row.state == "done" or awaited.until in row.data:
                 return
             if row.state not in UNFINISHED:
-                raise ApiError(awaited.status, str(row.error))
+                raise ApiError(awaited.status, request.services.redacted(request.context, str(row.error)))
 
 
 for _name, (_kind, _action) in kinds.server_actions().items():

@@ -16,6 +16,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, InstanceRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.hosts import privacy
 
 PATH = "/servers/<server_id>/os-instance-actions"
 _QUERY = {"2.1": {}, "2.58": {**paging.QUERY, "changes-since": v.TEXT},
@@ -58,7 +59,9 @@ def show(request: Request, server_id: str, request_id: str) -> dict[str, Any]:
         if row is None:
             raise NotFound(f"Action {request_id} not found")
         events = ActionEventRow.select().where(ActionEventRow.action_id == row.id).order_by(ActionEventRow.id.desc())
-        return row, list(events), server
+        for event in (shown := list(events)):
+            event.details = event.details and privacy.for_caller(request.context, event.details)
+        return row, shown, server
 
     row, events, server = request.store.read(closure)
     view = _action(request, row)

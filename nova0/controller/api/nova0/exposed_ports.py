@@ -59,7 +59,7 @@ def create(request: Request) -> dict[str, Any]:
         try:
             is_listening = services.guests.expose(row.host, row.id)
         except Exception as error:
-            why = getattr(error, "message", None) or str(error)
+            why = services.redacted(request.context, getattr(error, "message", None) or str(error))
             raise ApiError(503, f"Nothing is exposed: {why}") from error
         finally:
             if not is_listening:

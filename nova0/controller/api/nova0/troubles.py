@@ -9,7 +9,7 @@ import msgspec
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.hosts import host_records
+from nova0.controller.hosts import host_records, privacy
 from nova0.objects.host import INCOMPATIBLE_VERSION, Trouble
 
 
@@ -27,7 +27,12 @@ def index(request: Request) -> dict[str, Any]:
             InstanceRow.uuid.in_([one["server"] for one in found if one["server"]]), InstanceRow.deleted_at.is_null()
         )
         there = {uuid: (host, project) for uuid, host, project in projects.tuples()}
-        return [one for one in found if _seen(request, one, there)]
+        seen = [one for one in found if _seen(request, one, there)]
+        if seen and not request.context.is_admin:
+            names = privacy.machine_names()
+            for one in seen:
+                one.update({key: privacy.redact(one[key], names) for key in ("host", "what", "remedy")})
+        return seen
 
     return {"troubles": [*_incompatible_hosts(request), *request.store.read(closure)]}
 

@@ -52,7 +52,8 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
     try:
         guest = request.services.guests.tunnel(host, network_id, ip, number, request.project_id)
     except Exception as error:
-        raise ApiError(502, getattr(error, "message", None) or str(error)) from error
+        why = getattr(error, "message", None) or str(error)
+        raise ApiError(502, request.services.redacted(request.context, why)) from error
     unused = gevent.spawn_later(UNUSED_S, guest.close)  # should the client be gone before it has its answer
 
     def carry(socket: Any, rfile: Any) -> None:

@@ -13,7 +13,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.errors import BadRequest, Forbidden, NotFound
-from nova0.controller.hosts import host_records
+from nova0.controller.hosts import host_records, privacy
 from nova0.controller.network import requested, revision, sharing
 from nova0.controller.routing import own_ports
 from nova0.controller.routing.candidates import Liveness
@@ -123,7 +123,8 @@ def _network(request: Request, project_id: str, network_id: str | None) -> Netwo
 def _view(request: Request, row: VpnRow) -> dict[str, Any]:
     reached = host_records.reported("address", HostRow.host == row.host).get(row.host)
     return {
-        **{name: getattr(row, name) for name in ("id", "project_id", "network_id", "port_id", "public_key", "error")},
+        **{name: getattr(row, name) for name in ("id", "project_id", "network_id", "port_id", "public_key")},
+        "error": row.error and privacy.for_caller(request.context, row.error),
         **({"host": row.host} if request.context.is_admin else {}),
         "status": "PENDING" if row.applied < row.revision else "ERROR" if row.error else "ACTIVE",
         "endpoint_address": reached if isinstance(reached, str) and one_machines(reached) else None,

@@ -23,7 +23,7 @@ from nova0.controller.compute.instances import Address
 from nova0.controller.db.base_table import Unreadable, placeholders
 from nova0.controller.db.compute_tables import UNREADABLE, FaultRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.hosts import zones
+from nova0.controller.hosts import privacy, zones
 from nova0.controller.volume.servers import mappings
 from nova0.objects import states
 from nova0.objects.flavor import Flavor
@@ -85,7 +85,7 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
         group_names=instances.group_names(
             group for several in addresses.values() for address in several for group in address.security_groups
         ),
-        faults=instances.faults_of(failed),
+        faults=_faults(request, failed),
         zones=zones.zones_of_hosts() if any(row.host for row in rows) else {},
         default_zone=zones.default_zone(),
         hosts=hosts,
@@ -96,6 +96,17 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
             for uuid, its in mappings.of_each(uuids).items()
         },
     )
+
+
+def _faults(request: Request, uuids: list[str]) -> dict[str, FaultRow]:
+    """Return the latest fault of each server, as the caller may read it."""
+    faults = instances.faults_of(uuids)
+    if faults and not request.context.is_admin:
+        names = privacy.machine_names()
+        for fault in faults.values():
+            fault.message = privacy.redact(fault.message, names)
+            fault.details = privacy.redact(fault.details or "", names) if fault.code != 500 else ""
+    return faults
 
 
 def brief_text(request: Request, row: InstanceRow) -> msgspec.Raw:
@@ -259,7 +270,7 @@ def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathere
     fault = known.faults.get(row.uuid)
     if fault is not None:
         view["fault"] = {"code": fault.code, "created": seconds_z(fault.created_at), "message": fault.message}
-        if fault.details and (request.context.is_admin or fault.code != 500):
+        if fault.details:
             view["fault"]["details"] = fault.details
     if broken:
         view["status"], view["fault"] = "UNKNOWN", _of_broken_record(row)

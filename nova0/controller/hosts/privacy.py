@@ -1,0 +1,38 @@
+"""Removes the names and the capacity of hosts from messages for tenants. Call these functions in a transaction.
+
+Do not apply them to a message that quotes the request, because a tenant could then test guesses of host names.
+"""
+
+from __future__ import annotations
+
+import re
+
+from nova0.controller.context import RequestContext
+from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.sql.connection import DATABASE
+
+_FACT = "machine:"
+_NAMES = "SELECT host FROM host UNION SELECT substr(name, 9) FROM fact WHERE substr(name, 1, 8) = ?"
+_NO_VALID_HOST = "No valid host was found"  # Clients search for this text, so it stays even if a host is named "host".
+_WORD = re.compile(rf"{_NO_VALID_HOST}|[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
+_CAPACITY = re.compile(r", \(a host\) has [-+0-9.e]+|\(a host\) has [0-9]+ servers[^,]*, ")
+
+
+def remember(machine: str) -> None:
+    """Record the name of a machine that is not in the host table: a controller, or a host that is being removed."""
+    FactRow.put(name=_FACT + machine, value=True)
+
+
+def machine_names() -> set[str]:
+    """Return the names of all present and former machines of the cloud."""
+    return {name for (name,) in DATABASE.rows(_NAMES, (_FACT,))}
+
+
+def redact(text: str, names: set[str]) -> str:
+    """Return the text without these names and without the scheduler's remarks on those hosts' capacity."""
+    return _CAPACITY.sub("", _WORD.sub(lambda word: "(a host)" if word[0] in names else word[0], text))
+
+
+def for_caller(context: RequestContext, text: str) -> str:
+    """Return the text unchanged for an administrator, and redacted for everybody else."""
+    return text if context.is_admin or not text else redact(text, machine_names())
