@@ -17,6 +17,7 @@ from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.image import cache, catalogue, copies, imports
 from nova0.controller.notifications import outbox
+from nova0.controller.volume.backups import kept
 from nova0.native import Mailbox, offload
 
 log = logging.getLogger(__name__)
@@ -92,7 +93,7 @@ class Upkeep:
                     if is_woken:
                         catalogue.remove_deleted(self._store, self._state_dir)
                     importing = imports.sweep(self._store, self._state_dir)
-                    copying, failing = copies.sweep(self._store, self._state_dir)
+                    copying, failing = copies.sweep(self._store, self._state_dir, kept.is_being_created)
                 pause_s = IMPORTS_S if importing or copying else IMAGE_STORE_S if failing else None
             except Exception:
                 log.exception("the bytes of deleted images and interrupted imports stay; tried again within an hour")

@@ -21,7 +21,7 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings, state
 from nova0.cli.machine import role as roles
 from nova0.crashpoints import crash_point
-from nova0.mesh.errors import Evicted, MeshError
+from nova0.mesh.errors import Busy, Evicted, MeshError, RemoteError
 
 if TYPE_CHECKING:
     from nova0.mesh.trust.identity import Identity
@@ -160,7 +160,13 @@ def _notify_controller(state_path: Path, me: Identity, before: bool) -> list[str
                 f"the controller's store is in doubt here ({doubt}): `nova0 store accept` there first. {CALL}"
             )
         answered = True
-        servers: list[str] = node.stub(ConductorAPI).host_leaves() if "host" in roles else []
+        try:
+            servers: list[str] = node.stub(ConductorAPI).host_leaves() if "host" in roles else []
+        except RemoteError as error:
+            if error.data.get("remote_kind") != Busy.kind:
+                raise
+            answered = False  # The controller refuses before it changes anything, so the agents may start again.
+            raise Failure(f"{error.message.removeprefix('host_leaves: ')}. Nothing was removed") from error
         leaving.leave(node.this, node.call_client)
         return servers
     except MeshError as error:

@@ -23,14 +23,15 @@ from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, 
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.exposure import exposed_ports
-from nova0.controller.hosts import migrations
+from nova0.controller.hosts import migrations, privacy
 from nova0.controller.network import facade as networks
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import messages, volumes, work
+from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import mappings
-from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
@@ -41,7 +42,7 @@ AT_ONCE = 50  # servers settled in one transaction, for which other commits wait
 def leave(context: OperationContext, host: str) -> list[str]:
     """Settle everything of `host` and forget it; the uuids of the servers that end in ERROR. Asked again it goes on
     where it was. The caller sees to it that the host runs nothing new meanwhile. Raises Busy during a live
-    migration."""
+    migration or a volume migration."""
     context.store.write(lambda: _close(host))
     settled: list[str] = []
     while some := context.store.write(lambda: _settle(context, host)):
@@ -83,6 +84,8 @@ def _close(host: str) -> None:
     """In a transaction: nothing more is placed there, and nothing waits for its word."""
     if migrations.is_sending(host):
         raise Busy(f"{host} may have the only disk of a server that migrates live: `nova0 up` there, and let that end")
+    if volume_id := targets.depending_on(host):
+        raise Busy(f"volume {volume_id} is migrating to or from {host}: run `nova0 up` there, and let that finish")
     if HostRow.change({"host": host}, disabled=True, disabled_reason="leaves the cluster", forced_down=True):
         notify(Topic.HOSTS, host)
 
@@ -116,19 +119,25 @@ def _end(context: OperationContext, uuid: str, host: str) -> bool:
     claims.free(uuid)
     networks.bind(uuid, None)
     shelved = row.shelved_image_id or row.shown_spec.shelved  # then its disk is elsewhere, and nothing is lost
-    if not shelved and row.shown_spec.root_volume and row.launched_at and row.vm_state != VmState.SOFT_DELETED:
+    if not shelved and row.shown_spec.root_volume and row.launched_at:
         shelved = mappings.root_of(uuid).host != host
         set_instance(uuid, spec=replace(row.spec, shelved=shelved, rescue=None))
+    is_soft_deleted = row.vm_state == VmState.SOFT_DELETED
+    preserved = VmState.SOFT_DELETED if is_soft_deleted else VmState.SHELVED_OFFLOADED
     set_instance(
         uuid,
-        vm_state=VmState.SHELVED_OFFLOADED if shelved else VmState.ERROR,
+        vm_state=preserved if shelved else VmState.ERROR,
         task_state=None,
         power_state=PowerState.NOSTATE,
         host=None,
         node=None,
         admin_password=None,
     )
-    if row.vm_state == VmState.SOFT_DELETED and not shelved:  # nothing is left to restore
+    if is_soft_deleted and not shelved:
+        # The server cannot be restored any more, but its owner may still want the volumes that are on other hosts.
+        for attachment in VolumeAttachmentRow.where("server_id = ?", uuid):
+            if VolumeRow.known("id", attachment.volume_id).host != host:
+                VolumeAttachmentRow.change({"id": attachment.id}, delete_on_termination=False)
         server_actions.begin("forceDelete", uuid, server_actions.system_context(row))
     return True
 
@@ -177,6 +186,7 @@ def _forget(host: str) -> None:
     vpns.forget_host(host)
     volumes.forget_host(host)
     exposed_ports.remove_all("host", host)
+    privacy.remember(host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()
     notify(Topic.HOSTS)

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -79,8 +80,10 @@ class Copies:
             yield reached
 
 
-def sweep(store: Store, state_dir: Path) -> tuple[bool, bool]:
-    """Carry out the removals. Whether some wait for who puts their image, and whether some for a store that fails."""
+def sweep(store: Store, state_dir: Path, is_needed: Callable[[str], bool] = lambda name: False) -> tuple[bool, bool]:
+    """Carry out the pending removals, except of objects for which `is_needed` is true in a transaction.
+
+    Returns whether some removals wait for an upload, and whether some wait for an image store that fails."""
     is_busy, failing = False, set()
     for row in store.read(lambda: list(ImageRemovalRow.select())):
         if row.store in failing or not storage.names_a_file(row.image_id):
@@ -88,7 +91,9 @@ def sweep(store: Store, state_dir: Path) -> tuple[bool, bool]:
         which = (ImageRemovalRow.image_id == row.image_id) & (ImageRemovalRow.store == row.store)
         try:
             with storage.held(_lock_file(state_dir, row.image_id)):
-                if store.read(ImageRemovalRow.select().where(which).exists):
+                if store.read(partial(is_needed, row.image_id)):
+                    is_busy = True
+                elif store.read(ImageRemovalRow.select().where(which).exists):
                     enabled.get(state_dir, row.store).remove(row.image_id)
                     store.write(ImageRemovalRow.delete().where(which).execute)
         except storage.UploadBusy:

@@ -23,4 +23,4 @@ class Restore(Replacement):
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
         quota.more(row.project_id, row.user_id, {"instances": 1, "cores": row.vcpus, "ram": row.memory_mb})
-        return {} if migrations.unconfirmed(row.uuid) else {"runs": not row.shelved_image_id}
+        return {} if migrations.unconfirmed(row.uuid) else {"runs": not (row.shelved_image_id or row.spec.shelved)}

@@ -36,7 +36,8 @@ def delete(uuid: str, context: RequestContext) -> None:
         row = instances.get(uuid, context)
         if row.vm_state == VmState.SOFT_DELETED and row.task_state is None:
             return
-        if row.launched_at and (row.host or row.shelved_image_id) and row.task_state != TaskState.DELETING:
+        has_disk = row.host or row.shelved_image_id or row.shown_spec.shelved
+        if row.launched_at and has_disk and row.task_state != TaskState.DELETING:
             server_actions.begin_task(SoftDelete.kind, SOFT_DELETE, uuid, context)
             return
     server_actions.begin("forceDelete", uuid, context)

@@ -123,6 +123,7 @@ def reimage(row: VolumeRow, image_id: str, context: RequestContext) -> Operation
     image = usable_image(image_id, row.size_gb, context)
     work.refuse_while_migrated(row)
     work.refuse_while_copied(row)
+    work.refuse_if_read_only(row)
     work.change(row, status="downloading")
     return work.begin("volume.reimage", row, context, from_image=image_id, image=image_properties(image))
 

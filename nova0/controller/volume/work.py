@@ -104,6 +104,14 @@ def refuse_while_migrated(row: VolumeRow | VolumeSnapshotRow) -> None:
         raise BadRequest(f"Invalid volume: Volume {volume.id} must not be migrating: ask again when that is over.")
 
 
+def refuse_if_read_only(row: VolumeRow) -> None:
+    """Raise BadRequest if the volume's read-only flag forbids overwriting it."""
+    if row.read_only:
+        raise BadRequest(
+            f"Invalid volume: Volume {row.id} is read-only. Run `openstack volume set --read-write {row.id}` first."
+        )
+
+
 def refuse_while_copied(row: VolumeRow | VolumeSnapshotRow) -> None:
     """Raises BadRequest while a new volume is being made of it."""
     source = VolumeRow.source_volume_id if isinstance(row, VolumeRow) else VolumeRow.snapshot_id

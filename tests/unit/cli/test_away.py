@@ -11,6 +11,7 @@ import json
 import os
 import pty
 import signal
+import sqlite3
 import subprocess
 import sys
 import time
@@ -26,6 +27,7 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import state, unit
 from nova0.cli.machine.person import caller
 from nova0.cli.main import main
+from nova0.controller.volume.tables import NO_PROJECT
 from tests.unit.cli.test_closed_output import shell
 from tests.unit.cli.test_up import NOVA0, Box
 from tests.unit.cli.test_up import box as box  # a fixture
@@ -111,6 +113,21 @@ def test_down_stops_agents_and_keeps_everything_on_controller_and_host(cluster):
     for name in ("here", "there"):  # and they obey still
         first.run("rm", name, OS_CLOUD="nova0-admin")
     assert guests(first) == guests(second) == []
+
+
+def test_a_host_that_may_not_leave_yet_can_start_again(cluster):
+    first, second = cluster
+    for name in ("data", "copy"):
+        first.run("volume", "create", name, "1")
+    with contextlib.closing(sqlite3.connect(first.state / "store.sqlite", timeout=60)) as store, store:
+        store.execute(  # A migration between fake pools ends too quickly, so the test writes the state of one.
+            "UPDATE volume SET project_id = ?, status = 'creating', host = 'two', "
+            "migration_status = (SELECT 'target:' || id FROM volume WHERE name = 'data') WHERE name = 'copy'",
+            (NO_PROJECT,),
+        )
+    assert "is migrating to or from two" in second.run("leave", "--yes", "--delete-volumes", code=1).stderr
+    second.run("up", "--daemon")
+    assert len(guests(second)) == 1 and servers(first)["there"]["status"] == "ACTIVE"
 
 
 def test_a_host_leaves_after_a_yes_and_its_servers_say_so(cluster):

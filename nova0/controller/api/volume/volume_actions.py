@@ -106,6 +106,7 @@ def revert(request: Request, volume_id: str) -> None:
             )
         work.refuse_while_migrated(row)
         work.refuse_while_copied(row)
+        work.refuse_if_read_only(row)
         work.change(row, status="reverting")
         work.change(snapshot, status="restoring")
         work.begin("volume.revert", row, request.context, snapshot_id=snapshot.id)

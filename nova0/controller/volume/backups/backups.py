@@ -125,6 +125,7 @@ def restore_over(row: VolumeBackupRow, volume: VolumeRow, context: RequestContex
     work.require(row, "be restored", "available")
     work.require(volume, "be restored to", "available", "error_restoring")
     work.refuse_while_copied(volume)
+    work.refuse_if_read_only(volume)
     if attachments.of_volume(volume.id):
         raise BadRequest(f"Invalid volume: Volume {volume.id} is attached: detach it first.")
     if not keys.are_same(row.key_id, volume.key_id):

@@ -90,6 +90,13 @@ def removals(stored_as: str) -> Any:
     return ImageRemovalRow.image_id.in_(names(stored_as))
 
 
+def is_being_created(name: str) -> bool:
+    """Return whether an object belongs to a backup whose operation has not ended. Call it in a transaction."""
+    return name.startswith("backup-") and any(
+        name in names(row.id) for row in VolumeBackupRow.where("status = 'creating'", names=("id",))
+    )
+
+
 @dataclass(frozen=True)
 class Shelf:
     """An image store, as a place for backups. All raise ImageStoreFailed, StorageFull, OSError."""
@@ -120,7 +127,7 @@ class Shelf:
                 stack.enter_context(Copies(store, self.state_dir, name, [self.name], watch=self.watch).put(file))
             record()
 
-    def manifest(self, stored_as: str, sha512: str) -> Manifest:
+    def manifest(self, stored_as: str, sha512: str = "") -> Manifest:
         return msgspec.json.decode(
             b"".join(self._read(names(stored_as)[2], MOST_MANIFEST_BYTES, sha512)), type=Manifest
         )

@@ -106,6 +106,19 @@ def _running_server(row: VolumeRow) -> str | None:
     return server.uuid if server.vm_state in RUNS else None
 
 
+def depending_on(host: str) -> str | None:
+    """Return the ID of a volume whose migration still needs this host, or None.
+
+    A migration needs both hosts until the decision, and the new host until the old copy is deleted."""
+    for copy in VolumeRow.where("project_id = ? AND status IN ('creating', 'deleting')", NO_PROJECT):
+        volume = VolumeRow.one("id", (copy.migration_status or "").removeprefix("target:"))
+        if volume is None or volume.migration_status == "error":
+            continue
+        if volume.host == host or (copy.host == host and copy.status == "creating"):
+            return volume.id
+    return None
+
+
 def show_progress(target_id: str, stage: str, percent: int) -> None:
     """In the target's metadata."""
     if target := VolumeRow.one("id", target_id):

@@ -124,6 +124,8 @@ class CreateBackup(OfBackup):
         if row.manifest:
             return Done()
         parent = kept.manifest_of(older[0]) if older else None
+        if not self.file("qcow2").exists():
+            return self._adopt(row, parent)
         was_cut = self.context.store.read(ImageRemovalRow.select().where(kept.removals(row.id)).exists)
         with self.shelf(row) as shelf:
             if not was_cut and shelf.has(row.id):
@@ -148,6 +150,25 @@ class CreateBackup(OfBackup):
 
             shelf.put(self.context.store, row.id, [data, index, self.file("manifest")], lambda: self.write(record))
         return Done()
+
+    def _adopt(self, row: VolumeBackupRow, parent: kept.Manifest | None) -> Done:
+        """Record a backup whose upload finished after the restored store was saved.
+
+        The manifest is uploaded last, so it proves that the other objects are complete. They are kept even if this
+        step fails, because the image store may only be unreachable."""
+        self.write(ImageRemovalRow.delete().where(kept.removals(row.id)).execute)
+        mismatch = Failed("The store was restored, and the uploaded files do not match this backup. They were kept.")
+        with self.shelf(row) as shelf:
+            try:
+                found = shelf.manifest(row.id)
+            except (msgspec.MsgspecError, ValueError, RecursionError):
+                raise mismatch from None
+        described = {name: getattr(row, name) for name in ("id", "volume_id", "size_gb")}
+        described["parent"] = parent.id if parent else None
+        described["key_sha256"] = records.hash_of(self.context.store.read(lambda: records.key_of(row)))
+        if any(getattr(found, name) != value for name, value in described.items()):
+            raise mismatch
+        return Done(commit=lambda: work.change(self.backup(), stored_as=row.id, manifest=msgspec.to_builtins(found)))
 
     def _manifest(self, row: VolumeBackupRow, parent: kept.Manifest | None, data: Path, index: Path) -> kept.Manifest:
         with open(index, "rb") as file:
