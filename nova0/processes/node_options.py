@@ -84,6 +84,16 @@ def alone_note(address: str) -> str:
     )
 
 
+def reachable_address(listen: str) -> str:
+    """Return the address at which clients reach a listener: this machine's own if it listens on a wildcard address."""
+    from nova0.mesh.settings import MeshSettings
+    from nova0.mesh.transport.addresses import own_address
+
+    if listen not in ("0.0.0.0", "::"):  # noqa: S104
+        return listen
+    return own_address(MeshSettings(state_dir="", host="", process="controller", advertise=CONF.my_ip or ""))
+
+
 def state_dir() -> Path:
     return Path(CONF.state_path)
 

@@ -144,6 +144,9 @@ def _already(state_path: Path) -> str:
 def _public_url(role: Role) -> None:
     address = role.environment.get("NOVA0_PUBLIC_ADDRESS")
     if address:
+        from nova0.processes.node_options import reachable_address
+
+        address = reachable_address(address)
         port = role.environment.get("NOVA0_API__OSAPI_LISTEN_PORT", "8774")
         shown = f"[{address}]" if ":" in address else address
         role.environment["NOVA0_API__PUBLIC_URL"] = f"https://{shown}:{port}"

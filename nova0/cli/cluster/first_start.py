@@ -27,6 +27,8 @@ def role_of(args: argparse.Namespace, state_path: Path, conf: Any) -> Role:
         if "controller" not in role.runs:
             raise Failure("--public is for the controller: this machine only runs a host", code=2)
         given.update(public(args.public, state_path))
+    elif (address := role.environment.get("NOVA0_PUBLIC_ADDRESS", "")) in ("0.0.0.0", "::"):  # noqa: S104
+        given.update(public(address, state_path))  # The certificate must name the machine's current address.
     role.environment.update(given)
     return role
 
@@ -60,10 +62,11 @@ def _new(args: argparse.Namespace, state_path: Path) -> list[str]:
 def public(address: str, state_path: Path) -> dict[str, str]:
     """Options that put the API on `address` with TLS. An address of another machine (NAT, a name): listen on all."""
     from nova0.controller import tls
+    from nova0.processes.node_options import reachable_address
 
     if not address or (any(character in address for character in "/ :") and not _is_address(address)):
         raise Failure(f"--public {address}: give an address or a host name, without port or scheme", code=2)
-    files = tls.ensure(state_path / "tls", [address])
+    files = tls.ensure(state_path / "tls", list(dict.fromkeys([address, reachable_address(address)])))
     return {
         "NOVA0_API__OSAPI_LISTEN": address if _is_local(address) else "0.0.0.0",  # noqa: S104 - asked for
         "NOVA0_API__TLS_CERT_FILE": str(files.certificate),
