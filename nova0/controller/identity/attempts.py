@@ -25,7 +25,9 @@ REMEMBERED_MOST = 20_000  # accounts at addresses
 SLEEPING_OF_ACCOUNT, SLEEPING_AT_ADDRESS, SLEEPING_MOST = 4, 16, 256  # who comes beyond them is told to come later
 REFUSED_AFTER_S = 1.0  # who is told so waits that long for it, or the next attempt would come at once
 QUEUED_AT_ADDRESS, QUEUED_MOST = 256, 2000
-QUEUED_S = 10.0
+QUEUED_S = 10.0  # A queued login checks at this interval whether it should give up.
+MAX_WAIT_S = 300.0
+MAX_LATER_ARRIVALS = 256  # More than a class causes. In such a flood, a retry is served sooner than a waiting login.
 
 Pair = tuple[str, str]  # an account, and the address it is tried from
 Wait = Callable[[Event | None, float], bool]  # until it is set, or so many seconds; raises when the client is gone
@@ -115,7 +117,7 @@ class Attempts:
             return
         if self._queued[address] >= QUEUED_AT_ADDRESS or self._queued.total() >= QUEUED_MOST:
             raise TooMany(FIRST_WAIT_S)
-        until = time.monotonic() + QUEUED_S
+        until = time.monotonic() + MAX_WAIT_S
         with _counted(self._queued, address):
             while _crowded(record):
                 if not wait(record.ended, max(0.0, until - time.monotonic())):
@@ -189,14 +191,14 @@ class Turns:
 
     def __init__(self, at_once: int) -> None:
         self._at_once = at_once
-        self._running = self._strangers = self._number = 0
+        self._running = self._strangers = self._number = self._arrivals = 0
         self._waiting: list[_Waiting] = []
         self._served: OrderedDict[str, int] = OrderedDict()  # address -> number of its last turn
         self._proven_next = True
 
     @contextmanager
     def taken(self, attempt: Attempt) -> Iterator[None]:
-        """Raises TooMany when the turn does not come within QUEUED_S."""
+        """Hold a turn. Raises TooMany after MAX_WAIT_S, or once MAX_LATER_ARRIVALS logins have queued since."""
         if self._free(attempt):
             self._grant(attempt)
         else:
@@ -212,9 +214,11 @@ class Turns:
         self._number += 1
         mine = _Waiting(attempt, self._number)
         self._waiting.append(mine)
-        granted = False
+        self._arrivals += 1
+        granted, deadline, flood = False, time.monotonic() + MAX_WAIT_S, self._arrivals + MAX_LATER_ARRIVALS
         try:
-            granted = attempt.wait(mine.granted, QUEUED_S)
+            while not granted and time.monotonic() < deadline and self._arrivals < flood:
+                granted = attempt.wait(mine.granted, QUEUED_S)
         finally:
             if mine in self._waiting:
                 self._waiting.remove(mine)

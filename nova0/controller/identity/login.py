@@ -22,6 +22,7 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.store import Store
+from nova0.controller.errors import Forbidden, NotFound
 from nova0.controller.identity import assignments, credentials, passwords
 from nova0.controller.identity.attempts import Attempt
 from nova0.controller.identity.tokens import (
@@ -68,9 +69,11 @@ class Login:
 
     def claims(self, auth: dict[str, Any], receipt: str | None = None) -> Claims:
         """For `auth`, the value of that key in POST auth/tokens (checked by schema), and the receipt for what was shown
-        before. Raises also MoreProofNeeded."""
+        before. Raises also MoreProofNeeded, and NotFound or Forbidden for the `token` method."""
         methods = auth["identity"]["methods"]
         proofs = [getattr(self, f"_by_{method}")(auth["identity"].get(method) or {}) for method in methods]
+        if "token" in methods:
+            _check_exchange(proofs[methods.index("token")], auth.get("scope"))
         proved: Claims = min(proofs, key=lambda proof: proof.expires_at)
         if len({(proof.user_id, proof.series) for proof in proofs}) > 1:
             raise LoginRefused("two methods name different users")
@@ -140,8 +143,8 @@ class Login:
     def _by_token(self, proof: dict[str, Any]) -> Claims:
         try:
             held = self.tokens.validate(proof.get("id") or "").claims
-        except TokenInvalid as error:
-            raise LoginRefused(f"token: {error}") from None
+        except TokenInvalid:
+            raise NotFound("Could not find token: it is unknown, expired or revoked.") from None
         audit_ids = [new_audit_id(), held.audit_ids[-1]]
         return replace(held, methods=[*held.methods, "token"], issued_at=time.time(), audit_ids=audit_ids)
 
@@ -188,6 +191,16 @@ class Login:
             user_id=user.id, proved=proved.methods, series=user.token_series, issued_at=time.time(), ends=ends
         )
         raise MoreProofNeeded(receipt, user, rules)
+
+
+def _check_exchange(held: Claims, scope: dict[str, Any] | str | None) -> None:
+    """Raise Forbidden if Keystone would not exchange this token for a token of that scope."""
+    if held.trust_id:
+        raise Forbidden("A trust-scoped token cannot create another token. Log in with the trust again.")
+    if held.credential_id and scope:
+        raise Forbidden("The token of an application credential has a fixed scope. Leave out the scope.")
+    if held.scope == "system" and isinstance(scope, dict) and scope.keys() & {"project", "domain"}:
+        raise Forbidden("A system-scoped token cannot create a token for a project or a domain. Log in again.")
 
 
 def fresh(store: Store, user: UserRow, method: str, project_id: str = "") -> Claims:

@@ -76,4 +76,4 @@ class Policy:
             if not allowed:
                 raise ValueError(f"[{name}]: {pattern!r} is for administrators, and needs everywhere = true")
             for call in allowed:
-                self._grants.setdefault(call, {})[name] = role.everywhere
+                self._grants.setdefault(call, {})[name.lower()] = role.everywhere

@@ -16,6 +16,7 @@ import os
 import time
 from collections import OrderedDict
 from dataclasses import dataclass, field
+from functools import cached_property
 from mmap import mmap
 from pathlib import Path
 from typing import Any, TypeVar
@@ -35,7 +36,7 @@ from nova0.controller.db.identity_tables import (
 )
 from nova0.controller.db.store import Store
 from nova0.controller.expiry import times as expiry
-from nova0.controller.identity.assignments import Role, Roles, role_ids
+from nova0.controller.identity.assignments import Role, Roles, implied, role_ids
 
 T = TypeVar("T")
 LIFETIME_S = 4 * 3600
@@ -104,9 +105,10 @@ class Identity:
     credential: ApplicationCredentialRow | None = None
     trust: TrustRow | None = None
 
-    @property
+    @cached_property
     def effective_roles(self) -> frozenset[str]:
-        return frozenset(name for _, name in self.roles)
+        """Return the role names for policy checks, which ignore case as oslo.policy does."""
+        return frozenset(implied(name.lower() for _, name in self.roles))
 
 
 class Tokens:

@@ -30,9 +30,10 @@ _CREATE = v.wrapped(
     {
         "name": v.NAME | {"pattern": v.VISIBLE},
         "description": DESCRIPTION,
-        "secret": {"type": ["string", "null"], "minLength": 1, "maxLength": passwords.MOST_LENGTH},
-        "expires_at": {"anyOf": [{"type": "null"}, v.TIME]},
-        "roles": ROLES,
+        "secret": {"type": ["string", "null"], "maxLength": passwords.MOST_LENGTH},
+        "expires_at": {"anyOf": [{"enum": ["", None]}, v.TIME]},
+        "roles": ROLES | {"type": ["array", "null"]},
+        "system": v.missing("application credentials for the system scope", ""),
         "unrestricted": {"type": ["boolean", "null"]},
         "access_rules": {"type": ["array", "null"], "maxItems": 32, "items": v.obj(_CALL | {"id": v.TEXT})},
         "project_id": v.TEXT,

@@ -5,7 +5,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import parse_qsl, urlencode
 
+from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import iso_micro_z, seconds_of
@@ -30,7 +32,7 @@ _COMPARE: dict[str, Callable[[str, str], bool]] = {
 def filters(*names: str) -> dict[str, Any]:
     """A route's `query`: these names, and for `name` and `type` also `name__contains` and the like."""
     ops = {f"{name}__{op}": TEXT for name in ("name", "type") for op in _COMPARE if op and name in names}
-    return {name: TEXT for name in names} | ops
+    return {name: TEXT for name in names} | ops | paging.QUERY
 
 
 def expiry(seconds: float | None) -> str | None:
@@ -55,7 +57,7 @@ def _is_true(text: str) -> bool:
 
 
 def narrowed(request: Request, table: Any, *conditions: Any, within: str | None = None) -> list[Any]:
-    """The table's rows by name, as far as SQL can filter them; `matching` does the rest. Keystone has no pages.
+    """The table's rows by name, as far as SQL can filter them; `matching` does the rest.
     `within`: only those of that domain."""
     if within is not None:
         conditions += (table.domain_id == within,)
@@ -68,7 +70,7 @@ def narrowed(request: Request, table: Any, *conditions: Any, within: str | None 
 
 def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """The items that match every filter of the query; `enabled` alone means true."""
-    for key in request.query:
+    for key in set(request.query) - paging.QUERY.keys():
         name, _, op = key.partition("__")
         want = request.query.get(key) or ""
         views = [one for one in views if _matches(one.get(name), want, _COMPARE[op])]
@@ -82,7 +84,14 @@ def _matches(have: Any, want: str, compare: Callable[[str, str], bool]) -> bool:
 
 
 def collection(request: Request, name: str, views: list[dict[str, Any]]) -> dict[str, Any]:
-    """{name: [...], links: {...}} as every identity list is wrapped."""
+    """Return the page of `views` that `limit` and `marker` select, with its links. Without a limit, return all."""
     text = request.environ.get("QUERY_STRING")
     link = f"{request.prefix}{request.path}" + (f"?{text}" if text else "")
-    return {name: views, "links": {"self": link, "previous": None, "next": None}}
+    limit = paging.limit_of(request.query, paging.EVERYTHING) or paging.EVERYTHING
+    remaining = paging.after_marker(views, request.query.get("marker"), lambda view: view["id"], missing=404)
+    page, more = paging.cut(remaining, limit)
+    following = None
+    if more:  # The raw query is used, because some routes remove filters from the parsed one.
+        pairs = [pair for pair in parse_qsl(text or "", keep_blank_values=True) if pair[0] != "marker"]
+        following = f"{request.prefix}{request.path}?{urlencode([*pairs, ('marker', page[-1]['id'])])}"
+    return {name: page, "links": {"self": link, "previous": None, "next": following}}

@@ -160,7 +160,7 @@ def show_inference(request: Request, role_id: str, implied_id: str) -> dict[str,
 def add_inference(request: Request, role_id: str, implied_id: str) -> dict[str, Any]:
     def closure() -> dict[str, Any]:
         prior, lower, implies = get(role_id), get(implied_id), Roles().implies
-        if lower.name == "admin" and not lower.domain_id:
+        if lower.name.lower() == "admin" and not lower.domain_id:
             raise errors.Forbidden("The role admin can't be implied by another: assign it.")
         if lower.domain_id and not prior.domain_id:
             raise errors.Forbidden("A domain's role can't be implied by one that is no domain's.")

@@ -115,7 +115,7 @@ async function newToken(credentials, projectId) {
   const auth = { identity: credentials, scope: projectId && { project: { id: projectId } } };
   const answer = await send("POST", "identity/v3/auth/tokens?nocatalog", { body: { auth }, token: null });
   const { user, project, roles = [] } = (await answer.json()).token;
-  return { token: answer.headers.get("X-Subject-Token"), user, project, roles: roles.map((role) => role.name) };
+  return { token: answer.headers.get("X-Subject-Token"), user, project, roles: roles.map((role) => role.name.toLowerCase()) };
 }
 
 const rescoped = (token, projectId) => newToken({ methods: ["token"], token: { id: token } }, projectId);
@@ -145,7 +145,7 @@ export async function switchProject(id) {
 export async function readRoles() {
   const asked = session.value;
   const { token } = await identity.get("/auth/tokens", { nocatalog: "" }, { "X-Subject-Token": asked.token });
-  const roles = token.roles.map((role) => role.name);
+  const roles = token.roles.map((role) => role.name.toLowerCase());
   if (asked === session.value && String(roles.toSorted()) !== String(asked.roles.toSorted())) session.set({ ...asked, roles });
 }
 
