@@ -18,7 +18,7 @@ _INVALID = "Block Device Mapping is Invalid"
 _BAD_ORDER = f"{_INVALID}: Boot sequence for the instance and image/block device mapping combination is not valid."
 # What a mapping may say and hosts do not follow -> the only word that is true
 _OPTIONS: dict[str, Any] = {"device_type": "disk", "guest_format": None}
-_OF_LOCAL: dict[str, Any] = {"device_name": "vda", "tag": None, "volume_size": 0, "volume_type": None}
+_OF_LOCAL: dict[str, Any] = {"device_name": "vda", "tag": None, "volume_type": None}
 _BLANK_FORMATS = ("swap", "ext2", "ext3", "ext4")
 _TEXTS = ("uuid", "guest_format", "source_type", "destination_type", "device_name", "tag", "volume_type", "disk_bus")
 
@@ -111,6 +111,10 @@ def _one(given: Device, field: str) -> Device:
     if (source, destination) == ("blank", "local"):
         device["guest_format"] = given.get("guest_format") or "ext4"
         options = {name: options[name] for name in ("device_type", "volume_type")}
+    elif source == "blank":
+        del options["guest_format"]  # Terraform sends it, and Nova does not format a volume either.
+    elif destination == "local":
+        device["volume_size"] = 0  # The flavor sets the size of a local root disk, as in Nova.
     for name, only in options.items():
         if (given | device).get(name) not in (None, "", only):
             raise BadRequest(f"{field}.{name}: nova0 has no choice of that yet; leave it out.")

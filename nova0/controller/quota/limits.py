@@ -67,6 +67,7 @@ NETWORK_RESOURCES = ("fixed_ips", "floating_ips", "security_groups", "security_g
 COUNTED = ("instances", "cores", "ram", "server_groups")  # the fields of Used
 OF_USERS = (*COUNTED, "key_pairs")  # what a user's own quota may name
 COMPUTE, IMAGE = catalog.id_of("compute"), catalog.id_of("image")
+NETWORK, VOLUME = (catalog.id_of("network"),), (catalog.id_of("block-storage"), catalog.id_of("volumev3"))
 UNIFIED = {  # by service: our names of the resources of unified limits, where they differ
     COMPUTE: {
         "servers": "instances",
@@ -78,7 +79,7 @@ UNIFIED = {  # by service: our names of the resources of unified limits, where t
         "server_injected_file_path_bytes": "injected_file_path_bytes",
         "server_key_pairs": "key_pairs",
     },
-    IMAGE: {},
+    **{service: {} for service in (IMAGE, *NETWORK, *VOLUME)},
 }
 _SET = """
     SELECT CASE WHEN owner_id = '' THEN 0 ELSE 2 END AS turn, region_id, resource_name, value FROM unified_limit
@@ -123,6 +124,12 @@ def overridden(configured: dict[str, int], service_id: str, project_id: str) -> 
     rows = DATABASE.rows(_SET, (project_id, service_id, project_id))
     found = {UNIFIED[service_id].get(name, name): value for _, _, name, value in rows}
     return {name: found.get(name, value) for name, value in configured.items()}
+
+
+def unified(service_ids: tuple[str, ...], owner: str) -> dict[str, int]:
+    """Return the unified limits of a project by resource name, or the registered limits if `owner` is empty."""
+    query = "SELECT service_id, resource_name, value FROM unified_limit WHERE owner_id = ? ORDER BY region_id"
+    return {name: value for service, name, value in DATABASE.rows(query, (owner,)) if service in service_ids}
 
 
 def set_limits(project_id: str, limits: dict[str, int]) -> None:

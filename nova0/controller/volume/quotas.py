@@ -13,7 +13,7 @@ from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import ApiError
-from nova0.controller.quota.limits import CLASS, UNLIMITED, fits
+from nova0.controller.quota.limits import CLASS, UNLIMITED, VOLUME, fits, unified
 from nova0.controller.volume import types
 from nova0.controller.volume.tables import NO_PROJECT
 from nova0.controller.volume.type_tables import VolumeTypeRow
@@ -62,11 +62,14 @@ def resources(rows: list[VolumeTypeRow] | None = None) -> dict[str, str]:
 
 def limits_of(owner: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:
     """Of a project, or of a quota class as `quota.limits` names its rows. The configuration, the class "default", its
-    own: the last that says anything holds."""
+    own: the last that says anything holds. Each of the last two overrides the matching unified limit."""
     found = UNBUILT | {name: int(CONF.quota[name]) for name in CONFIGURED}
+    kept_as = kept_as or resources()
     for whose in (CLASS, owner):
+        limits = unified(VOLUME, "" if whose == CLASS else whose)
+        found |= {kept_as[name]: value for name, value in limits.items() if name in kept_as}
         found |= {row.resource: row.hard_limit for row in QuotaRow.where("project_id = ?", whose)}
-    return {name: found.get(kept, UNLIMITED) for name, kept in (kept_as or resources()).items()}
+    return {name: found.get(kept, UNLIMITED) for name, kept in kept_as.items()}
 
 
 def used_by(project_id: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:

@@ -72,6 +72,7 @@ def record(
     if zone and (not zones.exists(zone) or zone not in (types.zones(kind) or [zone])):
         raise BadRequest(f"Availability zone '{zone}' is invalid.")
     row.type_id, row.multiattach = kind.id, types.is_multiattach(kind)
+    types.check_size(kind, row.size_gb)
     quotas.check(row.project_id, kind, volumes=1, gigabytes=row.size_gb)
     if snapshot_id is None and source_volume_id is None:
         row.key_id = keys.promise() if types.is_encrypted(kind) else None

@@ -66,8 +66,10 @@ def _wanted(request: Request) -> Wanted:
     networks = body.get("networks")
     if at_most > 1 and isinstance(networks, list) and any(one.get("port") or one.get("fixed_ip") for one in networks):
         raise BadRequest("Unable to launch multiple instances with a single configured port ID or fixed IP address.")
-    if at_most > 1 and "." in (body.get("hostname") or ""):
-        raise BadRequest("hostname: a name with a domain can't be given to several servers.")
+    if at_most > 1 and body.get("hostname"):
+        raise BadRequest("hostname: one host name cannot be given to several servers.")
+    if at_most > 1 and any(device.get("source_type") == "volume" for device in devices):
+        raise BadRequest("Cannot attach one or more volumes to multiple instances.")
     hints = request.body.get("os:scheduler_hints") or request.body.get("OS-SCH-HNT:scheduler_hints") or {}
     for name in ("target_cell", "different_cell"):
         if name in hints:

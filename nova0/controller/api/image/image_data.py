@@ -18,6 +18,7 @@ from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.image import cache, catalogue, storage
 from nova0.controller.image.copies import Copies
+from nova0.controller.numbers import whole
 from nova0.controller.quota import images
 from nova0.disk_image.layout import BadFormat
 
@@ -71,7 +72,9 @@ def _receive(request: Request, image_id: str, length: int | None, to_stage: bool
         storage.receive(
             state_dir,
             image_id,
-            uploads.watched(owner, request.stream(), lambda: request.store.read(lambda: images.room(owner)), length),
+            uploads.watched(
+                owner, _blocks(request, length), lambda: request.store.read(lambda: images.room(owner)), length
+            ),
             length,
             saving=_saving(request, image_id, to_stage),
             done=done,
@@ -87,6 +90,25 @@ def _receive(request: Request, image_id: str, length: int | None, to_stage: bool
         raise ApiError(413 if error.too_large else 507, str(error)) from None
     except BadFormat as error:
         raise errors.BadRequest(f"Image {image_id} was refused: {error}.") from None
+
+
+def _blocks(request: Request, length: int | None) -> Iterator[bytes]:
+    """Yield the request's body. Raises BadRequest as soon as its size contradicts X-OpenStack-Image-Size."""
+    header = request.header("X-OpenStack-Image-Size")
+    if header is None:
+        yield from request.stream()
+        return
+    mismatch = errors.BadRequest(f"X-OpenStack-Image-Size: {header[:40]!r} is not the size of the uploaded data.")
+    remaining = whole(header)
+    if remaining is None or length not in (None, remaining):
+        raise mismatch
+    for block in request.stream():
+        remaining -= len(block)
+        if remaining < 0:
+            raise mismatch
+        yield block
+    if remaining:
+        raise mismatch
 
 
 def _awaiting(request: Request, image_id: str, to_stage: bool) -> ImageRow:

@@ -17,7 +17,7 @@ _FLAG = {"type": ["boolean", "null"]}
 _IMPORT = v.obj(
     {
         "method": v.obj(
-            {"name": v.NAME, "uri": v.or_null(URL)}
+            {"name": v.NAME, "uri": v.or_null(URL | {"minLength": 0})}
             | dict.fromkeys(("glance_image_id", "glance_region", "glance_service_interface"), v.or_null(v.TEXT)),
             ["name"],
         ),

@@ -7,6 +7,7 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.api.network.resources import Resource, declared
 from nova0.controller.db.compute_tables import QuotaRow
+from nova0.controller.quota.limits import NETWORK, unified
 
 
 def defaults() -> dict[str, int]:
@@ -16,7 +17,8 @@ def defaults() -> dict[str, int]:
 
 def of_project(project_id: str) -> dict[str, int]:
     """Inside a store closure: the limits of a project, -1 for none."""
-    known = defaults()
+    registered = unified(NETWORK, "") | unified(NETWORK, project_id)
+    known = {name: registered.get(name, value) for name, value in defaults().items()}
     rows = QuotaRow.select().where(QuotaRow.project_id == project_id, QuotaRow.resource.in_(list(known)))
     return known | {row.resource: row.hard_limit for row in rows}
 

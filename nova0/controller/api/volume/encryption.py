@@ -18,8 +18,8 @@ CIPHER, KEY_BITS = "aes-xts-plain64", 512  # what every volume gets: a type's `k
 _LUKS = ("luks", "LuksEncryptor", "os_brick.encryptors.luks.LuksEncryptor", "nova.volume.encryptors.luks.LuksEncryptor")
 _FIELDS = {
     "provider": {"enum": list(_LUKS), "missing": "other providers of encryption than luks"},
-    "cipher": v.missing(f"other ciphers than {CIPHER}", CIPHER),
-    "key_size": v.missing(f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", 128, 256, KEY_BITS),
+    "cipher": v.missing(f"other ciphers than {CIPHER}", CIPHER, ""),
+    "key_size": v.missing(f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", 128, 256, KEY_BITS, 0),
     "control_location": {"enum": ["front-end"], "missing": "encryption by the back-end"},
 }
 _CREATE = v.wrapped("encryption", _FIELDS, ["provider", "control_location"])
@@ -48,7 +48,7 @@ def create(request: Request, type_id: str) -> dict[str, Any]:
     def changed(row: VolumeTypeRow) -> dict[str, Any]:
         if types.is_encrypted(row):
             raise BadRequest(f"Volume type encryption for type {row.id} already exists.")
-        return {"encryption_id": new_id(), "created_at": now(), **request.body["encryption"]}
+        return {"encryption_id": new_id(), "created_at": now(), **_wanted(request)}
 
     return {"encryption": _view(_change(request, type_id, changed))}
 
@@ -56,7 +56,7 @@ def create(request: Request, type_id: str) -> dict[str, Any]:
 @route("PUT", "/types/<type_id>/encryption/<key>", needs="admin", body=v.wrapped("encryption", _FIELDS))
 def update(request: Request, type_id: str, key: str) -> dict[str, Any]:
     """A type has one, whatever `key` names: clients write `provider` there."""
-    _change(request, type_id, lambda row: {**_of(row), **request.body["encryption"], "updated_at": now()})
+    _change(request, type_id, lambda row: {**_of(row), **_wanted(request), "updated_at": now()})
     return dict(request.body)
 
 
@@ -82,6 +82,12 @@ def item_of_volume(request: Request, volume_id: str, key: str) -> dict[str, Any]
     if key not in shown:
         raise NotFound(f"The encryption of volume {volume_id} has no {key}.")
     return {key: shown[key]}
+
+
+def _wanted(request: Request) -> dict[str, Any]:
+    """Return the requested settings, with defaults for the zero values that Go clients send for unset fields."""
+    defaults = {("cipher", ""): CIPHER, ("key_size", 0): KEY_BITS}
+    return {name: defaults.get((name, value), value) for name, value in request.body["encryption"].items()}
 
 
 def _change(request: Request, type_id: str, changed: Callable[[VolumeTypeRow], dict[str, Any] | None]) -> VolumeTypeRow:

@@ -78,6 +78,7 @@ def extend(request: Request, volume_id: str) -> None:
             )
         growth.refuse_until_notified(row)
         work.refuse_while_copied(row)
+        types.check_size(types.of(row.type_id), size_gb)
         before = row.size_gb
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)
         usage.close(row)
@@ -107,6 +108,11 @@ def revert(request: Request, volume_id: str) -> None:
         work.refuse_while_migrated(row)
         work.refuse_while_copied(row)
         work.refuse_if_read_only(row)
+        if snapshot.size_gb != row.size_gb:
+            raise BadRequest(
+                f"Volume {row.id} cannot be reverted, because its size differs from the snapshot's. Create a new "
+                "volume from the snapshot instead."
+            )
         work.change(row, status="reverting")
         work.change(snapshot, status="restoring")
         work.begin("volume.revert", row, request.context, snapshot_id=snapshot.id)
@@ -188,6 +194,7 @@ def retype(request: Request, volume_id: str) -> None:
         wanted = types.find(request.body["new_type"], request.context)
         if wanted.id == row.type_id:
             raise BadRequest(f"Invalid input received: New volume type must be different from {wanted.name}.")
+        types.check_size(wanted, row.size_gb)
         types.refuse_other_encryption(wanted, row.key_id)
         if types.is_multiattach(wanted) != row.multiattach and attachments.of_volume(row.id):
             raise BadRequest("Invalid volume: multiattach changes only while a volume is available: detach it first.")

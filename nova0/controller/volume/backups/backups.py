@@ -52,6 +52,8 @@ def create(
     row.snapshot_id, row.size_gb = snapshot.id if snapshot else None, source.size_gb
     row.data_at, row.store = snapshot.created_at if snapshot else row.created_at, kept.default_store()
     if incremental:
+        if context.project_id != volume.project_id:
+            raise BadRequest("Invalid backup: only the volume's project can add to its backups. Make a full backup.")
         row.parent_id = _parent(row, volume).id
     quotas.check_backup(row.project_id, row.size_gb)
     row.key_id = keys.share(volume.key_id)

@@ -7,6 +7,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.numbers import whole
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
 
@@ -97,8 +98,28 @@ def is_in_use(row: VolumeTypeRow) -> bool:
     return bool(VolumeRow.select().where(VolumeRow.type_id == row.id).exists())
 
 
+def _size_limit(row: VolumeTypeRow, kind: str) -> int | None:
+    """Return the type's "min" or "max" volume size in GiB. Raises BadRequest if it is not a number."""
+    key = f"provisioning:{kind}_vol_size"
+    text = (row.extra_specs.get(key) or "").strip()
+    if text and whole(text) is None:
+        raise BadRequest(f"Invalid volume type: the extra spec {key} of {row.name} must be a whole number of GiB.")
+    return whole(text) if text else None
+
+
+def check_size(row: VolumeTypeRow, size_gb: int) -> None:
+    """Raise BadRequest if the type does not allow volumes of this size."""
+    minimum, maximum = _size_limit(row, "min"), _size_limit(row, "max")
+    if minimum is not None and size_gb < minimum:
+        raise BadRequest(f"Invalid input received: the minimum size for volume type {row.name} is {minimum} GiB.")
+    if maximum is not None and size_gb > maximum:
+        raise BadRequest(f"Invalid input received: the maximum size for volume type {row.name} is {maximum} GiB.")
+
+
 def save(row: VolumeTypeRow) -> VolumeTypeRow:
     """A new or changed one. Raises Conflict for another's name, and BadRequest."""
+    for kind in ("min", "max"):
+        _size_limit(row, kind)
     if is_encrypted(row) and is_multiattach(row):
         raise BadRequest("Invalid volume type: multiattach and encryption do not go together.")
     for other in everything():
