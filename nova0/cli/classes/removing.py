@@ -76,6 +76,9 @@ def _delete(admin: Cloud, service: str, path: str) -> None:
         change = [{"op": "replace", "path": "/protected", "value": False}]
         patch = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
         admin.ask("PATCH", service, path, json=change, headers=patch)
+    if path.startswith("/floatingips/"):
+        for forwarding in list(admin.pages(service, f"{path}/port_forwardings", "port_forwardings")):
+            admin.delete(service, f"{path}/port_forwardings/{forwarding['id']}")
     if path.startswith("/routers/"):
         admin.ask("PUT", service, path, json={"router": {"routes": []}})
         interfaces = {"device_id": path.rpartition("/")[2], "device_owner": "network:router_interface"}

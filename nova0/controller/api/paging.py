@@ -128,7 +128,7 @@ def network_page(request: Request, name: str, page: dict[str, Any], more: bool) 
     limit, reverse = network_window(request.query)
     ids = list(reversed(page) if reverse else page)
     links = []
-    if ids and (more or reverse):
+    if ids and (len(ids) >= limit or reverse):
         links.append({"rel": "next", "href": _url(request, _moved(request, ids[-1], limit))})
     if ids and limit < EVERYTHING and (more if reverse else request.query.get("marker")):
         links.append({"rel": "previous", "href": _url(request, _moved(request, ids[0], limit, page_reverse="True"))})

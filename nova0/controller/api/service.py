@@ -109,6 +109,8 @@ class Service:
     def _read_path(self, environ: dict[str, Any]) -> None:
         """No slash at the end; a project id before the collection is taken out and kept."""
         path = "/" + environ["PATH_INFO"].strip("/")
+        if self.name == "network" and "/tags/" not in path:  # A tag may itself end in ".json".
+            path = path.removesuffix(".json")
         environ["nova0.path"] = (self.mount + path).rstrip("/")
         in_place_of_id = path.endswith(("/os-simple-tenant-usage", "/os-volumes"))
         in_place_of_id |= self.name == "image" and path != "/"
@@ -175,6 +177,8 @@ class Service:
         body = None
         if not offered[0].raw and environ["REQUEST_METHOD"] not in ("GET", "HEAD", "DELETE"):
             most = bodies.PUBLIC_MOST_BYTES if open_to_all else bodies.JSON_MOST_BYTES
+            if self.name == "network" and not environ.get("CONTENT_TYPE"):
+                environ["CONTENT_TYPE"] = "application/json"
             body = bodies.read_json(environ, offered[0].content_types, most)
         chosen, value = _choose(offered, body)
         if identity is not None and not _only_reads(chosen):

@@ -20,6 +20,11 @@ def with_project(project_id: str) -> Any:
     return NetworkRow.shared | NetworkRow.id.in_(named)
 
 
+def ports_on_networks_of(project_id: str) -> Any:
+    """Return an SQL condition for the ports on this project's networks, which the project may read and delete."""
+    return PortRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(NetworkRow.project_id == project_id))
+
+
 def is_shared(network: NetworkRow, project_id: str) -> bool:
     """With that project."""
     return network.shared or bool(RbacPolicyRow.where(_POLICY, project_id, network.id, ACTION))

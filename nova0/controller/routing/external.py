@@ -71,6 +71,9 @@ def grant(network: NetworkRow, target: str, project_id: str) -> RbacPolicyRow:
 
 def revoke(network: NetworkRow, target: str | None = None) -> None:
     """That policy, or all. ApiError 409 where a project would be left with gateways or floating addresses on it."""
+    if target == EVERYBODY and network.is_default:
+        message = f"Network {network.id} is the default external network, which must stay available to all projects."
+        raise errors.Conflict(message, "RbacPolicyInUse")
     left = _targets(network) - {target} if target else set()
     users = {row.project_id for row in RouterRow.where("external_network_id = ?", network.id, names=("project_id",))}
     users |= {row.project_id for row in FloatingIpRow.where("network_id = ?", network.id, names=("project_id",))}

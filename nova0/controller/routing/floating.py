@@ -48,18 +48,22 @@ def make(network_id: str, subnet_id: str | None, wanted: str | None, **values: A
 
 
 def remove(row: FloatingIpRow) -> None:
-    """With its forwardings."""
-    ForwardingRow.delete().where(ForwardingRow.floating_ip_id == row.id).execute()
+    """Delete a floating IP. Raises Conflict while it has port forwardings."""
+    _refuse_with_forwardings(row)
     own_ports.remove(row.own_port_id)
     row.delete_instance()
     changes.translation_changed(row.router_id)
 
 
+def _refuse_with_forwardings(row: FloatingIpRow) -> None:
+    if forwardings_of(row.id):
+        raise errors.Conflict(f"Floating IP {row.id} in use by Port Forwarding resources.", "FipInUseByPortForwarding")
+
+
 def associate(row: FloatingIpRow, port: PortRow, fixed_ip: str | None) -> None:
     """To that address of a port, or to its only one, from wherever it led. The caller saves it. ApiError 400, 404,
     409."""
-    if forwardings_of(row.id):
-        raise errors.Conflict(f"Floating IP {row.id} in use by Port Forwarding resources.", "FipInUseByPortForwarding")
+    _refuse_with_forwardings(row)
     held = _target(row, port, fixed_ip)
     if (row.port_id, row.fixed_ip) == (port.id, held.ip):
         return
@@ -178,6 +182,18 @@ def leading_to(port_ids: list[str]) -> list[FloatingIpRow]:
     """Those that are associated with one of these ports, or forward to it."""
     found = DATABASE.rows(_LEADING.format(placeholders(len(port_ids))), port_ids * 2) if port_ids else ()
     return [FloatingIpRow.known("id", id) for (id,) in list(found)]
+
+
+def check_targets(port_id: str) -> None:
+    """Raise BadRequest if the port has lost an address that a floating IP or a port forwarding leads to."""
+    for row in leading_to([port_id]):
+        targets = [(one.port_id, one.fixed_ip) for one in forwardings_of(row.id)]
+        for target, fixed_ip in [*targets, (row.port_id, row.fixed_ip)]:
+            if target == port_id and not _has(port_id, fixed_ip):
+                raise errors.BadRequest(
+                    f"fixed_ips: floating IP {row.address} leads to {fixed_ip} of port {port_id}. Disassociate it or "
+                    "delete its port forwarding first."
+                )
 
 
 def follow(port_ids: list[str]) -> None:

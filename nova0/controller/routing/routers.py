@@ -87,6 +87,12 @@ def _attach(router: RouterRow, port: PortRow) -> None:
             "Bad router request: nova0 has no interfaces of routers on provider networks: make network "
             f"{port.network_id} external, and the router's gateway."
         )
+    for subnet in (SubnetRow.known("id", held.subnet_id) for held in own_ports.held_by(port.id)):
+        if subnet.ipv6_address_mode and not subnet.ipv6_ra_mode:
+            raise errors.BadRequest(
+                f"Bad router request: Subnet {subnet.id} has no ipv6_ra_mode, so it expects router advertisements from "
+                "a router outside the cloud."
+            )
     if len(changes.networks_of(router.id)) >= MOST_INTERFACES:
         raise errors.BadRequest(f"Bad router request: Router {router.id} has {MOST_INTERFACES} interfaces already.")
     InterfaceRow.create(port_id=port.id, router_id=router.id, network_id=port.network_id)
@@ -218,6 +224,7 @@ def set_routes(router: RouterRow, routes: list[Route]) -> None:
             "RoutesExhausted",
         )
     held = [one.interface for one in _held(router)]
+    external = [one.interface.network for one in own_ports.held_by(router.gateway_port_id)]
     for route in routes:
         nexthop = ip_address(route["nexthop"])
         if routes.count(route) > 1:
@@ -226,6 +233,8 @@ def set_routes(router: RouterRow, routes: list[Route]) -> None:
             raise _invalid(route, "the nexthop is not connected with router")
         if any(nexthop == one.ip for one in held):
             raise _invalid(route, "the nexthop is used by router")
+        if route not in router.routes and any(nexthop in network for network in external):
+            raise _invalid(route, "nova0 does not support a nexthop on the external network")
     router.routes = routes
 
 

@@ -75,6 +75,11 @@ def use_all_of_networks(admin: Cloud, student: Cloud) -> None:
     routes = [{"destination": "192.0.2.0/24", "nexthop": fixed["ip_address"]}]
     student.ask("PUT", "network", f"/routers/{router}", json={"router": {"routes": routes}})
     make(student, "/floatingips", "floatingip", floating_network_id=outside, port_id=port["id"])
+    spare = student.post("network", "/ports", {"port": {"network_id": port["network_id"]}})["port"]
+    forwarded = make(student, "/floatingips", "floatingip", floating_network_id=outside)
+    target = {"internal_port_id": spare["id"], "internal_ip_address": spare["fixed_ips"][0]["ip_address"]}
+    path = f"/floatingips/{forwarded}/port_forwardings"
+    make(student, path, "port_forwarding", external_port=80, internal_port=80, **target)
     group = make(student, "/address-groups", "address_group", addresses=["192.0.2.1/32"])
     rule = {"security_group_id": port["security_groups"][0], "direction": "ingress", "remote_address_group_id": group}
     make(student, "/security-group-rules", "security_group_rule", **rule)

@@ -67,6 +67,8 @@ def wanted(
         raise errors.BadRequest(f"{plural}: {len(items)} at once; at most {BULK_MOST} are made.", "HTTPBadRequest")
     found = []
     for item in items:
+        if many and item.keys() == {name} and isinstance(item[name], dict):
+            item = item[name]
         item = values.plain(schema, item)
         unknown = [key for key in item if key not in schema["properties"]]
         if unknown and fixed is not None and unknown[0] in fixed["properties"]:
@@ -74,6 +76,9 @@ def wanted(
         if unknown:
             listed = ", ".join(f"'{key[:255]}'" for key in unknown[:10])
             raise errors.BadRequest(f"Unrecognized attribute(s) {listed}", "HTTPBadRequest")
+        for key in item:  # An unsupported attribute is named before the ones that it was meant to replace.
+            if item[key] and "missing" in schema["properties"][key]:
+                v.check(v.obj({key: schema["properties"][key]}), {key: item[key]})
         v.check(schema, item)
         found.append(item)
     return found, many

@@ -34,12 +34,13 @@ RESOURCE = Resource(
         "provider": ("Provider Network", "Admins lay networks on physical ones, flat or in a VLAN."),
     },
 )
+MIN_MTU = 576
 _CHANGEABLE = {
     **listing.DESCRIBED,
     "admin_state_up": TRUTH,
     "shared": TRUTH,
     "port_security_enabled": TRUTH,
-    "mtu": {"type": "integer", "minimum": 576, "maximum": 9000},
+    "mtu": {"type": "integer", "minimum": MIN_MTU, "maximum": 9000},
     "router:external": TRUTH,
     "is_default": TRUTH,
     "dns_domain": v.TEXT,
@@ -49,6 +50,7 @@ _CREATE = v.obj(
     _CHANGEABLE
     | listing.OWNED
     | {
+        "mtu": {"type": "integer", "minimum": 0, "maximum": 9000},  # 0 selects the default.
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
         "provider:network_type": v.missing("networks of other types than vxlan, flat and vlan", *segments.TYPES),
         "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
@@ -102,10 +104,11 @@ def view(request: Request, row: NetworkRow, subnets: list[str]) -> dict[str, Any
 
 def get(request: Request, network_id: str) -> NetworkRow:
     """Inside a store closure: a network the caller may use, or that is external for them. ApiError 404."""
-    return listing.get(request, NetworkRow, network_id, "Network", _seen(request))
+    return listing.get(request, NetworkRow, network_id, "Network", of_other_projects(request))
 
 
-def _seen(request: Request) -> Any:
+def of_other_projects(request: Request) -> Any:
+    """Return an SQL condition for the shared and the external networks that the caller can read."""
     return sharing.with_project(request.context.project_id) | external.for_project(request.context.project_id)
 
 
@@ -126,7 +129,9 @@ def index(request: Request) -> dict[str, Any]:
         "shared": NetworkRow.shared if "shared" in request.query.all("sort_key") else listing.whether(shared)
     }
     attributes |= _OF_ADMINS if request.context.is_admin else {}
-    return listing.page(request, "networks", listing.visible(request, NetworkRow, _seen(request)), attributes, views)
+    return listing.page(
+        request, "networks", listing.visible(request, NetworkRow, of_other_projects(request)), attributes, views
+    )
 
 
 @route("GET", "/networks/<id>", needs="reader", query=listing.FIELDS)
@@ -147,6 +152,9 @@ def create(request: Request) -> dict[str, Any]:
 
 def make(request: Request, item: dict[str, Any]) -> NetworkRow:
     """In a transaction, of a checked body."""
+    item = {key: value for key, value in item.items() if (key, value) != ("mtu", 0)}
+    if item.get("mtu", MIN_MTU) < MIN_MTU:
+        raise errors.BadRequest(f"mtu: {item['mtu']} is less than the minimum of {MIN_MTU}.", "InvalidInput")
     _only_admin(request, item)
     project_id = listing.owner(request, item)
     limits.check(RESOURCE, project_id)

@@ -12,7 +12,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import server_actions
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.network import addresses, revision
+from nova0.controller.network import addresses, revision, sharing
 from nova0.controller.operations.detach_interface import DETACH
 from nova0.controller.routing import floating, own_ports
 from nova0.controller.wireguard import vpns
@@ -24,7 +24,7 @@ LOOK_S = 0.05
 @route("DELETE", "/ports/<id>", needs="member", success=204)
 def delete(request: Request, id: str) -> None:
     def begin() -> list[str] | None:
-        row = listing.get(request, PortRow, id, "Port")
+        row = listing.get(request, PortRow, id, "Port", sharing.ports_on_networks_of(request.context.project_id))
         if_match.check(request, row)
         own_ports.check_delete(row)
         if not _is_a_servers(row):

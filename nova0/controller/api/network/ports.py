@@ -185,7 +185,7 @@ def _fixed(port_id: str) -> list[FixedAddressRow]:
 
 
 def _get(request: Request, id: str) -> PortRow:
-    return listing.get(request, PortRow, id, "Port")
+    return listing.get(request, PortRow, id, "Port", sharing.ports_on_networks_of(request.context.project_id))
 
 
 @route("GET", "/ports", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
@@ -194,7 +194,7 @@ def index(request: Request) -> dict[str, Any]:
     if macs:
         request.query.values["mac_address"] = [v.plain_mac(one) or one for one in macs]
     attributes = _FILTERS | (_OF_ADMINS if request.context.is_admin else {})
-    selected = listing.visible(request, PortRow)
+    selected = listing.visible(request, PortRow, sharing.ports_on_networks_of(request.context.project_id))
     return listing.page(request, "ports", selected, attributes, lambda rows: _views(request, rows))
 
 
@@ -271,7 +271,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "port", _UPDATE, fixed=_CREATE)
 
     def closure() -> tuple[list[str], list[dict[str, Any]]]:
-        row = _get(request, id)
+        row = listing.own(request, _get(request, id), "Port")
         if_match.check(request, row)
         own_ports.check_update(row, item)
         vpns.check_update(row, item)
@@ -282,7 +282,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
         _update(request, row, item)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
-        floating.follow([id])
+        floating.check_targets(id)
         return revision.ports_changed([row], before), _views(request, [row])
 
     affected, [changed] = request.store.write(closure)

@@ -138,13 +138,14 @@ def _change(request: Request, row: RouterRow, item: dict[str, Any], liveness: Li
     for key in item.keys() & {"name", "description", "admin_state_up"}:
         setattr(row, key, item[key])
     if "routes" in item:
-        row.routes = []  # those that go hold no gateway back
+        routes = routers.plain_routes(item["routes"] or [])
+        row.routes = [route for route in row.routes if route in routes]  # those that go hold no gateway back
     if item.get("external_gateway_info"):
         _set_gateway(request, row, item["external_gateway_info"], liveness)
     elif "external_gateway_info" in item:
         routers.clear_gateway(row)
     if "routes" in item:
-        routers.set_routes(row, routers.plain_routes(item["routes"] or []))
+        routers.set_routes(row, routes)
 
 
 def _set_gateway(request: Request, row: RouterRow, info: dict[str, Any], liveness: Liveness) -> None:

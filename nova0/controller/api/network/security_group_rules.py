@@ -31,7 +31,7 @@ ALLOWS = {
     "protocol": {"type": ["string", "integer", "null"], "maxLength": 40, "minimum": -1, "maximum": 999},
     "port_range_min": _PORT,
     "port_range_max": _PORT,
-    "remote_ip_prefix": {"anyOf": [v.CIDR, {"type": "null"}]},
+    "remote_ip_prefix": {"anyOf": [v.CIDR, {"enum": ["", None]}]},
     "remote_group_id": _ID,
     "remote_address_group_id": _ID,
     "description": listing.DESCRIBED["description"] | {"type": ["string", "null"]},
@@ -243,6 +243,8 @@ def _ports(protocol: str | None, low: Any, high: Any) -> tuple[int | None, int |
         raise errors.BadRequest(
             f"port_range_min: protocol {protocol} has no ports.", "SecurityGroupInvalidProtocolForPort"
         )
+    if 0 in (low, high) and (low, high) not in _ALL_PORTS:
+        raise errors.BadRequest("port_range_min: Invalid value for port 0", "SecurityGroupInvalidPortValue")
     if low is None or high is None or low > high:
         raise errors.BadRequest(
             f"For TCP/UDP protocols, port_range_min must be <= port_range_max; got {low} and {high}.",

@@ -48,6 +48,7 @@ _FILTERS = listing.columns(SubnetPoolRow, *_COLUMNS, "ip_version") | {"address_s
 
 def view(row: SubnetPoolRow) -> dict[str, Any]:
     shown = {name: getattr(row, name) for name in (*_COLUMNS, "prefixes", "ip_version")}
+    shown |= {name: str(shown[name]) for name in _LENGTHS}
     return listing.common(row) | shown | {"address_scope_id": None}
 
 

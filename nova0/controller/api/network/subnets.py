@@ -60,6 +60,7 @@ _FILTERS = {
     **listing.columns(SubnetRow, "network_id", "cidr", "ip_version", "gateway_ip", "enable_dhcp", "subnetpool_id"),
     **listing.columns(SubnetRow, *_MODES),
     **dict.fromkeys(("segment_id", "service_types")),
+    "dns_publish_fixed_ip": False,
     "router:external": listing.whether(  # this and `shared` are its network's
         SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(NetworkRow.external))
     ),
@@ -88,13 +89,17 @@ def _shared(request: Request) -> Any:
     return SubnetRow.network_id.in_(networks)
 
 
+def _seen(request: Request) -> Any:
+    return SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(networks.of_other_projects(request)))
+
+
 def get(request: Request, subnet_id: str) -> SubnetRow:
-    return listing.get(request, SubnetRow, subnet_id, "Subnet", _shared(request))
+    return listing.get(request, SubnetRow, subnet_id, "Subnet", _seen(request))
 
 
 @route("GET", "/subnets", needs="reader", query=listing.query("shared", *_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    selected = listing.visible(request, SubnetRow, _shared(request))
+    selected = listing.visible(request, SubnetRow, _seen(request))
     attributes = _FILTERS | {"shared": listing.whether(_shared(request))}
     return listing.page(request, "subnets", selected, attributes, lambda rows: map(view, rows))
 
@@ -316,8 +321,6 @@ def _change_gateway(row: SubnetRow, cidr: Range, gateway: str | None, pools: lis
     if gateway is not None:
         if addresses.is_taken(row, gateway):
             raise errors.Conflict(f"gateway_ip: {gateway} is in use by a port.", "GatewayIpInUse")
-        if pools is None and row.allocation_pools == addresses.default_pools(cidr, row.gateway_ip):
-            row.allocation_pools = addresses.default_pools(cidr, gateway)
         addresses.check_pools(cidr, gateway, row.allocation_pools if pools is None else pools)
     row.gateway_ip = gateway
 

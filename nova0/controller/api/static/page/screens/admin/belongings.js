@@ -78,7 +78,8 @@ export async function emptyProject(project_id) {
   await deleteBackups(project_id);
   await deleteImages(project_id);
   for (const path of NETWORK_PATHS) {
-    for (const { id } of await network.list(`/${path}`, path.split("/").at(-1).replace("-", "_"), { project_id })) {
+    for (const { id, port_forwardings = [] } of await network.list(`/${path}`, path.split("/").at(-1).replace("-", "_"), { project_id })) {
+      for (const one of port_forwardings) await network.delete(`/${path}/${id}/port_forwardings/${one.id}`).catch(unlessGone);
       if (path === "routers") await unplugRouter(id);
       await network.delete(`/${path}/${id}`).catch(unlessGone);
     }
