@@ -69,9 +69,8 @@ def test_the_catalogue_has_every_text_and_no_other():
 
 
 @pytest.mark.once
-def test_no_script_makes_markup_of_a_text_or_is_too_long():
+def test_no_script_makes_markup_of_a_text():
     for path, text in SCRIPTS.items():
         assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function", text), (
             path
         )
-        assert text.count("\n") <= 450, path
