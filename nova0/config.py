@@ -7,7 +7,6 @@ those given by --config-file. Environment: NOVA0_<GROUP>__<OPTION> (group DEFAUL
 
 from __future__ import annotations
 
-import glob
 import os
 from collections.abc import Iterable
 from typing import Any
@@ -15,10 +14,11 @@ from typing import Any
 from oslo_config import cfg, types
 from oslo_config.sources import _environment
 
+from nova0 import config_file
 from nova0.deprecation import warn_user
 from nova0.places import absolute, config_files, state_home
 
-CONF = cfg.ConfigOpts()
+CONF = config_file.Options()
 
 RENAMED = {  # options by their names in earlier versions, which are refused -> what they are called now
     "disown_most": "max_unassigned_removals",
@@ -126,10 +126,8 @@ def _check_deprecated() -> None:
     """
     variables = {name: _Environment.get_name(None, name) for name in (*DEPRECATED, *ALIASES.values())}
     sources = {"the environment": {name: os.environ[key] for name, key in variables.items() if key in os.environ}}
-    in_folders = [file for folder in CONF.config_dir for file in glob.glob(os.path.join(folder, "*.conf"))]
-    for file in (*CONF.config_file, *in_folders):
-        sections: dict[str, dict[str, list[str]]] = {}
-        cfg.ConfigParser(os.path.expanduser(file), sections).parse()
+    for file in CONF.files():
+        sections = config_file.parse(file).sections
         sources[file] = {name: values[-1] for name, values in sections.get("DEFAULT", {}).items()}
     for source, values in sources.items():
         for old in sorted(DEPRECATED.keys() & values.keys()):
@@ -146,8 +144,7 @@ def _refuse_renamed(files: list[str]) -> None:
     name."""
     found = {name: "the environment" for name in RENAMED if _Environment.get_name(None, name) in os.environ}
     for file in files:
-        sections: dict[str, dict[str, list[str]]] = {}
-        cfg.ConfigParser(file, sections).parse()
+        sections = config_file.parse(file).sections
         found |= {name: file for name in sections.get("DEFAULT", {}) if name in RENAMED}
     if found:
         renamed = (f"{where} sets {name}, which is called {RENAMED[name]} now" for name, where in sorted(found.items()))

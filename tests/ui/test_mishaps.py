@@ -38,6 +38,7 @@ def test_work_ends_with_its_session_and_the_page_follows_what_becomes_of_the_nex
     waiting = held(tab, "/identity/v3/projects$", after=1)
     tab.go("classes")
     tab.do("Make a class", {"name": "early", "count": "3"})
+    tab.answer()  # This confirms the preview.
     wait_until(lambda: tab.page.title() and waiting, "the second student's turn", timeout_s=90)
     tab.page.get_by_label("Project").select_option(label="demo")
     expect(tab.page.locator(".toasts")).to_contain_text("is still at work")

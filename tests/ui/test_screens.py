@@ -349,9 +349,11 @@ def test_a_class_of_thirty_is_made_reset_and_expired(cloud, visit, tmp_path):
     tab = visit()
     tab.go("classes")
     tab.click("Make a class")
-    tab.answer({"name": "os101", "names": "alice demo"})
+    tab.answer({"name": "os101", "names": "alice\ndemo"})
     expect(tab.dialog.get_by_role("alert")).to_contain_text("demo is there already")
     tab.answer({"names": "", "day": "2099-03-31"})
+    expect(tab.dialog.get_by_role("row")).to_have_count(31)
+    tab.answer()
     expect(tab.dialog.locator("pre")).to_be_visible(timeout=180_000)
     with tab.page.expect_download() as download:
         tab.answer()

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from nova0 import atomic_file
+from nova0 import atomic_file, user_text
 from nova0.cli.failure import Failure, NoClient
 from nova0.cli.machine.person import Person, caller
 
@@ -38,7 +38,7 @@ def merge(path: Path, entries: Mapping[str, Mapping[str, Any] | None], person: P
     yaml = _yaml()
     target = path.resolve()  # a link stays a link
     try:
-        before = target.read_text() if target.exists() else ""
+        before = user_text.read(target).checked(with_comments=True) if target.exists() else ""
         document = yaml.load(before) if before.strip() else None
     except Exception as error:
         raise Failure(f"{path} is no YAML we can add to ({_first_line(error)}): correct or move it") from error
@@ -83,8 +83,8 @@ def entries_of(path: Path) -> dict[str, Any]:
     import yaml
 
     try:
-        document = yaml.safe_load(path.read_text()) or {}
-    except (OSError, UnicodeDecodeError, yaml.YAMLError):
+        document = yaml.safe_load(user_text.read(path).checked()) or {}
+    except (OSError, user_text.TextError, yaml.YAMLError):
         return {}
     found = document.get("clouds") if isinstance(document, dict) else None
     return found if isinstance(found, dict) else {}
@@ -158,9 +158,7 @@ def entry(api_url: str, user: str, password: str, ca_file: Path | None = None) -
 
 def find(name: str, state_path: Path | None = None) -> dict[str, Any]:
     """The entry called `name`: of this machine's own cloud where `up` wrote it into the state, else looked for where
-    every OpenStack client looks."""
-    import yaml
-
+    every OpenStack client looks. A secure.yaml beside that file adds to the entry."""
     person = caller()
     places = [
         state_path / "clouds.yaml" if state_path else None,
@@ -170,18 +168,29 @@ def find(name: str, state_path: Path | None = None) -> dict[str, Any]:
         person.home / ".config/openstack/clouds.yaml",
         Path("/etc/openstack/clouds.yaml"),
     ]
-    for path in places:
-        try:
-            text = path.read_text() if path else ""
-        except OSError:
-            continue
-        try:
-            document = yaml.safe_load(text) or {}
-        except yaml.YAMLError as error:
-            raise Failure(f"{path} is no YAML ({_first_line(error)}): correct it") from error
-        clouds = document.get("clouds") if isinstance(document, dict) else None
-        if isinstance(clouds, dict) and isinstance(clouds.get(name), dict):
-            return dict(clouds[name])
+    for path in filter(None, places):
+        if (found := _entry_in(path, name)) is not None:
+            secure = Path(os.environ.get("OS_CLIENT_SECURE_FILE") or path.with_name("secure.yaml"))
+            for key, value in (_entry_in(secure, name) or {}).items():
+                are_mappings = isinstance(value, dict) and isinstance(found.get(key), dict)
+                found[key] = found[key] | value if are_mappings else value
+            return found
     raise NoClient(
         f"no cloud {name!r} in any clouds.yaml: start one here with `nova0 up`, or set OS_CLOUD to one you have"
     )
+
+
+def _entry_in(path: Path, name: str) -> dict[str, Any] | None:
+    """Return one cloud of a YAML file, or None if the file or the cloud is missing. Raises Failure."""
+    import yaml
+
+    try:
+        document = yaml.safe_load(user_text.read(path).checked())
+    except OSError:
+        return None
+    except (yaml.YAMLError, user_text.TextError) as error:
+        mark = getattr(error, "problem_mark", None)
+        line = f"line {mark.line + 1}: " if mark else ""
+        raise Failure(f"{path} is no YAML ({line}{_first_line(error)}): correct it") from error
+    clouds = document.get("clouds") if isinstance(document, dict) else None
+    return dict(clouds[name]) if isinstance(clouds, dict) and isinstance(clouds.get(name), dict) else None

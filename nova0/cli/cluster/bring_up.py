@@ -16,7 +16,7 @@ from typing import Any
 
 from nova0 import __version__, atomic_file
 from nova0.cli import asking
-from nova0.cli.checks import proxies
+from nova0.cli.checks import configuration, proxies
 from nova0.cli.cloud import clouds, seed, ssh_key
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.cluster import first_start, host_names, leaving
@@ -82,6 +82,7 @@ def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
 
 def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: float) -> int:
     """Start the processes of `role`, seed, say where everything is; then stay unless `daemon`."""
+    configuration.warn_at_start()
     _public_url(role)
     signal.signal(signal.SIGTERM, _as_interrupt)
     progress = Progress(quiet=True)

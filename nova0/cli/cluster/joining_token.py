@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from nova0 import user_text
 from nova0.cli.failure import Failure
 
 MOST = 16_384  # characters; a token has some hundred
@@ -24,9 +25,8 @@ def read(word: str, file: str | None) -> str:
         return compat.token_argument(word, file)
     if file is not None:
         try:
-            with Path(file).open() as opened:
-                token = opened.read(MOST)
-        except (OSError, UnicodeDecodeError) as error:
+            token = user_text.read(Path(file), max_bytes=4 * MOST).content
+        except (OSError, user_text.TextError) as error:
             raise Failure(f"--token-file {file}: {getattr(error, 'strerror', None) or error}") from error
     elif sys.stdin is not None and sys.stdin.isatty():
         from getpass import getpass

@@ -25,6 +25,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--expires", type=number.expiry, metavar="WHEN", help="where a row says nothing: 90d, 2027-03-31"
     )
     parser.add_argument("--out", type=Path, metavar="FOLDER", help="for what is handed out (default: the class's name)")
+    parser.add_argument("--encoding", metavar="NAME", help="the file's encoding if it is not Unicode, such as gbk")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation on a terminal")
     parser.add_argument("--dry-run", action="store_true", help="only show how the file is read")
 
 
@@ -32,11 +34,12 @@ def run(args: argparse.Namespace) -> int:
     import sys
 
     from nova0.cli import terminal
+    from nova0.cli.asking import confirm
     from nova0.cli.classes import class_list, making, members
     from nova0.cli.failure import Failure
     from nova0.cli.output import Passing, say, show_json, show_table
 
-    listed, name = class_list.read(args.file), args.name or args.file.stem
+    listed, name = class_list.read(args.file, args.encoding), args.name or args.file.stem
     if not class_list.is_name(name):
         raise Failure(f"{name!r} is no name for a class: give --name with {class_list.NAME_RULE}", code=2)
     students, folder = listed.students, args.out or Path(name)
@@ -48,18 +51,8 @@ def run(args: argparse.Namespace) -> int:
     there = members.Members.everybody(admin)
     making.check_names(name, students, there)
     rows = [{"new": one.user not in there.users} | vars(one) for one in students]
-    if not args.dry_run:
-        line, again = Passing(args.json), "the same command goes on where this one ended"
-        try:
-            making.make(admin, name, students, there, folder, lambda one: line.draw(f"{one.user} ..."))
-        except (Failure, OSError, KeyboardInterrupt) as error:
-            code = 130 if isinstance(error, KeyboardInterrupt) else 1
-            raise Failure(f"{str(error).rstrip('.') or 'interrupted'}; {again}", code=code) from error
-        finally:
-            line.clear()
-    if args.json:
-        show_json([{key: value for key, value in row.items() if key != "password"} for row in rows])
-    elif args.dry_run:
+    is_interactive = sys.stdin.isatty() and sys.stdout.isatty() and not args.json
+    if not args.json and (args.dry_run or is_interactive):
         show_table(
             ["USER", "PROJECT", "ROLE", "EXPIRES", "QUOTAS"],
             [
@@ -73,7 +66,19 @@ def run(args: argparse.Namespace) -> int:
                 for one in students
             ],
         )
-    else:
+    if not args.dry_run:
+        confirm(f"Create or update these {len(students)} accounts?", args.yes or not is_interactive)
+        line, again = Passing(args.json), "the same command goes on where this one ended"
+        try:
+            making.make(admin, name, students, there, folder, lambda one: line.draw(f"{one.user} ..."))
+        except (Failure, OSError, KeyboardInterrupt) as error:
+            code = 130 if isinstance(error, KeyboardInterrupt) else 1
+            raise Failure(f"{str(error).rstrip('.') or 'interrupted'}; {again}", code=code) from error
+        finally:
+            line.clear()
+    if args.json:
+        show_json([{key: value for key, value in row.items() if key != "password"} for row in rows])
+    elif not args.dry_run:
         counts = (
             f"{len(rows)} users ({sum(row['new'] for row in rows)} new) in {len({one.project for one in students})}"
         )

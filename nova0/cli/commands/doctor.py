@@ -111,6 +111,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
     from pathlib import Path
 
     from nova0.cli.checks import (
+        configuration,
         firewall,
         guests,
         images,
@@ -155,6 +156,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
     if args.fix:
         _fix_firewall(look, yes=args.yes)
     subjects = (
+        configuration,
         packages,
         tunnels,
         links,

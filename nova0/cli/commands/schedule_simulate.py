@@ -14,6 +14,7 @@ Example:
 """
 
 import argparse
+from typing import Any
 
 from nova0.cli import number
 
@@ -43,7 +44,6 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    import sys
 
     from oslo_config import cfg
 
@@ -73,8 +73,7 @@ def run(args: argparse.Namespace) -> int:
     views = simulation.hosts(number, *sizes)
     try:
         if args.load:
-            with open(args.load) if args.load != "-" else sys.stdin as lines:
-                events = list(simulation.recorded(lines))
+            events = _recorded(args.load)
             known = [simulation.described(event.host, event.metadata) for event in events if event.host]
             views = known if known and not args.hosts else views
         else:
@@ -132,3 +131,18 @@ def _draw(outcome: object, path: str) -> None:
     time.legend()
     figure.savefig(path)
     print(f"drawn in {path}", file=sys.stderr)
+
+
+def _recorded(name: str) -> list[Any]:
+    """Return the events of a recorded load, from a file or from standard input. Raises OSError and ValueError."""
+    import sys
+    from pathlib import Path
+
+    from nova0 import user_text
+    from nova0.controller.scheduler import simulation
+
+    raw = sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
+    try:
+        return list(simulation.recorded(iter(user_text.decode(raw).checked().split("\n"))))
+    except ValueError as error:
+        raise ValueError(f"--load {name}: {error}") from None

@@ -16,7 +16,7 @@ from nova0.cli.cloud import seed
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.cli.servers import distributions, servers
+from nova0.cli.servers import distributions, servers, user_data
 from nova0.controller.expiry.times import EXPIRES_AT
 
 STAGE_OF_TASK = {
@@ -65,10 +65,7 @@ def create(
     if key and key != "none":
         body["key_name"] = key
     if args.user_data:
-        try:
-            body["user_data"] = base64.b64encode(Path(args.user_data).read_bytes()).decode()
-        except OSError as error:
-            raise Failure(f"--user-data {args.user_data}: {error.strerror}") from error
+        body["user_data"] = base64.b64encode(user_data.read(Path(args.user_data))).decode()
     if volume_ids:
         kinds = {"source_type": "volume", "destination_type": "volume", "boot_index": -1}
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]

@@ -5,6 +5,8 @@ That form sorts as the times do, so they are compared as texts.
 
 from __future__ import annotations
 
+import datetime
+import re
 import time
 from collections.abc import Mapping
 from typing import Any
@@ -13,12 +15,32 @@ from nova0.controller.errors import BadRequest
 
 EXPIRES_AT = "nova0:expires_at"
 _FORM = "%Y-%m-%dT%H:%M:%SZ"
+_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
 LATE_S = 300  # a server's time may lie so far back when it is set: "now" by a client's clock
 
 
 def written(seconds: float) -> str:
     """Seconds since the epoch, as 2027-03-31T18:00:00Z."""
     return time.strftime(_FORM, time.gmtime(seconds))
+
+
+def parse(text: str) -> str:
+    """Convert a duration (90m, 30d), a day (its end), a time or "now" to the stored form, and "never" to "".
+
+    A day or a time without a zone is in this machine's zone. Raises ValueError."""
+    word = text.strip()
+    if word.lower() in ("never", "now"):
+        return written(time.time()) if word.lower() == "now" else ""
+    if span := re.fullmatch(r"([0-9]{1,5}) ?([smhdw])", word):
+        return written(time.time() + int(span[1]) * _UNITS_S[span[2]])
+    try:
+        if not re.match(r"2[0-9]{3}-[0-9]{2}-[0-9]{2}(\Z|[T ])", word):
+            raise ValueError(word)
+        moment = datetime.datetime.fromisoformat(word if len(word) > len("2027-03-31") else f"{word} 23:59:59")
+    except ValueError:
+        forms = "in how long (90m, 12h, 30d), a day (2027-03-31), a time (2027-03-31 18:00), now or never"
+        raise ValueError(f"{text[:80]!r} is no expiry time: say {forms}") from None
+    return written(moment.timestamp())
 
 
 def of(properties: Mapping[str, Any]) -> str | None:

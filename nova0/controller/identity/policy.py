@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 from oslo_config import cfg
 
+from nova0 import user_text
 from nova0.config import declare
 from nova0.controller.context import RequestContext
 from nova0.controller.identity.assignments import implied
@@ -49,7 +50,7 @@ class Policy:
     def __init__(self, path: Path, calls: Mapping[str, str]) -> None:
         self._grants: dict[str, dict[str, bool]] = {}  # call -> role -> everywhere
         try:
-            roles = msgspec.convert(tomllib.loads(path.read_text()), dict[str, dict[str, object]])
+            roles = msgspec.convert(tomllib.loads(user_text.read(path).checked()), dict[str, dict[str, object]])
             for name, role in roles.items():
                 self._add(name, role, calls)
         except (OSError, ValueError, msgspec.ValidationError) as error:

@@ -9,7 +9,7 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import keypairs
+from nova0.controller.compute import key_formats, keypairs
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.errors import Forbidden
 from nova0.controller.quota import check
@@ -52,7 +52,7 @@ def create(request: Request) -> dict[str, Any]:
     user_id, kind = _owner(request, wanted.get("user_id")), wanted.get("type", "ssh")
     private = None
     if "public_key" in wanted:
-        public = wanted["public_key"]
+        public = key_formats.to_openssh(wanted["public_key"]) if kind == "ssh" else wanted["public_key"]
         fingerprint = keypairs.read_public(public, kind)
     else:
         private, public, fingerprint = offload(keypairs.generate, kind)

@@ -1,5 +1,5 @@
 // A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/teaching.md).
-import { compute, identity } from "../../api.js";
+import { compute, identity, network, nova0, volume } from "../../api.js";
 import { ask, attempt, toast } from "../../dialog.js";
 import { EXPIRES_AT, expiry } from "../../format.js";
 import { t } from "../../language.js";
@@ -10,7 +10,7 @@ import { endOf, grant, newPassword, readAccounts, resetPassword, Standing, updat
 import { emptyProject, seedProject } from "./belongings.js";
 
 const CLASS = "nova0:class";
-const NAME = /^[\p{L}\p{N}][\p{L}\p{N}._+@-]{0,63}$/u;
+const NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}._+@-]{0,63}$/u;
 const MOST = 500; // students at a time
 const SAME = {
   nova0: ["nova0 class list", "# nova0 class add os101.csv --expires 2027-03-31", "# nova0 class expire os101 now", "# nova0 class rm os101"],
@@ -39,48 +39,88 @@ function start(label, things, step, finish) {
   }))();
 }
 
-/** Throws where a name is bad, or another's: nothing is made then. */
-function studentsOf({ name, count, names }, { users, projects }) {
+/** Reads the list, and shows the accounts for confirmation. Throws if a name is invalid or belongs to somebody else. */
+async function preview(values) {
+  const { name, count, names } = values;
+  if (!NAME.test(name)) throw new Error(t("{name}: a name has up to 64 letters, digits and . _ - + @, with a letter or digit first.", { name }));
   const numbered = Array.from({ length: count }, (_, at) => `${name}-${String(at + 1).padStart(2, "0")}`);
-  const students = [...new Set(names.trim() ? names.trim().split(/[\s,;]+/).filter(Boolean) : numbered)];
-  const bad = [name, ...students].find((one) => !NAME.test(one));
-  if (bad) throw new Error(t("{name}: a name has up to 64 letters, digits and . _ - + @, with a letter or digit first.", { name: bad }));
+  const { students, notes } = await nova0.post("/class-lists/preview", { text: names.trim() ? names : numbered.join("\n") });
   if (students.length > MOST) throw new Error(t("At most {count} at a time.", { count: MOST }));
-  const taken = [...users, ...projects].find((one) => one.domain_id === "default" && students.includes(one.name) && one[CLASS] !== name);
+  const accounts = await readAccounts();
+  const listed = (kind) => accounts[`${kind}s`].filter((one) => students.some((student) => student[kind] === one.name));
+  const taken = [...listed("user"), ...listed("project")].find((one) => one.domain_id === "default" && one[CLASS] !== name);
   if (taken) throw new Error(t("{name} is there already, and not of this class. Nothing was made.", taken));
-  return students;
+  for (const one of students) one.expires ??= values.day ? endOf(values.day) : null;
+  const columns = [
+    { title: t("Student"), cell: (one) => one.user },
+    { title: t("Project"), cell: (one) => one.project },
+    { title: t("Role"), cell: (one) => one.role },
+    { title: t("Last day"), cell: (one) => one.expires && new Date(one.expires).toLocaleDateString("sv") },
+  ];
+  ask({
+    title: t("Create these accounts?"),
+    text: html`${notes.map((note) => html`<p class="problem">${note}</p>`)}
+      <${Table} label=${name} columns=${columns} rows=${students.map((one) => ({ id: one.user, ...one }))} />`,
+    confirm: t("Make a class"),
+    run: () => make(values, students, accounts),
+  });
 }
 
-async function make(values) {
-  const accounts = await readAccounts();
-  const students = studentsOf(values, accounts);
-  const marks = { [CLASS]: values.name, ...(values.day && { [EXPIRES_AT]: endOf(values.day) }) };
-  const quota_set = { instances: Number(values.instances), cores: Number(values.cores), ram: Number(values.ram), force: true };
-  const member = accounts.roles.find((one) => one.name === "member");
+/** Returns the attributes of a user or a project. A project expires with the last of its users. */
+function marksOf(name, team) {
+  const times = team.map((one) => one.expires);
+  if (times.every((time) => time === null)) return { [CLASS]: name };
+  return { [CLASS]: name, [EXPIRES_AT]: times.every(Boolean) ? times.toSorted().at(-1) : null };
+}
+
+/** Sets a project's quotas, which are named like the columns of a class list. */
+async function setQuotas(id, { instances, cores, ram, networks, volumes, gigabytes, images, image_mb }) {
+  await compute.put(`/os-quota-sets/${id}`, { quota_set: { instances, cores, ram, force: true } });
+  if (networks !== undefined) await network.put(`/quotas/${id}`, { quota: { network: networks, force: true } });
+  if ((volumes ?? gigabytes) !== undefined) await volume.put(`/os-quota-sets/${id}`, { quota_set: { volumes, gigabytes } });
+  if ((images ?? image_mb) !== undefined) await nova0.put(`/image-quotas/${id}`, { image_count_total: images, image_size_total: image_mb });
+}
+
+function make(values, students, accounts) {
+  const defaults = { instances: Number(values.instances), cores: Number(values.cores), ram: Number(values.ram) };
+  const projectIds = new Map();
   const passwords = [];
   const there = (kind, name) => accounts[`${kind}s`].find((one) => one.name === name && one.domain_id === "default");
-  async function put(kind, name, more) {
+  async function put(kind, name, marks, more) {
     const known = there(kind, name);
     const made = known ? update(kind, known, marks) : identity.post(`/${kind}s`, { [kind]: { name, domain_id: "default", ...marks, ...more } });
     return (await made)[kind];
   }
-  async function step(name) {
-    const project = await put("project", name);
-    const password = newPassword();
-    if (!there("user", name)) {
-      await seedProject(project.id);
-      passwords.push(`${name},${name},${password}\n`); // first: no password is ever lost
+  async function prepareProject(name) {
+    const team = students.filter((one) => one.project === name);
+    const { id } = await put("project", name, marksOf(values.name, team));
+    if (!team.some((one) => there("user", one.user)?.default_project_id === id)) await seedProject(id);
+    await setQuotas(id, Object.assign({}, defaults, ...team.map((one) => one.quotas)));
+    projectIds.set(name, id);
+    return id;
+  }
+  async function step(student) {
+    const projectId = projectIds.get(student.project) ?? (await prepareProject(student.project));
+    const password = student.password || newPassword();
+    // A generated password is recorded before its user exists, so that it cannot get lost.
+    if (!student.password && !there("user", student.user)) passwords.push(`${student.user},${student.project},${password}\n`);
+    const marks = { ...marksOf(values.name, [student]), default_project_id: projectId, email: student.email || undefined };
+    const { id } = await put("user", student.user, marks, { password });
+    await grant(projectId, id, accounts.roles.find((one) => one.name === student.role).id);
+    const grants = `/projects/${projectId}/users/${id}/roles`;
+    for (const role of there("user", student.user) ? (await identity.get(grants)).roles : []) {
+      if (role.name !== student.role && ["reader", "member", "manager"].includes(role.name)) await identity.delete(`${grants}/${role.id}`);
     }
-    await compute.put(`/os-quota-sets/${project.id}`, { quota_set });
-    await grant(project.id, (await put("user", name, { password, default_project_id: project.id })).id, member.id);
   }
   function handOut() {
     if (!passwords.length) return;
     const list = `user,project,password\n${passwords.join("")}`;
-    const save = () => download(`${values.name}.csv`, list);
+    const save = () => download(`${values.name}.csv`, `\ufeff${list}`); // Excel needs the BOM to recognize UTF-8.
+    const isLocal = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname);
     ask({
       title: t("The students' passwords"),
       text: html`<p>${t("They are shown only now. Students sign in at {address}", { address: location.href.split("#")[0] })}</p>
+        ${isLocal && html`<p class="problem">${t("This address works only on this machine. For other machines, start the cloud with `nova0 up --public ADDRESS`.")}</p>`}
         <pre class="passwords" tabindex="0">${list}</pre>`,
       confirm: t("Download"),
       run: save,
@@ -97,13 +137,13 @@ function add() {
     fields: [
       { name: "name", label: t("Name"), placeholder: "os101" },
       { ...number("count", t("Students"), 30, 1), max: MOST },
-      { name: "names", label: t("Their names, instead of numbers"), type: "textarea", rows: 2, optional: true },
+      { name: "names", label: t("Their names, instead of numbers"), type: "textarea", rows: 3, optional: true, hint: t("Enter one user name per line, or paste a table with a column named user.") },
       number("instances", t("Servers for each"), 2),
       number("cores", t("vCPUs for each"), 4),
       number("ram", t("Memory for each (MiB)"), 4096),
       { name: "day", label: t("Last day"), type: "date", min: new Date().toLocaleDateString("sv"), optional: true },
     ],
-    run: make,
+    run: preview,
   });
 }
 

@@ -1,0 +1,120 @@
+"""The syntax of nova0.conf: that of oslo.config, plus other encodings, indented options and inline comments."""
+
+from __future__ import annotations
+
+import glob
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from oslo_config import cfg, iniparser
+
+from nova0 import user_text
+
+_ASSIGNMENT = re.compile(r"([\w.-]+)\s*[=:]\s*(.*)")
+_STATEMENT = re.compile(r"[\w-]+\s*=|\[\w+\]")
+_COMMENT = re.compile(r"""("[^"]*"|'[^']*'|(?!["']).*?\S)\s+[#;].*""")
+_FREE_TEXT = re.compile("secret|_command$|^password_regex")  # A "#" or an "=" can be part of these options' values.
+
+
+@dataclass(frozen=True)
+class Setting:
+    """The place where a file sets an option. `is_ambiguous` means that its value seems to contain something else."""
+
+    file: str
+    line: int
+    section: str
+    name: str
+    is_ambiguous: bool
+
+    @property
+    def place(self) -> str:
+        return f"{self.file}, line {self.line}"
+
+
+class Parser(cfg.ConfigParser):
+    """A parser that normalizes each line for oslo.config, and records in `settings` where options are set."""
+
+    def parse(self) -> None:  # type: ignore[override]
+        self.settings: list[Setting] = []
+        try:
+            lines = user_text.read(Path(self.filename)).checked().split("\n")
+        except user_text.TextError as error:
+            raise cfg.ConfigFileParseError(self.filename, str(error)) from None
+        iniparser.BaseParser.parse(self, self._normalize(lines))
+
+    def _normalize(self, lines: list[str]) -> Iterator[str]:
+        name, value, option_indent = "", "", 0  # These describe the option that the next line may continue.
+        for number, line in enumerate(lines, start=1):
+            text, indent = line.strip(), len(line) - len(line.lstrip())
+            is_statement = text.startswith(("#", ";")) or bool(_STATEMENT.match(text))
+            if text and name and indent > option_indent and (not is_statement or _continues(name, value, text)):
+                if is_statement and not value.endswith((",", "\\")):
+                    self._record(number, name, is_ambiguous=True)
+                value = f"{value}\n{text}"
+                yield f" {text}"
+            elif assignment := _ASSIGNMENT.fullmatch(text):
+                name, value, option_indent = assignment[1], assignment[2], indent
+                comment = _COMMENT.fullmatch(value)
+                if comment and not _is_literal(name, value):
+                    value, comment = comment[1], None
+                self._record(number, name, is_ambiguous=bool(comment))
+                yield f"{name} = {value}"
+            else:
+                name = ""
+                if not text.startswith(("#", ";", "[")) and text:
+                    self._record(number, re.split("[=:]", text)[0].strip(), is_ambiguous=False)
+                yield re.sub(r"\]\s*[#;].*", "]", text) if text.startswith("[") else text
+
+    def _record(self, line: int, name: str, *, is_ambiguous: bool) -> None:
+        section = "DEFAULT" if self.section == "DEFAULT" else (self.section or "").lower()
+        self.settings.append(Setting(self.filename, line, section, name, is_ambiguous))
+
+
+def _continues(name: str, value: str, text: str) -> bool:
+    """Return whether an indented line that looks like an option or a comment belongs to the value above it."""
+    return not value or value.endswith((",", "\\")) or _is_literal(name, f"{value}\n{text}")
+
+
+def _is_literal(name: str, value: str) -> bool:
+    """Return whether a value must stay as written. An existing directory of that name may hold the cloud's data."""
+    paths = [value, *re.findall(r"/[^,]*[#;\n][^,]*", value)]
+    return bool(_FREE_TEXT.search(name)) or any(os.path.exists(os.path.expanduser(path)) for path in paths)
+
+
+def parse(file: str) -> Parser:
+    """Return a parser that has read the file."""
+    parser = Parser(os.path.expanduser(file), {})
+    parser.parse()
+    return parser
+
+
+class Options(cfg.ConfigOpts):
+    """Options that are read with Parser, and whose errors name the file and the line."""
+
+    def __call__(self, *args: Any, **kwargs: Any) -> None:
+        original = cfg.ConfigParser  # oslo.config has no parameter for the parser.
+        cfg.ConfigParser = Parser  # type: ignore[misc]
+        try:
+            super().__call__(*args, **kwargs)
+        finally:
+            cfg.ConfigParser = original  # type: ignore[misc]
+
+    def files(self) -> list[str]:
+        """Return the files that were loaded, in the order in which they override each other."""
+        in_directories = (file for one in self.config_dir for file in sorted(glob.glob(os.path.join(one, "*.conf"))))
+        return [*self.config_file, *in_directories]
+
+    def _do_get(self, name: str, group: Any = None, namespace: Any = None) -> Any:
+        try:
+            return super()._do_get(name, group, namespace)
+        except cfg.ConfigFileValueError as error:
+            wanted = (getattr(group, "name", group) or "DEFAULT", name)
+            found = [one for file in self.files() for one in parse(file).settings if (one.section, one.name) == wanted]
+            if not found:
+                raise
+            cause = str(error).rpartition(" is not valid: ")[2]
+            raise cfg.ConfigFileValueError(f"{found[-1].place}: the value of {name} is not valid: {cause}") from None

@@ -1,0 +1,25 @@
+"""Shows how the list of a class is read, so that the web UI uses the same parser as the command line."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0 import user_text
+from nova0.controller.api import validation as v
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.errors import BadRequest
+from nova0.controller.identity import class_list
+from nova0.native import offload
+
+_BODY = v.obj({"text": {"type": "string", "maxLength": 65_535}}, ["text"])
+
+
+@route("POST", "/class-lists/preview", needs="admin", body=_BODY)
+def preview(request: Request) -> dict[str, Any]:
+    """Return the students and the warnings of a class list. Nothing is created."""
+    try:
+        parsed = offload(class_list.parse, user_text.decode(request.body["text"].encode()))
+    except ValueError as error:
+        raise BadRequest(f"text: {error}") from None
+    return {"students": [vars(student) for student in parsed.students], "notes": parsed.notes}
