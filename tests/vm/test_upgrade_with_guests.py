@@ -27,6 +27,15 @@ class ReleasedLab(Lab):
     def __init__(self, switch: Switch, cache: Path, image: Path, environments: Path, release: Release) -> None:
         self.environments = {name: Environment(environments / name, release) for name in ("lab1", "lab2")}
         super().__init__(switch, cache, image, hosts=2)
+        if release is not PREVIEW:
+            self._mark_image_as_current()
+
+    def _mark_image_as_current(self) -> None:
+        """Keep release 0.1.0 from rebuilding the image, because its download hangs in a namespace without a network."""
+        words = [self.environments["lab1"].python, "-Ic", "from nova0.host.image.tiny.build import *; print(recipe())"]
+        recipe = subprocess.check_output(words, text=True).strip()
+        manifest = self.first.state_dir / "build/tiny/tiny.json"
+        manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"recipe": recipe}))
 
     def _run(self, name: str, words: tuple[str, ...], timeout_s: float, said: str) -> subprocess.CompletedProcess[str]:
         python = str(self.environments[name].python)
