@@ -79,7 +79,7 @@ def test_the_life_of_a_volume(compute, me):
     snapshot = make(me, "snapshot", volume_id=id)
     assert act(me, id, "os-extend", new_size=3).status_code == 202
     assert becomes(me, id, "available")["size"] == driver(compute).volumes[id].size_gb == 3
-    assert act(me, id, "revert", snapshot_id=snapshot).status_code == 202
+    assert act(me, id, "revert", snapshot_id=snapshot, **{"nova0:keep_size": True}).status_code == 202
     becomes(me, id, "available")
     copies = make(me, snapshot_id=snapshot), make(me, source_volid=id)
     assert [shown(me, one)["size"] for one in copies] == [1, 3]

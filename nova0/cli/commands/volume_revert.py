@@ -23,11 +23,14 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    id = volumes.find(cloud, args.volume)["id"]
+    volume = volumes.find(cloud, args.volume)
+    id = volume["id"]
     newest = cloud.get(volumes.SERVICE, "/snapshots", volume_id=id, limit=1)["snapshots"]
     if not newest:
         raise Failure(f"{args.volume} has no snapshot: `nova0 volume snapshot` takes one")
     name, body = volumes.name_of(newest[0]), {"revert": {"snapshot_id": newest[0]["id"]}}
+    if volume["size"] != newest[0]["size"]:
+        body["revert"]["nova0:keep_size"] = True
     confirm(f"Lose what was written to {args.volume} since {name}?", args.yes)
     now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), body, id)
     return volumes.tell(args, now, f"{args.volume} is as it was at {name}")

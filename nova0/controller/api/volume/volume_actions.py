@@ -43,6 +43,7 @@ _UPLOAD = {
     "container_format": {"enum": ["bare", None]},
 }
 _UPLOAD_3_1 = {"visibility": {"enum": ["private", "shared", "community", "public", None]}, "protected": values.BOOLEAN}
+_REVERT = v.obj({"snapshot_id": v.UUID, "nova0:keep_size": {"type": "boolean"}}, ["snapshot_id"])
 _RETYPE = {"new_type": v.NAME, "migration_policy": {"enum": ["never", "on-demand", None]}}
 _MIGRATE = {
     "host": v.or_null(v.NAME),
@@ -93,8 +94,10 @@ def _extends_online(row: VolumeRow) -> bool:
     return any(one.pool.extends_online for one in known if (one.host, one.pool.backend) == (row.host, row.backend))
 
 
-@action(action="revert", since="3.40", body=v.obj({"snapshot_id": v.UUID}, ["snapshot_id"]))
+@action(action="revert", since="3.40", body=_REVERT)
 def revert(request: Request, volume_id: str) -> None:
+    """Revert to the newest snapshot. Unlike Cinder, `nova0:keep_size` allows it after the volume was extended."""
+
     def change(row: VolumeRow) -> None:
         newest = snapshots.of_volume(row.id)[-1:]
         if [one.id for one in newest] != [request.body["snapshot_id"]]:
@@ -108,10 +111,10 @@ def revert(request: Request, volume_id: str) -> None:
         work.refuse_while_migrated(row)
         work.refuse_while_copied(row)
         work.refuse_if_read_only(row)
-        if snapshot.size_gb != row.size_gb:
+        if snapshot.size_gb != row.size_gb and not request.body.get("nova0:keep_size"):
             raise BadRequest(
                 f"Volume {row.id} cannot be reverted, because its size differs from the snapshot's. Create a new "
-                "volume from the snapshot instead."
+                "volume from the snapshot, or use `nova0 volume revert`, which keeps the new size."
             )
         work.change(row, status="reverting")
         work.change(snapshot, status="restoring")

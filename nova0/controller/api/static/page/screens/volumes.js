@@ -83,7 +83,7 @@ function Snapshots({ snapshots, volumes }) {
     title: t("Revert"),
     text: t("What was written to {name} since this snapshot is lost.", { name: nameOf(volumeOf(one)) }),
     danger: true,
-    run: () => act(volumeOf(one), "revert", { snapshot_id: one.id }),
+    run: () => act(volumeOf(one), "revert", { snapshot_id: one.id, "nova0:keep_size": true }),
   });
   const remove = (one) => ask({ title: t("Delete"), text: nameOf(one), danger: true, run: () => volume.delete(`/snapshots/${one.id}`) });
   const columns = [
