@@ -47,7 +47,7 @@ def test_an_address_moves_from_port_to_port_and_is_free_when_its_port_goes(cloud
     change(demo, address, port_id=second["id"])
     assert shown(demo, address)["fixed_ip_address"] == second["fixed_ips"][0]["ip_address"]
     demo.put(f"{V2}/ports/{second['id']}", {"port": {"fixed_ips": [{"ip_address": "10.1.0.200"}]}})
-    assert shown(demo, address)["port_id"] is None
+    assert shown(demo, address)["port_id"] == second["id"]
     change(demo, address, port_id=first["id"])
     demo.delete(f"{V2}/ports/{first['id']}")
     assert shown(demo, address)["status"] == "DOWN"

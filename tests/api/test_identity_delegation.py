@@ -102,7 +102,9 @@ def test_what_was_handed_out_leads_to_no_other_scope_and_no_other_secret(cloud, 
         delegated = holder(cloud, by_trust(cloud, cloud.stranger, trust_of(owner, cloud.stranger, impersonation=True)))
     else:
         delegated = by_credential(cloud, owner, roles=[{"name": "reader"}])
-    again = holder(cloud, ask_token(cloud, {"token": {"id": delegated.token}}, {"project": {"id": other}}))
+    proof = {"token": {"id": delegated.token}}
+    assert ask_token(cloud, proof, {"project": {"id": other}}).status_code == 403
+    again = delegated if kind == "trust" else holder(cloud, ask_token(cloud, proof))
     assert (again.project_id, roles_of(again)) == (owner.project_id, ["reader"])
     seed = {"user_id": owner.user_id, "type": "totp", "blob": "A" * 32}
     for answer in (

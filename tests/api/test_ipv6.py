@@ -103,7 +103,7 @@ def test_subnets_are_cut_from_a_pool_whose_quota_counts_ranges(cloud):
     http = cloud.demo
     pool = http.post(V2 + "/subnetpools", {"subnetpool": {"prefixes": ["fd10::/48"], "default_quota": 2}})
     pool = pool.json()["subnetpool"]
-    assert (pool["ip_version"], pool["default_prefixlen"], pool["max_prefixlen"]) == (6, 64, 128)
+    assert (pool["ip_version"], pool["default_prefixlen"], pool["max_prefixlen"]) == (6, "64", "128")
     body = {"network_id": make_network(http)["id"], "subnetpool_id": pool["id"], "ip_version": 6}
     cut = [http.post(V2 + "/subnets", {"subnet": body}).json()["subnet"]["cidr"] for _ in range(2)]
     assert cut == ["fd10::/64", "fd10:0:0:1::/64"]

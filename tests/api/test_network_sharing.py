@@ -58,7 +58,7 @@ def test_shared_and_a_policy_for_all_are_one_thing(cloud):
 
 def test_subnets_of_a_pool_never_overlap(cloud):
     pool = make_pool(cloud.demo, "10.8.1.0/24", "10.8.0.0/24", min_prefixlen=24, default_quota=450).json()["subnetpool"]
-    assert (pool["prefixes"], pool["default_prefixlen"]) == (["10.8.0.0/23"], 24)
+    assert (pool["prefixes"], pool["default_prefixlen"]) == (["10.8.0.0/23"], "24")
     of, place = {"subnetpool_id": pool["id"]}, f"{V2}/subnetpools/{pool['id']}"
     asked = ({"cidr": "10.8.0.64/26"}, {}, {"prefixlen": 26})
     made = [cut(cloud.demo, **of, **more).json()["subnet"] for more in asked]

@@ -103,7 +103,8 @@ def check_pools(cidr: Range, gateway: str | None, pools: list[Pool]) -> None:
             raise errors.Conflict(f"allocation_pools: {shown} overlaps another pool.", "OverlappingAllocationPools")
         if gateway is not None and start <= int(ip_address(gateway)) <= end:
             raise errors.Conflict(
-                f"Gateway ip {gateway} conflicts with allocation pool {shown}.", "GatewayConflictWithAllocationPools"
+                f"gateway_ip: Gateway ip {gateway} conflicts with allocation pool {shown}.",
+                "GatewayConflictWithAllocationPools",
             )
         before = end
 
