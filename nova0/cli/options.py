@@ -41,13 +41,13 @@ def everything() -> list[Row]:
     return sorted(found, key=lambda row: (row.group != "DEFAULT", row.group, row.option))
 
 
-def accepted_names() -> set[tuple[str, str]]:
-    """Return the section and the name of every declared option, and of each of its deprecated names."""
+def accepted_names(*, deprecated: bool) -> set[tuple[str, str]]:
+    """Return the section and the name of every declared option, optionally with its deprecated names."""
     names = set()
     for info, group in CONF._all_opt_infos():
         section, opt = group.name if group else "DEFAULT", info["opt"]
         names.add((section, opt.dest))
-        names.update((old.group or section, old.name or opt.dest) for old in opt.deprecated_opts)
+        names.update((old.group or section, old.name or opt.dest) for old in opt.deprecated_opts if deprecated)
     return names
 
 

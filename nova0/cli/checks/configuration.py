@@ -29,12 +29,12 @@ def findings(files: list[str]) -> list[Finding]:
     if not given:
         return []
     not_installed = {part for line in settings.declare_all() for part in line.partition(":")[0].split(".")}
-    known = options.accepted_names() | {("DEFAULT", name) for name in config.DEPRECATED}
+    known = options.accepted_names(deprecated=True) | {("DEFAULT", name) for name in config.DEPRECATED}
     found = []
     for one in given:
         if (one.section, one.name) not in known and one.section not in not_installed:
             text = f"{one.place}: the unknown option {one.name} in [{one.section}] is ignored"
-            found.append(Finding("configuration", WARNING, text, _suggestion(one, known)))
+            found.append(Finding("configuration", WARNING, text, _suggestion(one)))
         elif one.is_ambiguous:
             text = f"{one.place}: the whole line belongs to the value of {one.name}"
             remedy = "start comments and other options on an unindented line, or put the value in quotes"
@@ -42,7 +42,8 @@ def findings(files: list[str]) -> list[Finding]:
     return found
 
 
-def _suggestion(setting: config_file.Setting, known: set[tuple[str, str]]) -> str:
+def _suggestion(setting: config_file.Setting) -> str:
+    known = options.accepted_names(deprecated=False)
     name = near.nearest(setting.name, {name for _, name in known})
     sections = sorted(section for section, other in known if other == name)
     if not sections:

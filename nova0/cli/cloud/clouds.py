@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -185,12 +186,16 @@ def _entry_in(path: Path, name: str) -> dict[str, Any] | None:
     import yaml
 
     try:
-        document = yaml.safe_load(user_text.read(path).checked())
+        text = user_text.read(path).checked()
+        if pasted := re.search(r"(?m)^ *(\w+:)?\xa0", text):  # YAML would take it for part of a name or a value.
+            line = text.count("\n", 0, pasted.end()) + 1
+            raise Failure(f"{path}, line {line}: replace the no-break space with an ordinary space")
+        document = yaml.safe_load(text)
     except OSError:
         return None
     except (yaml.YAMLError, user_text.TextError) as error:
         mark = getattr(error, "problem_mark", None)
-        line = f"line {mark.line + 1}: " if mark else ""
-        raise Failure(f"{path} is no YAML ({line}{_first_line(error)}): correct it") from error
+        cause = f"line {mark.line + 1}: {getattr(error, 'problem', '')}" if mark else _first_line(error)
+        raise Failure(f"{path} is no YAML ({cause}): correct it") from error
     clouds = document.get("clouds") if isinstance(document, dict) else None
     return dict(clouds[name]) if isinstance(clouds, dict) and isinstance(clouds.get(name), dict) else None

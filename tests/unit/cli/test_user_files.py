@@ -104,6 +104,13 @@ def test_a_directory_that_an_earlier_release_created_with_a_comment_in_its_name_
     assert "whole line" in configuration.findings([str(path)])[0].found
 
 
+@pytest.mark.parametrize(("line", "cause"), [("\tlab: {}", r"\\t"), ("  lab:\xa0{}", "no-break space")])
+def test_invisible_characters_in_clouds_yaml_are_named(save, tmp_path, line, cause):
+    save(f"clouds:\n{line}\n", name="clouds.yaml")
+    with pytest.raises(Failure, match=f"line 2.*{cause}"):
+        clouds.find("lab", tmp_path)
+
+
 def test_an_invalid_value_is_reported_with_its_line(save):
     with pytest.raises(cfg.ConfigFileValueError, match="file, line 3: the value of count is not valid"):
         options_of(save("[DEFAULT]\n\ncount = many\n"))["count"]
@@ -117,6 +124,7 @@ def test_an_invalid_value_is_reported_with_its_line(save):
         ("[DEFAULT]\nencrypt underlay = true", "encrypt_underlay in [DEFAULT]"),
         ("[default]\nencrypt_underlay = true", "encrypt_underlay in [DEFAULT]"),
         ("[DEFAULT]\nhost_timeout = 1", "host_timeout in [volume]"),
+        ("[DEFAULT]\ncpu_weight_multiplier = 1", "cpu_weight_multiplier in [scheduler]"),
         ("[quotas]\ncores = 1", "cores in [quota]"),
     ],
 )
