@@ -28,6 +28,8 @@ def read(word: str, file: str | None) -> str:
             token = user_text.read(Path(file), max_bytes=4 * MOST).content
         except (OSError, user_text.TextError) as error:
             raise Failure(f"--token-file {file}: {getattr(error, 'strerror', None) or error}") from error
+        if not token.strip():
+            raise Failure(f"--token-file {file} is empty: `nova0 token` on the controller makes a token", code=2)
     elif sys.stdin is not None and sys.stdin.isatty():
         from getpass import getpass
 

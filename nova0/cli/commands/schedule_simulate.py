@@ -136,12 +136,12 @@ def _draw(outcome: object, path: str) -> None:
 def _recorded(name: str) -> list[Any]:
     """Return the events of a recorded load, from a file or from standard input. Raises OSError and ValueError."""
     import sys
-    from pathlib import Path
 
     from nova0 import user_text
     from nova0.controller.scheduler import simulation
 
-    raw = sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
+    with open(sys.stdin.fileno() if name == "-" else name, "rb", closefd=name != "-") as file:
+        raw = file.read()
     try:
         return list(simulation.recorded(iter(user_text.decode(raw).checked().split("\n"))))
     except ValueError as error:

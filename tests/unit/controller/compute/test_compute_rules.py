@@ -124,6 +124,7 @@ def test_the_one_local_image_disk_is_the_root():
     root = {"source_type": "image", "destination_type": "local", "uuid": "i", "boot_index": 0}
     assert block_devices.normalised("i", [], [root])[0] == "i"
     assert block_devices.normalised("", [], [root])[0] == "i"
+    assert block_devices.normalised("i", [], [root | {"volume_size": 5}]) == block_devices.normalised("i", [], [root])
     [device] = block_devices.normalised("i", [], [])[1]
     assert (device["source_type"], device["boot_index"]) == ("image", 0)
     for bad in (
@@ -132,7 +133,6 @@ def test_the_one_local_image_disk_is_the_root():
         [root | {"boot_index": 1}],
         [root | {"source_type": "blank"}],
         [root | {"disk_bus": "xen"}],
-        [root | {"volume_size": 5}],
         [root | {"tag": "data"}],
     ):
         with pytest.raises(ApiError) as refused:
