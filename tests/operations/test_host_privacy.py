@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from nova0.controller.db.compute_tables import ActionRow
 from nova0.objects.host import Trouble
 from tests.operations.test_volume_safety import leave
 from tests.operations.world import HOSTS
@@ -65,3 +66,10 @@ def test_a_health_issue_does_not_name_the_host(world, both, monkeypatch):
     monkeypatch.setattr(resources, "_troubles", lambda: [issue])
     resources.report()
     assert "the tap is gone" in both("GET", "/nova0/v1/troubles")
+
+
+def test_an_action_that_a_host_reported_does_not_name_it(world, both):
+    server = world.boot()
+    message = "it stopped by itself on lab1"
+    world.store.write(lambda: ActionRow.change({"instance_uuid": server}, message=message))
+    assert "it stopped by itself" in both("GET", f"/v2.1/servers/{server}/os-instance-actions")

@@ -44,7 +44,7 @@ class Cloud:
         self.project_id = self.user_id = ""
         self.is_admin = False
         self._endpoints: dict[str, str] = {}
-        self._keep_in: Path | None = None  # where the token is kept for the next command
+        self.state_path: Path | None = None  # where the token is kept for the next command
         self._kept: dict[str, Any] = {}
 
     @classmethod
@@ -74,7 +74,7 @@ class Cloud:
         """The cloud called `name`, not yet signed in. Raises Failure where there is no such entry."""
         kept = kept_token.read(state_path, name)
         cloud = cls(kept.get("entry") or _entry(name, state_path), name)
-        cloud._keep_in, cloud._kept = state_path, kept
+        cloud.state_path, cloud._kept = state_path, kept
         return cloud
 
     def enter(self) -> None:
@@ -85,8 +85,8 @@ class Cloud:
             self.sign_in()
 
     def sign_in(self) -> None:
-        if self._kept and self._keep_in is not None:  # the password was not kept
-            self.entry, self._kept = _entry(self.name, self._keep_in), {}
+        if self._kept and self.state_path is not None:  # the password was not kept
+            self.entry, self._kept = _entry(self.name, self.state_path), {}
         auth = self.entry.get("auth") or {}
         domain = {"id": auth.get("project_domain_id", "default")}
         user = {
@@ -110,8 +110,8 @@ class Cloud:
         self._check(answer, f"POST {url}/auth/tokens")
         token, details = answer.headers["X-Subject-Token"], answer.json()["token"]
         self._take(token, details)
-        if self._keep_in is not None:
-            kept_token.write(self._keep_in, self.name, self.entry, token, details)
+        if self.state_path is not None:
+            kept_token.write(self.state_path, self.name, self.entry, token, details)
 
     def _take(self, token: str, details: dict[str, Any]) -> None:
         """`details`: what the identity service says of the token."""

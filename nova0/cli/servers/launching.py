@@ -16,7 +16,7 @@ from nova0.cli.cloud import seed
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.cli.servers import distributions, servers, user_data
+from nova0.cli.servers import distributions, host_view, servers, user_data
 from nova0.controller.expiry.times import EXPIRES_AT
 
 STAGE_OF_TASK = {
@@ -237,6 +237,9 @@ def fault(cloud: Cloud, server: dict[str, Any]) -> str:
     message = (server.get("fault") or {}).get("message", "")
     failed = ""
     try:
+        if not cloud.is_admin and cloud.state_path and (admin := host_view.admin_of(cloud, cloud.state_path)):
+            detailed = admin.get("compute", f"/servers/{server['id']}")["server"]  # Only this view names hosts.
+            message = (detailed.get("fault") or {}).get("message", message)
         actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
         for action in actions:
             path = f"/servers/{server['id']}/os-instance-actions/{action['request_id']}"

@@ -41,7 +41,7 @@ def listed(request: Request, server_id: str) -> dict[str, Any]:
         marker = request.query.get("marker") if paged else None
         if marker:
             query = query.where(ActionRow.id < _marked(server_id, marker).id)
-        return list(query.order_by(ActionRow.id.desc()).limit(limit + 1))
+        return _redacted(request, list(query.order_by(ActionRow.id.desc()).limit(limit + 1)))
 
     page, more = paging.cut(request.store.read(closure), limit)
     answer: dict[str, Any] = {"instanceActions": [_action(request, row) for row in page]}
@@ -61,13 +61,22 @@ def show(request: Request, server_id: str, request_id: str) -> dict[str, Any]:
         events = ActionEventRow.select().where(ActionEventRow.action_id == row.id).order_by(ActionEventRow.id.desc())
         for event in (shown := list(events)):
             event.details = event.details and privacy.for_caller(request.context, event.details)
-        return row, shown, server
+        return _redacted(request, [row])[0], shown, server
 
     row, events, server = request.store.read(closure)
     view = _action(request, row)
     # Shown to the server's owner at every version: openstackclient can't do without, and traces are not in it.
     view["events"] = [_event(request, event, server) for event in events]
     return {"instanceAction": view}
+
+
+def _redacted(request: Request, rows: list[ActionRow]) -> list[ActionRow]:
+    """Remove host names from the actions' messages, unless the caller is an administrator."""
+    if not request.context.is_admin and any(row.message for row in rows):
+        names = privacy.machine_names()
+        for row in rows:
+            row.message = row.message and privacy.redact(row.message, names)
+    return rows
 
 
 def _named(server_id: str, request_id: str) -> ActionRow | None:
