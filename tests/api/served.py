@@ -89,7 +89,7 @@ class Http:
             headers["OpenStack-API-Version"] = f"compute {version}"
             headers["X-OpenStack-Nova-API-Version"] = version
         headers |= more.pop("headers", {})
-        return self.session.request(method, self.url + path, headers=headers, timeout=20, **more)
+        return self.session.request(method, self.url + path, headers=headers, **{"timeout": 20} | more)
 
     def get(self, path: str, **more: Any) -> requests.Response:
         return self("GET", path, **more)

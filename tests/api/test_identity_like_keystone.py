@@ -66,5 +66,5 @@ def test_a_class_that_logs_in_at_once_on_a_slow_machine_succeeds(cloud, monkeypa
     assert cloud.demo.token
     users = cloud.store.write(copies_of_demo) * (logins // accounts)
     monkeypatch.setattr(attempts, "QUEUED_S", 0.02)  # One hash takes longer than this.
-    jobs = [gevent.spawn(ask_token, cloud, by_password(user)) for user in users]
+    jobs = [gevent.spawn(ask_token, cloud, by_password(user), timeout=attempts.MAX_WAIT_S) for user in users]
     assert [job.get().status_code for job in jobs] == [201] * logins

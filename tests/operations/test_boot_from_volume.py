@@ -66,7 +66,7 @@ def test_a_bad_mapping_leaves_nothing(world):
     for devices, more, words in (
         ([mapping("volume", plain, boot_index=0)], {"imageRef": ""}, "not bootable"),
         ([first, mapping("volume", world.image)], {}, "could not be found"),
-        ([first, mapping("volume", plain)], {"min_count": 2}, "status must be available"),
+        ([first, mapping("volume", plain)], {"min_count": 2}, "multiple instances"),
         ([mapping("image", world.image, boot_index=0)], {}, "volume_size"),
         ([first | {"boot_index": 2}], {}, "Boot sequence"),
         ([first], {"imageRef": ""}, "Boot sequence"),

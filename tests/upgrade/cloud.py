@@ -190,6 +190,8 @@ def lost(before: Any, now: Any, where: str = "") -> list[str]:
         return [line for name, value in before.items() for line in lost(value, now.get(name), f"{where}/{name}")]
     if isinstance(before, list) and isinstance(now, list):
         return [line for one in before for line in lost(one, _same(one, now), f"{where}/{_name(one)}")]
+    if "/subnetpools/" in where and where.endswith("_prefixlen"):
+        before = str(before)  # Release 0.1.0 showed numbers where Neutron shows strings.
     return [] if before == now else [f"{where}: {before!r} before, {now!r} now"]
 
 

@@ -170,10 +170,11 @@ def test_the_world_sees_the_router_and_reaches_floating_addresses_and_forwarded_
     shared = real.make("floatingip", floating_network_id=real.public)
     inside = dict(internal_port_id=real.ports["db"]["id"], internal_ip_address=real.address("db"), internal_port=80)
     path = f"floatingips/{shared['id']}"
-    real.make("port_forwarding", f"{path}/port_forwardings", protocol="tcp", external_port=8000, **inside)
+    made = real.make("port_forwarding", f"{path}/port_forwardings", protocol="tcp", external_port=8000, **inside)
     wait_until(
         lambda: seen_as(real.world, shared["floating_ip_address"], 8000) == "?", "the port is forwarded", interval_s=0.2
     )
+    real.change("DELETE", f"{path}/port_forwardings/{made['id']}")
     real.change("DELETE", path)
     wait_until(lambda: not real.holders(shared["floating_ip_address"]), "nobody answers for it", interval_s=0.2)
 
