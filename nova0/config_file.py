@@ -14,10 +14,10 @@ from oslo_config import cfg, iniparser
 
 from nova0 import user_text
 
-_ASSIGNMENT = re.compile(r"([\w.-]+)\s*[=:]\s*(.*)")
-_STATEMENT = re.compile(r"[\w-]+\s*=|\[\w+\]")
+_ASSIGNMENT = re.compile(r"([A-Za-z0-9_.-]+)\s*[=:]\s*(.*)")
+_STATEMENT = re.compile(r"[A-Za-z0-9_-]+\s*=|\[[A-Za-z0-9_]+\]")
 _COMMENT = re.compile(r"""("[^"]*"|'[^']*'|(?!["']).*?\S)\s+[#;].*""")
-_FREE_TEXT = re.compile("secret|_command$|^password_regex")  # A "#" or an "=" can be part of these options' values.
+_FREE_TEXT = re.compile(r"secret|_command\Z|^password_regex")  # A "#" or an "=" can be part of their values.
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ def _continues(name: str, value: str, text: str) -> bool:
 
 def _is_literal(name: str, value: str) -> bool:
     """Return whether a value must stay as written. An existing directory of that name may hold the cloud's data."""
-    paths = [value, *re.findall(r"/[^,]*[#;\n][^,]*", value)]
+    paths = [value, *(path for path in re.findall("/[^,]*", value) if set(path) & set("#;\n"))]
     return bool(_FREE_TEXT.search(name)) or any(os.path.exists(os.path.expanduser(path)) for path in paths)
 
 

@@ -187,7 +187,9 @@ def _entry_in(path: Path, name: str) -> dict[str, Any] | None:
 
     try:
         text = user_text.read(path).checked()
-        if pasted := re.search(r"(?m)^ *(\w+:)?\xa0", text):  # YAML would take it for part of a name or a value.
+        if pasted := re.search(
+            r"(?m)^ *([A-Za-z0-9_-]+:)?\xa0", text
+        ):  # YAML would take it for part of a name or a value.
             line = text.count("\n", 0, pasted.end()) + 1
             raise Failure(f"{path}, line {line}: replace the no-break space with an ordinary space")
         document = yaml.safe_load(text)

@@ -237,7 +237,7 @@ def fault(cloud: Cloud, server: dict[str, Any]) -> str:
     message = (server.get("fault") or {}).get("message", "")
     failed = ""
     try:
-        if not cloud.is_admin and cloud.state_path and (admin := host_view.admin_of(cloud, cloud.state_path)):
+        if cloud.state_path and not cloud.is_admin and (admin := host_view.admin_of(cloud, cloud.state_path)):
             detailed = admin.get("compute", f"/servers/{server['id']}")["server"]  # Only this view names hosts.
             message = (detailed.get("fault") or {}).get("message", message)
         actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]

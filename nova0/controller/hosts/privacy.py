@@ -13,8 +13,8 @@ from nova0.controller.db.sql.connection import DATABASE
 
 _FACT = "machine:"
 _NAMES = "SELECT host FROM host UNION SELECT substr(name, 9) FROM fact WHERE substr(name, 1, 8) = ?"
-_NO_VALID_HOST = "No valid host was found"  # Clients search for this text, so it stays even if a host is named "host".
-_WORD = re.compile(rf"{_NO_VALID_HOST}|[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
+# Clients search for "No valid host was found", so it counts as one word and stays even if a host is named "host".
+_WORD = re.compile(r"No valid host was found|[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 _CAPACITY = re.compile(r", \(a host\) has [-+0-9.e]+|\(a host\) has [0-9]+ servers[^,]*, ")
 
 

@@ -44,6 +44,8 @@ def test_readiness_is_the_guests_own_word():
 class Cloud:
     """Answers GET of one server from a script, one answer a time."""
 
+    state_path = None
+
     def __init__(self, servers, console=()):
         self.servers, self.consoles = list(servers), list(console)
 
