@@ -9,7 +9,7 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from nova0.controller.conductor import engine
+from nova0.controller.conductor import engine, execution
 from nova0.controller.conductor.engine import LEASE_S, Engine
 from nova0.controller.db.compute_tables import FaultRow
 from nova0.controller.db.operation_tables import OperationRow
@@ -90,7 +90,9 @@ def test_a_silent_controllers_operation_is_taken_over_when_its_lease_ends_and_no
     paused(cloud, server)
 
 
-def test_what_an_earlier_run_of_this_controller_left_is_taken_up_at_once(cloud, server):
+def test_what_an_earlier_run_of_this_controller_left_is_taken_up_at_once(cloud, server, monkeypatch):
+    for module in (engine, execution):  # The lease must not expire while the test waits.
+        monkeypatch.setattr(module, "LEASE_S", 86_400.0)
     begin_to_pause(cloud, server)
     cloud.crash()
     cloud.open()
