@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from peewee import fn
+
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow
@@ -23,6 +25,12 @@ def with_project(project_id: str) -> Any:
 def ports_on_networks_of(project_id: str) -> Any:
     """Return an SQL condition for the ports on this project's networks, which the project may read and delete."""
     return PortRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(NetworkRow.project_id == project_id))
+
+
+def shares_a_network(project_id: str) -> bool:
+    """Return whether the project owns a network that other projects may use."""
+    policy = RbacPolicyRow.select().where(RbacPolicyRow.object_id == NetworkRow.id)
+    return bool(NetworkRow.select().where(NetworkRow.project_id == project_id, fn.EXISTS(policy)).exists())
 
 
 def is_shared(network: NetworkRow, project_id: str) -> bool:

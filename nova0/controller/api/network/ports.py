@@ -194,7 +194,10 @@ def index(request: Request) -> dict[str, Any]:
     if macs:
         request.query.values["mac_address"] = [v.plain_mac(one) or one for one in macs]
     attributes = _FILTERS | (_OF_ADMINS if request.context.is_admin else {})
-    selected = listing.visible(request, PortRow, sharing.ports_on_networks_of(request.context.project_id))
+    # The second condition keeps the database from paging by the project's index, so it is added only where needed.
+    project_id = request.context.project_id
+    has_guests = not request.context.is_admin and request.store.read(lambda: sharing.shares_a_network(project_id))
+    selected = listing.visible(request, PortRow, *([sharing.ports_on_networks_of(project_id)] if has_guests else []))
     return listing.page(request, "ports", selected, attributes, lambda rows: _views(request, rows))
 
 
