@@ -76,7 +76,7 @@ def _servers(args: argparse.Namespace) -> int:
         for number, server in enumerate(found)
         if server["status"] in ("ERROR", "PAUSED", "SHUTOFF") or servers.has_no_guest(server)
     ]
-    viewer = (host_view.admin_of(cloud, state_path) if odd and not cloud.is_admin else None) or cloud
+    viewer = host_view.with_host_names(cloud) if odd else cloud
     for number in odd[:MOST_ASKED]:
         rows[number]["reason"] = servers.reason(viewer, found[number]) or None
     for row in rows:

@@ -9,7 +9,7 @@ from typing import Any
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, show_json
-from nova0.cli.servers import servers
+from nova0.cli.servers import host_view, servers
 
 _WITH_EVENTS = {"OpenStack-API-Version": "compute 2.84"}
 _ANSWERED_WITHIN_S = 60.0  # a move is answered when it has a host
@@ -41,6 +41,8 @@ def follow(
             asked = cloud.ask("GET", "compute", history, headers=dict(_WITH_EVENTS)).json()["instanceAction"]
             if now.get("OS-EXT-STS:task_state") is None:
                 if asked["message"] == "Error":
+                    viewer = host_view.with_host_names(cloud)
+                    asked = viewer.ask("GET", "compute", history, headers=dict(_WITH_EVENTS)).json()["instanceAction"]
                     why = next((one["details"] for one in asked["events"] if one["details"]), "something else ended it")
                     raise Failure(f"{server['name']} is {now['status']}: {why}")
                 if not last_step or any(one["event"] == last_step and one["finish_time"] for one in asked["events"]):

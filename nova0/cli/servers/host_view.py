@@ -92,6 +92,11 @@ def admin_of(cloud: Cloud, state_path: Path) -> Cloud | None:
     return admin
 
 
+def with_host_names(cloud: Cloud) -> Cloud:
+    """Return the administrator's session where clouds.yaml has one, because only its errors name hosts."""
+    return (admin_of(cloud, cloud.state_path) if cloud.state_path and not cloud.is_admin else None) or cloud
+
+
 def age_s(created: str) -> float:
     """Seconds since an API timestamp."""
     moment = datetime.datetime.fromisoformat(created.replace("Z", "+00:00"))

@@ -237,8 +237,8 @@ def fault(cloud: Cloud, server: dict[str, Any]) -> str:
     message = (server.get("fault") or {}).get("message", "")
     failed = ""
     try:
-        if cloud.state_path and not cloud.is_admin and (admin := host_view.admin_of(cloud, cloud.state_path)):
-            detailed = admin.get("compute", f"/servers/{server['id']}")["server"]  # Only this view names hosts.
+        if (admin := host_view.with_host_names(cloud)) is not cloud:
+            detailed = admin.get("compute", f"/servers/{server['id']}")["server"]
             message = (detailed.get("fault") or {}).get("message", message)
         actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
         for action in actions:
