@@ -8,11 +8,13 @@ import hmac
 import json
 import os
 import re
+import sqlite3
 import struct
 import subprocess
 import sys
 import threading
 import time
+from contextlib import closing, contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
@@ -42,12 +44,28 @@ def named(cloud, path: str, name: str) -> dict:
     return found
 
 
+@contextmanager
+def boots_postponed(cloud):
+    """Keep new servers in BUILD until the block ends, however slow the browser is."""
+    with closing(sqlite3.connect(cloud.controller.state / "store.sqlite", timeout=60)) as store:
+        store.executescript(
+            "CREATE TRIGGER postpone AFTER INSERT ON operation WHEN NEW.kind = 'boot' "
+            "BEGIN UPDATE operation SET not_before = 1e12 WHERE id = NEW.id; END"
+        )
+        try:
+            yield
+        finally:
+            store.executescript("DROP TRIGGER postpone; UPDATE operation SET not_before = 0 WHERE not_before = 1e12")
+
+
+@pytest.mark.once
 def test_a_member_launches_with_two_clicks_and_watches_it_come_up(cloud, visit):
     tab = visit("demo")
     expect(tab.page.get_by_role("link", name="Hosts")).to_have_count(0)
     tab.main.get_by_role("link", name="Launch a server").click()
-    tab.click("Launch")
-    expect(tab.status).to_contain_text("BUILD")
+    with boots_postponed(cloud):
+        tab.click("Launch")
+        expect(tab.status).to_contain_text("BUILD")
     expect(tab.status).to_have_text("ACTIVE")
     expect(tab.row("start")).to_contain_text("Success")
 
