@@ -66,7 +66,7 @@ def new_mac(network_id: str) -> str:
     """A free MAC on the network, of Neutron's prefix."""
     for _ in range(_MAC_TRIES):
         mac = "fa:16:3e:" + ":".join(f"{octet:02x}" for octet in os.urandom(3))
-        if not PortRow.select(PortRow.id).where(PortRow.network_id == network_id, PortRow.mac_address == mac).exists():
+        if not PortRow.where("network_id = ? AND mac_address = ?", network_id, mac, names=("id",)):
             return mac
     raise errors.ApiError(
         503, f"No free MAC address found on network {network_id}.", kind="MacAddressGenerationFailure"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache, partial
 from typing import Any
 
 import peewee
@@ -213,7 +214,8 @@ def create(request: Request) -> dict[str, Any]:
 
     def closure() -> tuple[list[str], list[dict[str, Any]]]:
         known: addresses.Used = {}
-        rows = [_create(request, item, known) for item in items]
+        network_of = cache(partial(networks.get, request))
+        rows = [_create(request, network_of(item["network_id"]), item, known) for item in items]
         return revision.ports_changed(rows), _views(request, rows)
 
     affected, made = request.store.write(closure)
@@ -221,8 +223,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("port", "ports", made, many)
 
 
-def _create(request: Request, item: dict[str, Any], known: addresses.Used) -> PortRow:
-    network = networks.get(request, item["network_id"])
+def _create(request: Request, network: NetworkRow, item: dict[str, Any], known: addresses.Used) -> PortRow:
     sharing.check_plugs_into(network, request.context)
     port_checks.only_admin(request, item)
     port_checks.not_a_servers(item)
