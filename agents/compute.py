@@ -7,10 +7,12 @@ one file an operation.
 from __future__ import annotations
 
 import logging
+from functools import partial
 
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.host.backup import inventory, sources
 from nova0.host.compute import spans
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.compute.doctor import Doctor
@@ -34,12 +36,14 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
+from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters, HostSpans
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
+from nova0.objects.recovery import ServerCopy
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import Mirror
 from nova0.rpcapi.compute import ComputeAPI
@@ -263,6 +267,30 @@ class ComputeAgent(ComputeAPI):
 
     def screenshot(self, uuid: str, project_id: str) -> bytes:
         return self.machine.consoles.screenshot(uuid, project_id)
+
+    # backup and recovery
+
+    def has_seen_newer_store(self) -> bool:
+        return bool(self._guests.store_mismatch())
+
+    def server_copies(self, after: str | None) -> list[ServerCopy]:
+        return inventory.servers(self._guests, after)
+
+    def begin_capture(self, uuid: str, disk: str, capture_id: str, bitmaps: Bitmaps, hold: bool) -> FirmwareState:
+        copy = partial(sources.server, self._guests, uuid, disk, bitmaps, hold)
+        return self.machine.captures.begin(capture_id, copy).firmware
+
+    def resume_capture(self, capture_id: str) -> None:
+        self.machine.captures.resume(capture_id)
+
+    def capture_status(self, capture_id: str) -> CaptureStatus:
+        return self.machine.captures.status(capture_id)
+
+    def read_capture(self, capture_id: str, device: str, offset: int) -> Chunk:
+        return self.machine.captures.read(capture_id, device, offset)
+
+    def end_capture(self, capture_id: str) -> None:
+        self.machine.captures.end(capture_id)
 
     # timers
 

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from nova0.host.backup import inventory, sources
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.volumes.offered import Offered
 from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.surface import every
+from nova0.objects.backup import Bitmaps
 from nova0.objects.image import ImageRef
+from nova0.objects.recovery import VolumeCopy
 from nova0.objects.volume import CopyFormat, Export, Source, Targets, Volume, VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
 
@@ -15,6 +20,7 @@ from nova0.rpcapi.volume import VolumeAPI
 class VolumeAgent(VolumeAPI):
     def __init__(self, machine: ComputeHost) -> None:
         self._volumes, self._bus, self._files = machine.volumes, machine.bus, Files(machine.bus)
+        self._machine = machine
 
     def create(
         self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
@@ -64,6 +70,15 @@ class VolumeAgent(VolumeAPI):
 
     def public_key(self) -> bytes:
         return self._volumes.machine.credentials.public_key()
+
+    def exists(self, volume: Volume) -> bool:
+        return self._volumes.exists(volume)
+
+    def volume_copies(self, after: str | None) -> list[VolumeCopy]:
+        return inventory.volumes(self._volumes, after)
+
+    def begin_capture(self, volume: Volume, capture_id: str, bitmaps: Bitmaps) -> None:
+        self._machine.captures.begin(capture_id, partial(sources.volume, self._volumes, volume, bitmaps))
 
     @every(300)
     def finish_volume_deletes(self) -> None:

@@ -14,9 +14,13 @@ def confirm(question: str, yes: bool) -> None:
         return
     if not sys.stdin.isatty():
         raise Failure(f"{question} Say --yes", code=2)
-    try:
-        answer = input(f"{question} [y/N] ")
-    except EOFError:
-        answer = ""
-    if answer.strip().lower() not in ("y", "yes"):
+    if not agrees(question):
         raise Failure("nothing was done")
+
+
+def agrees(question: str) -> bool:
+    """Ask a yes-or-no question on the terminal. The default is no."""
+    try:
+        return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
+    except EOFError:
+        return False

@@ -83,6 +83,11 @@ class Passing:
             self._shown = ""
 
 
+def counted(number: int, noun: str) -> str:
+    """Return a number with the singular or the regular plural of a noun."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
 class Progress:
     """Stages with their times, on standard error: rewritten in place on a terminal, a line each otherwise."""
 

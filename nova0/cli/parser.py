@@ -14,7 +14,8 @@ from nova0.cli.table import wrapped
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
     "Every day": "up launch ps list ssh page expose log start stop restart rm image vpn",
     "Consoles": "console vnc screenshot",
-    "Changing servers": "resize rebuild rescue unrescue cdrom snapshot shelve unshelve backup-plan expire import",
+    "Changing servers": "resize rebuild rescue unrescue cdrom snapshot shelve unshelve backup-plan expire import "
+    "export",
     "Moving servers": "migrate drain undrain fence evacuate-host",
     "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
     "status upgrade-check",

@@ -46,6 +46,11 @@ class Node(NodeParts, Bus):
             self._hear(type(agent).topic)
             self.presence.announce()
 
+    def serve_locally(self, agent: Surface) -> None:
+        """Offer an agent's methods as TOPIC.METHOD on the local socket only. There, SELF is root or the node's user."""
+        if self._local is not None:
+            self._local.agents.append(agent)
+
     def start(self) -> None:
         """Bind, remember, find the others. Returns when this node can be called; peers appear by and by."""
         this = self.this

@@ -76,3 +76,13 @@ class VolumeNotFound(MeshError):
 @wire_error
 class VolumeError(MeshError):
     """A volume's back end did not do what was asked, or the volume could not be reached."""
+
+
+@wire_error
+class CaptureInterrupted(MeshError):
+    """A disk was not copied for a backup because other work has priority. A later attempt may succeed."""
+
+
+@wire_error
+class RecoveryRefused(MeshError):
+    """A server or volume cannot be backed up or restored in its current state. The message says what to do."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import logging
 import secrets
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from nova0.agents.capture import CaptureAgent
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.images import ImagesAgent
+from nova0.agents.recovery import RecoveryAgent
 from nova0.config import CONF
 from nova0.controller import assembly
 from nova0.controller.api.application import make_app
@@ -19,10 +22,13 @@ from nova0.controller.db.witness import Witness
 from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
+from nova0.controller.recovery.catalog import StoreCatalog
 from nova0.mesh.node import Node
 from nova0.processes import api_ports, node_options
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
+from nova0.rpcapi.compute import ComputeAPI
+from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
 
@@ -63,6 +69,9 @@ class ControllerProcess:
         self.controller.services.mesh = MeshProxy(self.node)
         self.node.serve(ConductorAgent(self.controller))
         self.node.serve(ImagesAgent(self.controller))
+        self.node.serve_locally(RecoveryAgent(self.controller.context))
+        stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
+        self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
         self.server: server.Handle | None = None
         self.pool: Pool | None = None
 

@@ -11,7 +11,9 @@ from typing import Any
 import gevent
 
 from nova0 import atomic_file
+from nova0.agents.capture import CaptureAgent
 from nova0.config import CONF, value_of
+from nova0.host.backup.catalog import HostCatalog
 from nova0.host.compute.compute_host import ComputeHost, Settings
 from nova0.host.compute.removal import Removal
 from nova0.host.network.none import NoopNetworkDriver
@@ -50,8 +52,11 @@ class HostProcess:
         if self.machine is not None:
             self.notes += self.machine.open()
             remember_options(self.machine)
-            for agent in self.machine.agents():
+            agents: dict[str, Any] = {agent.topic: agent for agent in self.machine.agents()}
+            for agent in agents.values():
                 self.node.serve(agent)
+            catalog = HostCatalog(self.machine.guests, self.machine.volumes)
+            self.node.serve_locally(CaptureAgent(catalog, lambda _: agents["compute"], lambda _: agents["volume"]))
         self.node.start()
         with gevent.Timeout(MEET_S, False):
             while not any("controller" in member.roles and member.status == "up" for member in self.node.members()):

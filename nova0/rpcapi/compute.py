@@ -5,6 +5,7 @@ from __future__ import annotations
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
+from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics, HostSpans
 from nova0.objects.fields import (
@@ -17,6 +18,7 @@ from nova0.objects.fields import (
     Name,
     PathPart,
     Seconds,
+    Size,
     Uuid,
     Word,
 )
@@ -24,8 +26,9 @@ from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, M
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port
+from nova0.objects.recovery import ServerCopies
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
-from nova0.objects.volume import Mirror, Percent
+from nova0.objects.volume import DeviceName, Mirror, Percent
 
 
 class ComputeAPI(Surface):
@@ -319,3 +322,36 @@ class ComputeAPI(Surface):
     def update_metadata(self, instance: Instance) -> None:
         """Replace what the metadata service shows the guest, after its name or properties changed.
         Raises Stale, InstanceNotFound."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def has_seen_newer_store(self) -> bool:  # type: ignore[empty-body]
+        """Return whether this host refuses destructive calls until `nova0 store accept`."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def server_copies(self, after: Uuid | None) -> ServerCopies:  # type: ignore[empty-body]
+        """Return the next page of this host's guests with their records. An empty page ends the list."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def begin_capture(  # type: ignore[empty-body]
+        self, uuid: Uuid, disk: DiskId, capture_id: Uuid, bitmaps: Bitmaps, hold: bool
+    ) -> FirmwareState:
+        """Start a point-in-time copy of the server's root and ephemeral disks, and return its firmware state.
+
+        With `hold`, the guest stays paused until `resume_capture`, so that its volumes can be captured at the same
+        instant. Raises CaptureInterrupted, InstanceNotFound, NoSpace, DriverError, NotSupported."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def resume_capture(self, capture_id: Uuid) -> None:
+        """Let a held guest continue. If this comes too late, the guest has continued and the capture fails."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def capture_status(self, capture_id: Uuid) -> CaptureStatus:  # type: ignore[empty-body]
+        """Wait up to a second for the capture of a server or a volume. Raises the error that made it fail."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def read_capture(self, capture_id: Uuid, device: DeviceName, offset: Size) -> Chunk:  # type: ignore[empty-body]
+        """Return the next extents of a finished capture."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def end_capture(self, capture_id: Uuid) -> None:
+        """Cancel a capture and delete its files. That also happens after five minutes without a call."""

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
+from nova0.objects.backup import Bitmaps
 from nova0.objects.fields import Name, Size, Uuid
 from nova0.objects.image import ImageRef
+from nova0.objects.recovery import VolumeCopies
 from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Targets, Volume, VolumeKey
 
 
@@ -83,3 +85,15 @@ class VolumeAPI(Surface):
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def public_key(self) -> PublicKey:  # type: ignore[empty-body]
         """That of this host's certificate for NBD: by it the other end knows which name to expect."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def exists(self, volume: Volume) -> bool:  # type: ignore[empty-body]
+        """Return whether the pool has the volume, and record one that another host has created in a shared pool."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def volume_copies(self, after: Uuid | None) -> VolumeCopies:  # type: ignore[empty-body]
+        """Return the next page of this host's volumes. An empty page ends the list."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def begin_capture(self, volume: Volume, capture_id: Uuid, bitmaps: Bitmaps) -> None:
+        """Start a point-in-time copy, which `ComputeAPI.read_capture` reads. An encrypted volume stays encrypted."""

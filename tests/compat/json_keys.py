@@ -237,6 +237,9 @@ def _administration(cli: Scenario) -> None:
         manage quota lab instances=30
         manage service list
         backup backup.tar
+        backup --all backups --verify --prune 1 --list
+        export web --format raw
+        restore backups --disks
         store copy state/store.sqlite copy.sqlite
         store accept
         adopt

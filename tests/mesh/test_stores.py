@@ -225,3 +225,20 @@ def test_only_root_and_the_nodes_own_user_give_orders(lab):
     assert "use sudo" in says(4711)["error"]["message"]
     assert says(0)["result"]["epoch"] == 1
     gevent.sleep(0)
+
+
+def test_agents_of_the_local_socket_answer_only_root_and_the_nodes_own_user(lab):
+    from nova0.agents.capture import CaptureAgent
+    from nova0.agents.recovery import RecoveryAgent
+
+    from nova0.mesh.local.socket import Client
+
+    agents, answers = [CaptureAgent({}, None, None), RecoveryAgent(None)], []
+    for agent in agents:
+        lab.main.serve_locally(agent)
+        assert agent.topic not in lab.main.members()[0].topics
+        for name in agent.methods():
+            Client(lab.main, 4711, 1, lambda tell: None, answers.append, agents).answer(
+                {"method": f"{agent.topic}.{name}"}
+            )
+            assert "use sudo" in answers.pop()["error"]["message"]

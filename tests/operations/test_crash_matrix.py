@@ -99,7 +99,8 @@ def crash_everywhere(world, option, name, way, fails_at=None):
 
 
 def test_every_operation_has_a_case():
-    """`extend_volume` follows a volume's operation, and is crashed with it in test_online_extend.py."""
-    assert {"extend_volume", *(case.kind for case in CASES.values())} == {
+    """`extend_volume` follows a volume's operation, and is crashed with it in test_online_extend.py.
+    `recover` has no API request, and is crashed in test_disk_restore.py."""
+    assert {"extend_volume", "recover", *(case.kind for case in CASES.values())} == {
         name for name, kind in kinds.known().items() if kind.subject_kind == "server"
     }

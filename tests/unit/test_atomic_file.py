@@ -20,6 +20,7 @@ ROOT = Path(__file__).parents[2]
 
 # (file, function) -> why it may write by itself. Everything else goes through nova0.atomic_file.
 ALLOWED = {
+    ("nova0/cli/backups/disk_files.py", "write"): "a scratch directory for qemu-img, whose output is then moved",
     ("nova0/host/volumes/fake.py", "FakeVolumeDriver.copy_out"): "a file aside, which its caller moves into place",
     ("nova0/cli/operations/importing.py", "copied"): "a copy that goes when it is uploaded",
     ("nova0/host/virt/libvirt/domain/disk_files.py", "_copy_whole"): "a folder aside, for what qemu-img writes",

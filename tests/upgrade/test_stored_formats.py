@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from nova0.cli.backups.repository import Repository
 from nova0.controller.db import backends
 from nova0.controller.db.transfer import archive
 from nova0.mesh.calls.journal import Journal
@@ -73,3 +74,12 @@ def test_a_backup_of_a_store_before_its_migration_keeps_the_old_schema(tmp_path:
 
     assert contents(restored) == contents(state)
     assert manifest.images and manifest.rows
+
+
+def test_a_backup_repository_of_format_1_is_read():
+    repository = Repository(Path(__file__).with_name("backup-format-1"))
+    manifest = repository.manifest(repository.names()[0])
+    [(uuid, server)], [volume] = manifest.servers.items(), manifest.volumes.values()
+    assert [extent.data for extent in repository.extents(server.disks["vda"])] == [f"{uuid} web".encode()]
+    assert (server.firmware.tpm, server.saved.spec.devices.firmware) == (b"sealed key", "uefi")
+    assert (volume.saved.label.name, volume.saved.label.id) == ("data", server.saved.instance.volumes[0].volume_id)

@@ -86,7 +86,8 @@ def runs_by_post_copy(real, host):
 
 
 @pytest.mark.covers("S217", "S163")
-def test_it_migrates_without_its_disk(real):
+def test_it_migrates_without_its_disk(real, tmp_path):
+    real.nova0("backup", "--all", str(tmp_path / "backups"))  # From here on, the disk has a dirty bitmap.
     before = real.ssh("head -c 4000000 /dev/urandom > /root/noise; sync; md5sum /root/noise")
     grow = "for n in $(seq 300); do dd if=/dev/zero bs=256k count=1 >> /root/grows; sync; usleep 50000; done"
     real.ssh(f"setsid sh -c '{grow}' > /dev/null 2>&1 < /dev/null & :")
@@ -95,6 +96,7 @@ def test_it_migrates_without_its_disk(real):
     real.is_sound_on("lab3")
     assert real.disk("lab3", real.server).stat().st_ino == inode
     assert real.ssh("sync; echo 3 > /proc/sys/vm/drop_caches; md5sum /root/noise") == before
+    real.nova0("backup", "--all", str(tmp_path / "backups"))
 
 
 @pytest.mark.parametrize("block", ["auto", pytest.param(True, marks=pytest.mark.long)])

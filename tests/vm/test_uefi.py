@@ -112,6 +112,13 @@ def test_variables_and_tpm_values_survive_migrations_and_a_shelve(boot_disk, rea
         assert guest.stored(value) == (value, value)
     assert guest.stored("livemove") == ("shelving", "livemove")
 
+    guest.store("inbackup")
+    real.nova0("backup", "--all", str(boot_disk.with_name("backups")))
+    real.do(server, "forceDelete")
+    real.nova0("restore", str(boot_disk.with_name("backups")), "--server", "modern")
+    real.history.clear()
+    assert guest.stored("inbackup") == ("inbackup", "inbackup")
+
     volume = real.new_volume()
     assert real.attach_volume(server, volume).body["volumeAttachment"]["device"] == "/dev/sdb"
     real.wait_idle()

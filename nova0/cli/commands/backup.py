@@ -1,13 +1,16 @@
-"""Write the controller's store, keys and images into one file, while it runs.
+"""Back up the controller, or with --all the whole cloud, while it runs.
 
-The store is that of one moment, from SQLite or PostgreSQL, and is compared row by row. Guests' disks are not in it,
-nor the bytes of images that are only in S3 or at a URL: it says how many those are.
-Who has the file has the cloud's keys and passwords: it is of mode 0600. An earlier backup of that name is replaced once
-the new one is whole; no other file is (docs/backup.md).
+Without options, the command writes the store, the keys and the images into one tar file, and says what it leaves out.
+It replaces an earlier backup of that name, but no other file.
+
+With --all, it adds a backup to a directory, including the disks of all servers and volumes. Later backups read only
+changed blocks. The exit status is 1 if anything could not be saved. Every backup contains the cloud's keys and
+passwords, so keep it secret (docs/backup.md).
 
 Example:
-    $ sudo nova0 backup /srv/nova0.tar
-    /srv/nova0.tar: 5210 rows, 3 images, the cluster's keys; 912.4 MB
+    $ sudo nova0 backup --all /srv/backups --prune 7
+    backup 000008-20261228T030000Z: the controller, 3 servers, 1 volume; 212.4 MB read from disks, 96.0 MB added
+    pruned 1 backup, 88.1 MB
 """
 
 import argparse
@@ -16,7 +19,11 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="FILE", help="the backup, a tar file")
+    parser.add_argument("file", metavar="PATH", help="a tar file, or a directory with the next four options")
+    parser.add_argument("--all", action="store_true", help="also save the disks of all servers and volumes")
+    parser.add_argument("--verify", action="store_true", help="check the data of all backups in the directory")
+    parser.add_argument("--prune", metavar="N", type=int, help="delete all but the newest N backups")
+    parser.add_argument("--list", action="store_true", help="list the backups in the directory")
     parser.add_argument("--no-images", action="store_true", help="leave the bytes of images out")
 
 
@@ -26,16 +33,26 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import Progress, show_json
+    from nova0.cli.output import Progress, counted, show_json
     from nova0.cli.store import access
     from nova0.controller.db.transfer import archive
 
+    if args.prune is not None and args.prune < 1:
+        raise Failure("--prune must keep at least 1 backup", code=2)
+    if args.all or args.verify or args.prune or args.list:
+        from nova0.cli.backups import commands
+
+        if args.no_images and not args.all:
+            raise Failure("--no-images applies only when a backup is written", code=2)
+        return commands.backup(args)
     state_path, file = settings.state_path(args), Path(args.file).absolute()
     location = access.own(state_path)
     if not (state_path / "mesh/signer.key").exists():
         raise Failure(f"no controller's keys are in {state_path}: run this on the controller (see `nova0 agents`)")
     if not file.parent.is_dir():
         raise Failure(f"there is no folder {file.parent}: make it, or name another")
+    if file.is_dir():
+        raise Failure(f"{file} is a directory: add --all to back up the whole cloud into it, or name a file")
     if file.exists() and not (file.is_file() and archive.is_backup(file)):
         raise Failure(f"{file} is there and is no backup of nova0's: name another file")
     progress = Progress(args.json)
@@ -47,14 +64,18 @@ def run(args: argparse.Namespace) -> int:
             manifest, gone = archive.write(
                 file, source, state_path, Path(scratch), images=not args.no_images, progress=progress.stage
             )
+            counts = archive.count_disks(source)
     finally:
         progress.end()
     size = file.stat().st_size
     if args.json:
         images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
-        show_json({"file": file, "bytes": size, "rows": manifest.rows} | images)
+        disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}
+        show_json({"file": file, "bytes": size, "rows": manifest.rows} | images | disks)
         return 0
     print(f"{file}: {manifest.rows} rows, {manifest.images} images, the cluster's keys; {size / 1e6:.1f} MB")
+    omitted = f"{counted(counts['server'], 'server')} and {counted(counts['volume'], 'volume')}"
+    print(f"not in the backup: the disks of {omitted}; `nova0 backup --all DIR` includes them")
     for line in archive.left_out(manifest.elsewhere):
         print(line)
     for image in gone:

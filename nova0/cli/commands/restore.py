@@ -1,8 +1,11 @@
-"""Put a backup back, on the controller or on a new machine that takes its place.
+"""Restore the controller, servers or volumes from a backup.
 
-The store goes into the database that is configured here, whichever the backup came from; the one that was there is
-kept as a file. Images and keys are put back where they are missing. A controller that runs is restarted; guests run on.
-It checks the whole file and asks before it changes anything (docs/backup.md).
+Without --disks, --server or --volume, the command restores the controller, here or on a new machine. It verifies the
+backup and asks first. The replaced store is kept as a file, missing images and keys are added, and a running
+controller is restarted while guests keep running.
+
+With one of these options, it restores data from a directory of `nova0 backup --all`. It never overwrites a server or
+a volume that exists (docs/backup.md).
 
 Example:
     $ sudo nova0 restore /srv/nova0.tar --yes
@@ -17,8 +20,13 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="FILE", help="made by `nova0 backup`")
-    parser.add_argument("--keep-store", action="store_true", help="only keys and images: the store that is there stays")
+    parser.add_argument("file", metavar="PATH", help="a file or a directory that `nova0 backup` has written")
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument("--keep-store", action="store_true", help="restore only keys and images")
+    what.add_argument("--disks", action="store_true", help="restore all servers and volumes that no host has")
+    what.add_argument("--server", metavar="NAME", help="restore one lost or deleted server, with its lost volumes")
+    what.add_argument("--volume", metavar="NAME", help="restore one lost or deleted volume")
+    parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
     parser.add_argument("--yes", action="store_true", help="do not ask")
 
 
@@ -30,8 +38,17 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.store import restoring
     from nova0.controller.db.transfer import archive
 
+    if args.disks or args.server is not None or args.volume is not None:
+        from nova0.cli.backups import commands
+
+        return commands.restore_disks(args)
     done = restoring.restore(
-        Path(args.file), settings.state_path(args), keep_store=args.keep_store, yes=args.yes, quiet=args.json
+        Path(args.file),
+        settings.state_path(args),
+        keep_store=args.keep_store,
+        yes=args.yes,
+        quiet=args.json,
+        backup=args.backup,
     )
     if args.json:
         show_json(done)

@@ -1,14 +1,16 @@
-"""Say that this controller's store is the cluster's right one, after a restore from a backup.
+"""Compare a restored store with the hosts, update it, and tell the hosts to trust it.
 
-A host that has seen a later state of the store, or another store, does nothing destructive on this
-controller's word (`nova0 agents` says so). Compare `nova0 ps --all` with what runs before you accept it. Run it
-on the controller, as root; hosts that are away get it when they are back.
+The store follows each server, volume, port and floating IP to the host that has it. Nothing is deleted unless you
+use --discard. On a terminal, the command asks first, and offers to adopt servers and volumes that are newer than the
+backup. Run it as root on the controller, and again when an unreachable host is back (docs/backup.md).
 
 Example:
-    $ sudo nova0 store accept
+    $ sudo nova0 store accept --adopt
+    server web: is on lab1, was on lab2 (updated)
+    server db: is on lab1, and is newer than the store (adopted)
     NODE       ANSWER
     lab1/host  takes store 4f1c09d2, epoch 1
-    lab2/host  not reached, gets it later: lab2/host is down
+    lab2/host  takes store 4f1c09d2, epoch 1
 """
 
 import argparse
@@ -17,20 +19,17 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    pass
+    parser.add_argument("--dry-run", action="store_true", help="only list the differences")
+    parser.add_argument("--adopt", action="store_true", help="add servers and volumes that are newer than the store")
+    parser.add_argument("--choose", metavar="ID@HOST", action="append", help="use this one of several copies")
+    parser.add_argument("--discard", metavar="ID@HOST", action="append", help="delete this unused copy")
+    parser.add_argument("--yes", action="store_true", help="do not ask")
 
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json, show_table
+    from nova0.cli.store import accepting
 
     with mesh_door.local_node(args, ("controller",)) as node:
-        answer = node.ask("adopt", 60.0)
-    if args.json:
-        show_json(answer)
-        return 0
-    takes = f"takes store {answer['store_id'][:8]}, epoch {answer['epoch']}"
-    rows = [[name, takes] for name in answer["taken"]]
-    rows += [[name, f"not reached, gets it later: {why}"] for name, why in answer["missing"].items()]
-    show_table(["NODE", "ANSWER"], rows, empty=f"no other node is known; store {answer['store_id'][:8]} is accepted")
+        accepting.accept(node, args)
     return 0

@@ -90,7 +90,7 @@ def reason(cloud: Cloud, server: dict[str, Any]) -> str:
     if server["status"] == "ERROR":
         return str((server.get("fault") or {}).get("message") or "")
     if has_no_guest(server):
-        return f"its host has no guest of it: `nova0 rm {typed(server['name'])}` takes it out of the cloud"
+        return "its host does not have its guest: `nova0 store accept --dry-run` on the controller searches all hosts"
     if server["status"] not in ("PAUSED", "SHUTOFF") or server.get("OS-EXT-STS:task_state"):
         return ""
     try:

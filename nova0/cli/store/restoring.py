@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from nova0 import atomic_file
 from nova0.cli import asking
+from nova0.cli.backups.repository import Repository
+from nova0.cli.backups.restoring import unpack_controller
 from nova0.cli.failure import Failure
 from nova0.cli.machine import kept_token, processes, role, start, state
 from nova0.cli.output import Progress
@@ -28,9 +32,17 @@ _OTHERS = (
 )
 
 
-def restore(file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet: bool) -> dict[str, Any]:
-    """What was done, as `--json` shows it. Raises Failure, OSError."""
-    if not file.is_file():
+def restore(
+    file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet: bool, backup: str | None = None
+) -> dict[str, Any]:
+    """Restore the controller from a tar file, or from a backup in a repository.
+
+    Return what `--json` prints. Raise Failure or OSError."""
+    if file.is_dir() or backup:
+        unpack = partial(unpack_controller, Repository(file), backup)
+    elif file.is_file():
+        unpack = partial(archive.unpack, file)
+    else:
         raise Failure(f"there is no file {file}: name one that `nova0 backup` made")
     role.make_state(state_path)
     if state_path.stat().st_uid != os.geteuid():
@@ -45,7 +57,7 @@ def restore(file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet:
         location = backends.configured(state_path)
         progress = Progress(quiet)
         try:
-            manifest = archive.unpack(file, scratch, state_path, progress.stage)
+            manifest = unpack(scratch, state_path, progress.stage)
             found = _checked(scratch, state_path, location)
         finally:
             progress.end()
@@ -68,13 +80,16 @@ def restore(file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet:
             lacking, elsewhere = archive.images_without_bytes(store, state_path), archive.images_elsewhere(store)
     if was_up:
         _wait_for_controller(state_path)
+    steps = ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"]
+    if file.is_dir():
+        steps.append(shlex.join(["nova0", "restore", str(file), "--disks", *(["--backup", backup] if backup else [])]))
     return {
         "made": made,
         "rows": 0 if keep_store else manifest.rows,
         "replaced_store": aside or None,
         "images_without_bytes": lacking,
         "images_elsewhere": elsewhere,
-        "next": ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"],
+        "next": steps,
     }
 
 

@@ -19,6 +19,7 @@ from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Topic, after_commit, notify
 from nova0.controller.hosts import debts, migrations
 from nova0.controller.network import facade as networks
+from nova0.controller.recovery import kept_copies
 from nova0.controller.scheduler.hosts import capacity, claims
 from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
@@ -168,9 +169,11 @@ def still_unassigned(host: str, uuid: str) -> UnassignedGuest | None:
 
 
 def _holds_room(row: InstanceRow | PastInstanceRow, host: str) -> bool:
-    """Whether the server has a claim on that host, though it is placed elsewhere: a move that may still go back."""
+    """Return whether a server that is placed elsewhere still needs its guest on `host`.
+
+    It does while a move can be reverted, and while an administrator has to choose between conflicting copies."""
     here = (ClaimRow.instance_uuid == row.uuid) & (ClaimRow.host == host)
-    return row.deleted_at is None and ClaimRow.select().where(here).exists()
+    return row.deleted_at is None and (ClaimRow.select().where(here).exists() or kept_copies.is_kept(row.uuid, host))
 
 
 def _known(uuid: str) -> InstanceRow | PastInstanceRow | None:

@@ -21,6 +21,7 @@ from nova0.controller.db.compute_tables import (
     FaultRow,
     FlavorRow,
     InstanceRow,
+    KeptCopyRow,
     MigrationRow,
     PastInstanceRow,
 )
@@ -87,6 +88,7 @@ class Purge:
                 return True
         for row in InstanceRow.select().where(InstanceRow.uuid.in_(uuids)):
             _remember(row)
+        KeptCopyRow.delete().where(KeptCopyRow.instance_uuid.in_(uuids)).execute()
         self._remove(InstanceRow.uuid, uuids)
         self._count("servers", len(uuids))
         return True

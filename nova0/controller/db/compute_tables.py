@@ -174,6 +174,17 @@ class ShelvedFirmwareRow(Table):
         cls.delete().where(cls.instance_uuid == uuid).execute()
 
 
+class KeptCopyRow(Table):
+    """A host that may have a conflicting copy of a server. See `recovery/kept_copies.py`."""
+
+    instance_uuid = CharField()
+    host = CharField()
+
+    class Meta:
+        table_name = "kept_copy"
+        primary_key = CompositeKey("instance_uuid", "host")
+
+
 class StartPermissionRow(Table):
     """A host that may start a server, or has: see `conductor/start_permission.py`. Until it is withdrawn only that host
     can say whether the server runs there."""

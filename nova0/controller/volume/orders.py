@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import MeshError
+from nova0.objects import fields
 from nova0.objects.errors import Stale
-from nova0.objects.volume import Volume
+from nova0.objects.volume import Volume, VolumeLabel
 
 HIGHEST_ADOPTED = 1 << 50  # a generation that a host names must leave room to count on
 
@@ -20,5 +21,22 @@ def on_the_wire(row: VolumeRow) -> Volume:
     """As its host is told of it."""
     backend, encrypted = row.backend or "", row.key_id is not None
     return Volume(
-        id=row.id_in_pool, generation=row.generation, backend=backend, size_gb=row.size_gb, encrypted=encrypted
+        id=row.id_in_pool,
+        generation=row.generation,
+        backend=backend,
+        size_gb=row.size_gb,
+        encrypted=encrypted,
+        label=None if row.is_migration_target else label_of(row),
+    )
+
+
+def label_of(row: VolumeRow) -> VolumeLabel:
+    """Return what a host remembers about the volume's identity."""
+    return VolumeLabel(
+        id=row.id,
+        project_id=row.project_id,
+        user_id=row.user_id,
+        name=fields.name(row.name or ""),
+        type_id=row.type_id,
+        bootable=bool(row.bootable),
     )

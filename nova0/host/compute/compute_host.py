@@ -15,6 +15,7 @@ from pathlib import Path
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.host.backup.captures import Captures
 from nova0.host.compute.power_watch import PowerWatch
 from nova0.host.compute.resources import Resources
 from nova0.host.compute.self_fence import SelfFencing
@@ -151,6 +152,8 @@ class ComputeHost:
             store_mismatch=self.bus.store_mismatch,
         )
         self.guests.unassigned.open()
+        self.captures = Captures(self.host, self.guests.transfers, self.driver.owner())
+        self.captures.open()
         try:
             self.guests.shared.open()
         except OSError as error:
@@ -201,6 +204,7 @@ class ComputeHost:
 
     def close(self) -> None:
         """End what only serves this process; guests, networks and records stay."""
+        self.captures.close()
         self.consoles.close()
         self.exposure.close()
         self.self_fence.close()

@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from nova0.host.disk import overlay
+from nova0.host.disk import overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.objects.errors import DriverError, NoSpace
 
@@ -25,11 +25,8 @@ LOOK_S = 0.5  # between two calls of `check`
 def flatten(disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -> None:
     """Write a disk that is not in use, with its base image, into `target`, which is there. What `check` raises ends
     it."""
-    info = overlay.info(disk, "qcow2")
     with QemuImg(owner) as qemu_img:
-        source: dict[str, Any] = {**qemu_img.node(disk, "qcow2"), "backing": None}
-        if base := info.get("full-backing-filename"):
-            source["backing"] = qemu_img.node(Path(base), info.get("backing-filename-format", "raw"))
+        source = qemu_img.chain(disk)
         qemu_img.run(["convert", "-O", "qcow2", f"json:{json.dumps(source)}", qemu_img.name(target)], check)
 
 
@@ -49,12 +46,30 @@ def grow(disk: Path, size_gb: int, owner: Owner) -> None:
             qemu_img.run(["resize", "-q", "-f", "qcow2", qemu_img.name(disk), str(wanted)])
 
 
+def header_size(disk: Path) -> int:
+    """Return the virtual size of a qcow2 file in bytes."""
+    with ownership.opened(disk, 0) as descriptor:
+        return int.from_bytes(os.pread(descriptor, 8, 24), "big")
+
+
+def remove_bitmaps(qemu_img: QemuImg, disk: Path) -> None:
+    """Remove all dirty bitmaps from a qcow2 file that is not in use."""
+    with ownership.opened(disk, 0) as descriptor:
+        if not int.from_bytes(os.pread(descriptor, 8, 88), "big") & 1:  # This autoclear feature bit marks bitmaps.
+            return
+    name = "json:" + json.dumps({**qemu_img.node(disk, "qcow2"), "backing": None})
+    for bitmap in json.loads(qemu_img.run(["info", "--output=json", name]))["format-specific"]["data"].get(
+        "bitmaps", []
+    ):
+        qemu_img.run(["bitmap", "--remove", "--", name, bitmap["name"]])
+
+
 class QemuImg(ExitStack):
     """Runs qemu-img as `owner`, on the files that were named to it."""
 
     def __init__(self, owner: Owner) -> None:
         super().__init__()
-        self._owner, self._descriptors = owner, list[int]()
+        self._owner, self.descriptors = owner, list[int]()
 
     def name(self, path: Path) -> str:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
@@ -66,27 +81,43 @@ class QemuImg(ExitStack):
 
     def passed(self, descriptor: int) -> str:
         """The name of a file that the caller keeps open."""
-        self._descriptors.append(descriptor)
+        self.descriptors.append(descriptor)
         return f"/proc/self/fd/{descriptor}"
 
     def node(self, path: Path, disk_format: str) -> dict[str, Any]:
         return {"driver": disk_format, "file": {"driver": "file", "filename": self.name(path)}}
 
-    def run(self, words: list[str], check: Callable[[], None] = lambda: None) -> None:
+    def chain(self, disk: Path) -> dict[str, Any]:
+        """Return the block node of a guest's disk together with its base image."""
+        info = overlay.info(disk, "qcow2")
+        source: dict[str, Any] = {**self.node(disk, "qcow2"), "backing": None}
+        if base := info.get("full-backing-filename"):
+            source["backing"] = self.node(Path(base), info.get("backing-filename-format", "raw"))
+        return source
+
+    def run(self, words: list[str], check: Callable[[], None] = lambda: None) -> bytes:
+        """Run qemu-img and return its standard output. An error that `check` raises ends the program."""
         user = [f"--reuid={self._owner.uid}", f"--regid={self._owner.gid}", "--clear-groups"]
         command = ["setpriv", *([] if os.geteuid() else user), "--no-new-privs", "--pdeathsig=KILL", "--", "qemu-img"]
         with subprocess.Popen(
-            [*command, *words], stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, pass_fds=self._descriptors, cwd="/"
+            [*command, *words],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            pass_fds=self.descriptors,
+            cwd="/",
         ) as process:
             try:
                 while process.poll() is None:
                     check()
                     with suppress(subprocess.TimeoutExpired):
                         process.communicate(timeout=LOOK_S)
-                why = process.communicate()[1].decode(errors="replace").strip()[-300:]
+                output, complaint = process.communicate()
+                why = complaint.decode(errors="replace").strip()[-300:]
             finally:
                 process.kill()
         if "No space left" in why:
             raise NoSpace(f"{why}: a copy of the disk needs room beside it: free space on that host")
         if process.returncode:
             raise DriverError(why or f"qemu-img ended with {process.returncode}")
+        return output

@@ -69,6 +69,7 @@ class Guests:
         self.builds = BoundedSemaphore(builds_at_once)
         self.incoming: dict[str, Incoming] = {}  # by uuid
         self.outgoing: dict[str, Outgoing] = {}
+        self.paused_for_backup: set[str] = set()  # These guests are reported as running.
         self._overtaking: dict[str, int] = {}  # uuid -> generation of a delete or hard reboot that waits for its lock
         self._waiters: dict[str, set[Event]] = {}
 
@@ -137,6 +138,8 @@ class Guests:
         record = self.records.get(uuid)
         state = found.power_state if found else PowerState.NOSTATE
         reason = found.reason if found else ""
+        if state == PowerState.PAUSED and uuid in self.paused_for_backup:
+            state, reason = PowerState.RUNNING, ""
         by_person = bool(record and record.by_person and (state == PowerState.RUNNING if record.run else state in OFF))
         if by_person and not reason:
             reason = f"a person there {'stopped' if state in OFF else 'started'} it"

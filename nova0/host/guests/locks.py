@@ -31,3 +31,7 @@ class Locks:
     def held(self, uuid: str) -> bool:
         """Whether somebody works on the instance, or waits to."""
         return uuid in self._wanted
+
+    def is_contended(self, uuid: str) -> bool:
+        """Return whether another greenlet waits for a lock that the caller holds once."""
+        return self._wanted[uuid][1] > 1

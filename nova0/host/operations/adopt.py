@@ -216,6 +216,8 @@ def _take_up(guests: Guests, instance: Instance) -> None:
             runs = found.power_state not in OFF
             generation = max(instance.generation, found.generation)
             guests.records.keep(Record(instance=instance, generation=generation, leased=runs, run=runs))
+        elif guests.store_mismatch():
+            return  # The record may be newer than the store, and `nova0 store accept` needs it.
         elif (
             known is not None and instance.generation >= known.generation and instance != _without_rules(known.instance)
         ):

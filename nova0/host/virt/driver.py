@@ -20,6 +20,7 @@ from nova0.host.virt import compat
 from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.live_migration import LiveMigration
 from nova0.host.virt.volumes import GuestVolumes
+from nova0.objects.backup import Bitmaps
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
@@ -227,6 +228,27 @@ class Driver(ABC):
         """Write its root disk as it is at this moment into `target`, an empty file of `owner`. `check` is called now
         and then; what it raises ends the copy."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot copy a server's disk")
+
+    def capture_disks(
+        self,
+        instance: Instance,
+        targets: dict[Path, Path],
+        bitmaps: Bitmaps,
+        started: Callable[[], None],
+        check: Callable[[], None],
+    ) -> bool:
+        """Copy each disk into its target, and call `started` once later writes no longer affect the copies.
+
+        Return True if only the blocks in the bitmap `bitmaps.since` were copied. By default, whole disks are.
+        """
+        for disk, target in targets.items():
+            self.export_disk(instance, disk, target, check)
+        started()
+        return False
+
+    def drop_bitmaps(self, uuid: str, disks: list[Path], names: list[str]) -> None:
+        """Delete dirty bitmaps that `capture_disks` has created. Missing ones are ignored."""
+        return
 
     def abort_export(self, uuid: str) -> None:  # noqa: B027  (for most the end of the call is the end of the copy)
         """End what an export that was cut short has left going on in the hypervisor."""

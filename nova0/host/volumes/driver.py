@@ -11,11 +11,13 @@ from typing import ClassVar
 from nova0.drivers.findings import Finding, Look
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.credentials import Credentials
+from nova0.objects.backup import Bitmaps
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
 
 GIB = 1024**3
+CAPTURE_SNAPSHOT = "00000000-0000-4000-8000-000000000000"
 Check = Callable[[], None]  # called at least every second of long work: what it raises ends that
 
 
@@ -130,6 +132,22 @@ class VolumeDriver(ABC):
     ) -> None:
         """Write its bytes of this moment, or that snapshot's (VolumeNotFound), into `target`, an empty file of the
         machine's `owner`. The copy is as large as the volume was then."""
+
+    def capture(
+        self, volume_id: str, target: Path, bitmaps: Bitmaps, started: Callable[[], None], check: Check
+    ) -> bool:
+        """Copy the volume into `target` as qcow2, and call `started` once later writes no longer affect the copy.
+
+        Return True if only the blocks in the bitmap `bitmaps.since` were copied. By default, the whole volume is.
+        """
+        self.delete_snapshot(volume_id, CAPTURE_SNAPSHOT)
+        try:
+            self.snapshot(volume_id, CAPTURE_SNAPSHOT)
+            started()
+            self.copy_out(volume_id, "qcow2", target, check, CAPTURE_SNAPSHOT)
+        finally:
+            self.delete_snapshot(volume_id, CAPTURE_SNAPSHOT)
+        return False
 
     @abstractmethod
     def exports(self, volume_id: str) -> tuple[Export, ...]: ...

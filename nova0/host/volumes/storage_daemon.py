@@ -89,6 +89,27 @@ def tls_object(descriptor: int, end: str) -> list[str]:
     return ["--object", f"tls-creds-x509,id=tls,dir=/proc/self/fd/{descriptor},endpoint={end},verify-peer=on"]
 
 
+@contextlib.contextmanager
+def lent(path: Path, owner: Owner) -> Iterator[str]:
+    """Yield a name by which a running daemon can open a file in a directory that the daemon's user cannot enter.
+
+    The daemon's monitor accepts no descriptors, so a helper process with the daemon's credentials holds the file.
+    """
+    with ownership.opened(path, 0) as descriptor:
+        command, pipe = [*_as_daemon_user(owner), "sh", "-c", "echo; read line"], subprocess.PIPE
+        environment = {"PATH": os.environ.get("PATH", os.defpath)}
+        with subprocess.Popen(
+            command, stdin=pipe, stdout=pipe, pass_fds=[descriptor], env=environment, cwd="/"
+        ) as helper:
+            helper.stdout.read(1)
+            yield f"/proc/{helper.pid}/fd/{descriptor}"
+
+
+def _as_daemon_user(owner: Owner) -> list[str]:
+    user = [] if os.geteuid() else [f"--reuid={owner.uid}", f"--regid={apart(owner).gid}", "--clear-groups"]
+    return ["setpriv", *user, "--no-new-privs", "--"]
+
+
 class StorageDaemon:
     """`monitor`: its socket, in a folder that only we pass. One caller at a time. All raise VolumeError, OSError."""
 
@@ -111,14 +132,13 @@ class StorageDaemon:
         self.stop()
         if shutil.which(PROGRAM) is None:
             raise VolumeError(f"there is no {PROGRAM}: {install_hint(PACKAGE)}")
-        user = [] if os.geteuid() else [f"--reuid={owner.uid}", f"--regid={apart(owner).gid}", "--clear-groups"]
         with contextlib.ExitStack() as stack:
             with listen_at(self._monitor) as listener:
                 connection = stack.enter_context(self._send(commands))
                 monitor = f"socket,id={self._mark},fd={listener.fileno()},server=on,wait=off"
                 command = [PROGRAM, "--chardev", monitor, "--monitor", f"chardev={self._mark}", *arguments]
                 process = subprocess.Popen(
-                    ["setpriv", *user, "--no-new-privs", "--", *command],
+                    [*_as_daemon_user(owner), *command],
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.DEVNULL,
                     stderr=subprocess.PIPE,  # closed once it runs: whoever reaches its port could fill a log

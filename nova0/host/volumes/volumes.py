@@ -22,7 +22,8 @@ from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
 from nova0.native import let_others, offload
-from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
+from nova0.objects.backup import Bitmaps
+from nova0.objects.errors import CaptureInterrupted, ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
@@ -74,6 +75,21 @@ class Volumes:
 
     def held(self) -> list[Volume]:
         return [record.volume for record in self.records.all() if record.state == "whole"]
+
+    def exists(self, volume: Volume) -> bool:
+        """Return whether a volume is complete. A shared pool is asked, because other hosts change it, too."""
+        driver = self.drivers.get(volume.backend)
+        with self._errors(volume):
+            if driver and driver.shared:
+                self._adopt(volume.id, volume.backend)
+                return bool(driver.size_of(volume.id))
+            record = self.records.get(volume.id)
+            return record is not None and record.state == "whole"
+
+    def exports(self, volume: Volume) -> tuple[Export, ...]:
+        """Return a volume's exports. Raise VolumeError if its pool is unavailable."""
+        with self._errors(volume):
+            return self._driver(volume).exports(volume.id)
 
     def pools(self) -> tuple[Pool, ...]:
         return tuple(self._pool(driver) for driver in self.drivers.values())
@@ -229,6 +245,21 @@ class Volumes:
             finally:
                 part.unlink(missing_ok=True)
 
+    def capture(
+        self, volume: Volume, target: Path, bitmaps: Bitmaps, started: Callable[[], None], check: Check
+    ) -> bool:
+        """Run `VolumeDriver.capture`. Any other work on the volume's data interrupts it."""
+
+        def check_contention() -> None:
+            check()
+            if self._bytes.is_contended(volume.id):
+                raise CaptureInterrupted("another operation on the volume has started")
+
+        if self._bytes.held(volume.id):
+            raise CaptureInterrupted("another operation on the volume is in progress")
+        with self._reading(volume) as driver:
+            return driver.capture(volume.id, target, bitmaps, started, check_contention)
+
     def take_copy(self, volume: Volume, copy_id: str, offered: Offered, in_place: bool = False) -> None:
         with self._errors(volume):
             driver, path = self._announce(volume), self._copy(volume.id, copy_id).with_suffix(".taken")
@@ -327,7 +358,8 @@ class Volumes:
                 raise Stale(f"generation {volume.generation} is older than {known}", known=known)
             if whole and record.state != "whole":
                 raise VolumeNotFound("it was never made whole: delete it")
-            record = replace(record, volume=replace(record.volume, generation=volume.generation))
+            label = volume.label or record.volume.label
+            record = replace(record, volume=replace(record.volume, generation=volume.generation, label=label))
             self.records.put(record)
             if volume.backend in self.drivers:
                 self.drivers[volume.backend].admit(volume)

@@ -14,7 +14,7 @@ import os
 import socket as sockets
 import struct
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +32,7 @@ from nova0.mesh.errors import BadArguments, Busy, Evicted, MeshError, NotAllowed
 from nova0.mesh.local import local_agent
 from nova0.mesh.local_client import MAX_BYTES, PIECE
 from nova0.mesh.members import Caller, Member, Status
-from nova0.mesh.surface import MEMBER, SELF
+from nova0.mesh.surface import MEMBER, SELF, Surface
 
 LOG = logging.getLogger(__name__)
 GROUP = "nova0"  # whose members may use it
@@ -46,6 +46,7 @@ class LocalSocket:
         self._node = node
         self._path = Path(node.settings.socket_path)
         self._watchers: set[_Watcher] = set()
+        self.agents: list[Surface] = []
         self._server: StreamServer | None = None
         node.view.on_change.append(self._member)
         node.audience.on_gap.append(lambda topic, publisher: self._event(event="gap", topic=topic, publisher=publisher))
@@ -103,7 +104,7 @@ class LocalSocket:
             except OSError as error:  # never taken for one of what was asked for
                 raise _HungUp from error
 
-        client = Client(self._node, uid, pid, self._watch, write)
+        client = Client(self._node, uid, pid, self._watch, write, self.agents)
         unpacker = msgpack.Unpacker(max_buffer_size=MAX_BYTES, strict_map_key=False)
         try:
             while data := connection.recv(PIECE):
@@ -166,10 +167,13 @@ class Client:
         pid: int,
         watching: Callable[[Callable[[Any], None]], None],
         write: Callable[[dict[str, Any]], None],
+        agents: Sequence[Surface] = (),
     ) -> None:
         self._node, self._write = node, write
         self._dispatcher = dispatch.Dispatcher(node.node)
         self._dispatcher.add(local_agent.LocalAgent(node, uid, pid, watching))
+        for agent in agents:
+            self._dispatcher.add(agent)
         roles = (str(MEMBER), str(SELF)) if uid in (0, os.geteuid()) else (str(MEMBER),)
         self._caller = Caller(node=f"uid {uid}", host=node.host, roles=roles, request_id="")
 
@@ -190,7 +194,8 @@ class Client:
         method = question["method"]
         if self._node.out and method != "tombstones":
             raise Evicted(self._node.out)
-        handler = self._dispatcher.find(local_agent.LocalAgent.topic, method, "call")
+        topic, _, name = method.rpartition(".")
+        handler = self._dispatcher.find(topic or local_agent.LocalAgent.topic, name, "call")
         try:
             dispatch.authorise(handler, self._caller, self._node.node)
         except NotAllowed:

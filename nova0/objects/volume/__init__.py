@@ -45,6 +45,17 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     trouble: Line = ""  # why it takes nothing now, with the remedy
 
 
+class VolumeLabel(msgspec.Struct, frozen=True, kw_only=True):
+    """Identifies a volume to a store that was restored. After a migration, `id` differs from the ID in the pool."""
+
+    id: Uuid
+    project_id: Name = ""
+    user_id: Name = ""
+    name: Name = ""
+    type_id: Name = ""
+    bootable: bool = False
+
+
 class Volume(msgspec.Struct, frozen=True, kw_only=True):
     """`generation` grows with every change that the store orders; a host refuses a lower one than it has seen (Stale),
     and anything but a delete after a delete."""
@@ -54,6 +65,7 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     backend: PathPart
     size_gb: Size
     encrypted: bool = False
+    label: VolumeLabel | None = None  # The unfinished target of a migration has none.
 
     @property
     def size_bytes(self) -> int:

@@ -130,7 +130,8 @@ def test_an_image_that_is_not_there_says_how_to_get_it():
 def test_a_server_whose_host_has_no_guest_of_it_says_what_to_do():
     there = server("ACTIVE") | {"OS-EXT-STS:power_state": 1}
     assert servers.reason(Cloud([there]), there) == ""
-    assert "`nova0 rm demo`" in servers.reason(Cloud([there]), there | {"OS-EXT-STS:power_state": 0})
+    advice = servers.reason(Cloud([there]), there | {"OS-EXT-STS:power_state": 0})
+    assert "nova0 store accept --dry-run" in advice and "nova0 rm" not in advice, "the guest may run on another host"
     starting = server("SHUTOFF", "powering-on") | {"OS-EXT-STS:power_state": 0}
     assert servers.reason(Cloud([starting]), starting) == ""
 

@@ -12,9 +12,11 @@ from nova0.disk_image import inspection
 from nova0.host.volumes import removal
 from nova0.mesh.streams.files import Files
 from nova0.mesh.streams.offers import fetch_offered
+from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import ImageUnusable, Stale, VolumeError, VolumeNotFound
 from nova0.objects.volume import Source, Volume
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id, qemu_io
+from tests.waiting import wait_until
 
 
 def fetched(lab, volume, disk_format):
@@ -26,6 +28,22 @@ def fetched(lab, volume, disk_format):
     with pytest.raises(VolumeError):
         lab.api.offer_copy(volume, copy_id, "ctl")
     return path
+
+
+def captured(lab, volume, number, meanwhile=lambda: None):
+    """Take backup `number`. Return whether it is incremental, and the first byte of each cluster that it contains."""
+    capture_id, host = new_id(), lab.compute("store")
+    since, new = (f"nova0-00000000-{one:016x}" for one in (number - 1, number))
+    lab.api.begin_capture(lab.next(volume), capture_id, Bitmaps(since=since, new=new))
+    meanwhile()
+    disk, offset, clusters = wait_until(lambda: host.capture_status(capture_id).disks)["vda"], 0, {}
+    while offset < disk.size:
+        chunk = host.read_capture(capture_id, "vda", offset)
+        for one in chunk.extents:
+            clusters |= {(one.offset + at) >> 16: sum(one.data[at : at + 1]) for at in range(0, one.length, 1 << 16)}
+        offset = chunk.end
+    host.end_capture(capture_id)
+    return disk.incremental, clusters
 
 
 class DriverContract:
@@ -107,6 +125,15 @@ class DriverContract:
 
 
 class BytesContract:
+    def test_a_capture_has_the_data_of_its_start(self, lab):
+        volume = lab.create(9)
+        with lab.attached(volume) as socket:
+            does(socket, "write -P 1 64k 64k", "write -P 2 8G 64k")
+            incremental, clusters = captured(lab, volume, 1, lambda: does(socket, "write -P 3 0 128k"))
+            [copy] = lab.api.volume_copies(None)
+        assert not incremental and {at: byte for at, byte in clusters.items() if byte} == {1: 1, 8 * GIB >> 16: 2}
+        assert (copy.volume.id, len(copy.exports)) == (volume.id, 1)
+
     def test_snapshots_and_clones_are_of_their_moment_and_stand_alone(self, lab):
         volume, first, second = lab.create(), new_id(), new_id()
         with lab.attached(volume) as socket:

@@ -204,6 +204,11 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
             self.execute_sql(f'ALTER TABLE "{table}" ALTER "{column}" RESTART {last + 1:d}')
         self.execute_sql("ANALYZE " + ", ".join(f'"{name}"' for name in self.table_names()))
 
+    def skip_used_ids(self, table: str) -> None:
+        sequence = "pg_get_serial_sequence(?, 'id')"
+        query = f'SELECT setval({sequence}, greatest(max(id), nextval({sequence}))) FROM "{table}"'  # noqa: S608
+        self.rows(query, (table, table))
+
     def store_error(self, error: Any) -> Any:
         cause = _cause(error)
         if cause is None:

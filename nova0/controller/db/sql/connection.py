@@ -86,6 +86,9 @@ class Connection(peewee.Database, ABC):
     def set_commit_mark(self, mark: int) -> None:
         """After another store's rows were put in: the mark, and the ids of new rows, go on from theirs."""
 
+    def skip_used_ids(self, table: str) -> None:
+        """Make generated IDs continue after an ID that was inserted explicitly. SQLite does that by itself."""
+
     @abstractmethod
     def store_error(self, error: Any) -> Any:
         """What the database says of its own trouble as StoreUnavailable, with the remedy; other errors as they are."""

@@ -156,6 +156,21 @@ def left_out(elsewhere: dict[str, str]) -> list[str]:
     return [f"not in the backup: the bytes of {n} image{'s' * (n > 1)} in the image store {name}" for name, n in counts]
 
 
+def count_disks(store: Connection) -> dict[str, int]:
+    """Count the objects whose data is not in the archive. The store may have an older schema."""
+    tables = store.table_names()
+    sources = {
+        "server": "instance WHERE deleted_at IS NULL AND host IS NOT NULL",
+        "volume": "volume",
+        "volume snapshot": "volume_snapshot",
+        "volume backup": "volume_backup",
+    }
+    return {
+        name: store.rows(f"SELECT count(*) FROM {source}")[0][0] if source.split()[0] in tables else 0  # noqa: S608
+        for name, source in sources.items()
+    }
+
+
 def _stores_of_images(store: Connection) -> list[tuple[str, str]]:
     columns = store.execute_sql("SELECT * FROM image LIMIT 0").description
     is_new = any(column[0] == "stores" for column in columns)  # not a store that waits for its upgrade

@@ -44,6 +44,25 @@ def claim(uuid: str, host: str, taken: Taken, limits: dict[str, float], purpose:
     used = HostRow.resources_used.db_value(resources)
     if DATABASE.execute_sql(_TAKE, (*numbers, used, host, *room)).rowcount != 1:
         raise ClaimLost(host)
+    _create(uuid, host, taken, purpose)
+
+
+def record_existing(uuid: str, host: str, taken: Taken) -> None:
+    """Account for a guest that a host already has, even if the host is full or disabled."""
+    row = HostRow.known("host", host)
+    HostRow.change(
+        {"host": host},
+        vcpus_used=row.vcpus_used + taken.vcpus,
+        memory_mb_used=row.memory_mb_used + taken.memory_mb,
+        disk_gb_used=row.disk_gb_used + taken.disk_gb,
+        servers=row.servers + 1,
+        resources_used=dict(Counter(row.resources_used) + Counter(taken.resources)),
+        generation=row.generation + 1,
+    )
+    _create(uuid, host, taken, "run")
+
+
+def _create(uuid: str, host: str, taken: Taken, purpose: str) -> None:
     ClaimRow.create(
         instance_uuid=uuid,
         host=host,

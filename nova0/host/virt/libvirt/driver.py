@@ -41,6 +41,7 @@ from nova0.host.virt.libvirt.checks import guests, machine, security
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain import (
     backup,
+    capture,
     cdrom,
     counters,
     disk_files,
@@ -57,6 +58,7 @@ from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
+from nova0.objects.backup import Bitmaps
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
@@ -275,6 +277,21 @@ class LibvirtDriver(Driver):
                 disk.stat()  # one that is gone is not made
                 self._owner.file(disk)
                 copies.flatten(disk, target, self._owner, check)
+
+    def capture_disks(
+        self,
+        instance: Instance,
+        targets: dict[Path, Path],
+        bitmaps: Bitmaps,
+        started: Callable[[], None],
+        check: Callable[[], None],
+    ) -> bool:
+        on_domain = partial(self.on_guest, "backing up", instance.uuid)
+        with self._errors_of(f"backing up guest {instance.uuid}"):
+            return capture.copy(on_domain, targets, bitmaps, self._owner, started, check)
+
+    def drop_bitmaps(self, uuid: str, disks: list[Path], names: list[str]) -> None:
+        self.on_guest("backing up", uuid, lambda domain: capture.drop_bitmaps(domain, disks, names))
 
     def abort_export(self, uuid: str) -> None:
         with self._slow:

@@ -12,18 +12,20 @@ import contextlib
 import json
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from nova0 import atomic_file
 from nova0.drivers.findings import OK, WARNING, Finding, Look
-from nova0.host.disk import overlay, ownership
+from nova0.host.disk import copies, overlay
 from nova0.host.disk.copies import QemuImg
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.file import capture
 from nova0.host.volumes.file.serving import NODE, Serving
 from nova0.host.volumes.storage_daemon import Refused, Running
 from nova0.native import offload
+from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError, VolumeNotFound
 from nova0.objects.host import Trouble
 from nova0.objects.volume import CopyFormat, Export, NbdTarget, Pool, Source, Volume
@@ -32,6 +34,7 @@ from nova0.system_packages import install_hint
 PROGRAMS = {storage_daemon.PROGRAM: storage_daemon.PACKAGE, "qemu-img": "qemu-utils", "setpriv": "util-linux"}
 MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes
 BEGUN = f"{MOMENT}.begun"  # a file, from before that snapshot is made until after it is gone
+CAPTURING = "capture.begun"  # This file exists while the storage daemon may have a backup job.
 SNAPSHOT_S = 600.0
 
 
@@ -123,7 +126,7 @@ class FileVolumeDriver(VolumeDriver):
 
     def extend(self, volume: Volume) -> None:
         with self._offline(volume.id) as disk:
-            if _size(disk) < volume.size_bytes:
+            if copies.header_size(disk) < volume.size_bytes:
                 self._resize(disk, volume)
 
     def snapshot(self, volume_id: str, snapshot_id: str) -> None:
@@ -134,7 +137,7 @@ class FileVolumeDriver(VolumeDriver):
             self._refuse_full(disk)
         self._drop(volume_id, disk, snapshot_id)  # one that was cut short before it got its name
         self._internal(volume_id, disk, snapshot_id, make=True)
-        os.link(disk, disk.with_name(f"{snapshot_id}.{_size(disk)}.snapshot"))
+        os.link(disk, disk.with_name(f"{snapshot_id}.{copies.header_size(disk)}.snapshot"))
         offload(atomic_file.sync_folder, disk.parent)
 
     def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
@@ -198,7 +201,20 @@ class FileVolumeDriver(VolumeDriver):
         finally:
             self._forget_moment(volume_id)
 
+    def capture(
+        self, volume_id: str, target: Path, bitmaps: Bitmaps, started: Callable[[], None], check: Check
+    ) -> bool:
+        disk = self._disk(volume_id)
+        copies.make_empty(target, copies.header_size(disk), self.machine.owner)
+        disk.with_name(CAPTURING).touch(0o600)
+        incremental = capture.copy(self._serving(volume_id), target, self.machine.owner, bitmaps, started, check)
+        disk.with_name(CAPTURING).unlink()
+        return incremental
+
     def tidy(self, volume_id: str) -> None:
+        if (marker := self.folder / volume_id / CAPTURING).exists():
+            capture.cancel(self._serving(volume_id))
+            marker.unlink()
         if (self.folder / volume_id / BEGUN).exists() or self._holders(volume_id, MOMENT):
             self._forget_moment(volume_id)
         if (new := self._disk(volume_id).with_name("new.qcow2")).exists():
@@ -255,6 +271,9 @@ class FileVolumeDriver(VolumeDriver):
         serving = self._serving(volume_id)
         with serving.lock:
             serving.set(self.exports(volume_id))
+            with contextlib.suppress(FileNotFoundError), self._qemu_img() as qemu_img:
+                # QEMU reverts no image that has a bitmap, and resizes none whose bitmap is inconsistent.
+                copies.remove_bitmaps(qemu_img, self._disk(volume_id))
             yield self._disk(volume_id)
 
     @contextlib.contextmanager
@@ -289,7 +308,7 @@ class FileVolumeDriver(VolumeDriver):
 
     def _resize(self, disk: Path, volume: Volume) -> None:
         """Also down: the copy of a snapshot is as large as its volume has become since."""
-        if _size(disk) != volume.size_bytes:
+        if copies.header_size(disk) != volume.size_bytes:
             with self._qemu_img() as qemu_img:
                 qemu_img.run(["resize", "-q", "--shrink", _named(qemu_img, disk), str(volume.size_bytes)])
 
@@ -331,9 +350,3 @@ def _named(qemu_img: QemuImg, path: Path, disk_format: str = "qcow2") -> str:
     """Its format is given, and no backing file that its header names is opened."""
     node = qemu_img.node(path, disk_format)
     return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)
-
-
-def _size(disk: Path) -> int:
-    """Bytes, as its header says."""
-    with ownership.opened(disk, 0) as descriptor:
-        return int.from_bytes(os.pread(descriptor, 8, 24), "big")

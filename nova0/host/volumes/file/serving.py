@@ -16,7 +16,7 @@ import os
 import posix
 import random
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -93,6 +93,22 @@ class Serving:
                 raise
             self._become(wanted)
             return NbdTarget(host=self._machine.host, address=self._address, port=wanted.port) if wanted else None
+
+    @contextlib.contextmanager
+    def opened(self) -> Iterator[None]:
+        """Run a daemon during the block, even if the volume has no exports. `set` may replace it at any time."""
+        with self.lock:
+            self._settle()
+            if self.wanted is None:
+                self._file.parent.mkdir(mode=0o700, exist_ok=True)
+                with ownership.opened(self._disk, 0) as disk:
+                    self.daemon.start(self._machine.owner, ["--blockdev", self._block_node(disk)], [disk], [])
+        try:
+            yield
+        finally:
+            with self.lock:
+                if self.wanted is None:
+                    self.daemon.stop(storage_daemon.ANSWER_S)
 
     def upkeep(self) -> None:
         self._watch.look(self.daemon, f"{self._machine.host}: volume {self._id}", self.lock.locked)
@@ -184,22 +200,26 @@ class Serving:
             ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY) as tls,
             ownership.opened(self._disk, 0) as disk,
         ):
-            self._machine.owner.descriptor(disk)
-            volume = {
-                "driver": "qcow2",
-                "node-name": NODE,
-                "file": {"driver": "file", "filename": f"/proc/self/fd/{disk}", "locking": "on"},
-                "backing": None,
-                "discard": "unmap",
-                "cache": {"direct": _takes_direct(self._disk)},
-            }
             arguments = [
                 *storage_daemon.tls_object(tls, "server"),
-                *("--blockdev", json.dumps(volume)),
+                *("--blockdev", self._block_node(disk)),
                 *("--nbd-server", f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls,tls-authz=hosts"),
             ]
             descriptors = [tls, disk, listener.fileno()]
             self.daemon.start(self._machine.owner, arguments, descriptors, [*self._commands(wanted), let_in])
+
+    def _block_node(self, disk: int) -> str:
+        """Give the open volume file to the daemon's user, and return the value of --blockdev for it."""
+        self._machine.owner.descriptor(disk)
+        volume = {
+            "driver": "qcow2",
+            "node-name": NODE,
+            "file": {"driver": "file", "filename": f"/proc/self/fd/{disk}", "locking": "on"},
+            "backing": None,
+            "discard": "unmap",
+            "cache": {"direct": _takes_direct(self._disk)},
+        }
+        return json.dumps(volume)
 
     def _refuse_other_writer(self) -> None:
         """The kernel's word that nothing is left, should there be a daemon that we do not know."""

@@ -96,5 +96,5 @@ class Converter(QemuImg):
 
     def _in_memory(self, text: str) -> str:
         descriptor = self.enter_context(memfd.holding(text.encode()))
-        self._descriptors.append(descriptor)
+        self.descriptors.append(descriptor)
         return f"/proc/self/fd/{descriptor}"

@@ -33,18 +33,26 @@ def copy(
 ) -> None:
     """In the loop; `slow` is held for calls to its agent. Raises DriverError, and what `check` raises; then
     `abort` is due."""
-    while on_domain(_under_way):  # one that was aborted just now
-        check()
-        gevent.sleep(LOOK_S)
+    wait_for_end(on_domain, check)  # A job may have been aborted just now.
     copies.make_empty(target, on_domain(lambda domain: domain.blockInfo(ROOT)[0]), owner)
     try:
         with slow:
             on_domain(lambda domain: _begin(domain, target, must_quiesce))
     finally:
         see_thawed(on_domain, slow, check)
+    wait_for_success(on_domain, check)
+
+
+def wait_for_end(on_domain: OnDomain, check: Callable[[], None]) -> None:
+    """Wait until the domain has no job."""
     while on_domain(_under_way):
         check()
         gevent.sleep(LOOK_S)
+
+
+def wait_for_success(on_domain: OnDomain, check: Callable[[], None]) -> None:
+    """Wait for the domain's backup job, and raise DriverError if it has failed."""
+    wait_for_end(on_domain, check)
     ended = on_domain(lambda domain: domain.jobStats(libvirt.VIR_DOMAIN_JOB_STATS_COMPLETED))
     if ended.get("type") != libvirt.VIR_DOMAIN_JOB_COMPLETED:
         why = ended.get("errmsg", "it was cut short")

@@ -1,0 +1,36 @@
+"""Writes a disk's extents into a raw or a qcow2 file."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from nova0 import atomic_file
+from nova0.cli.failure import Failure
+from nova0.objects.backup import Extent
+from nova0.system_packages import install_hint
+
+
+def write(path: Path, size: int, extents: Iterable[Extent], disk_format: str = "raw") -> None:
+    """Create a file of mode 0600, completely or not at all. A qcow2 file is converted from a sparse raw file."""
+    if disk_format == "raw":
+        with atomic_file.writing(path) as file:
+            for extent in extents:
+                file.seek(extent.offset)
+                file.write(extent.data)
+            file.truncate(size)
+        return
+    if shutil.which("qemu-img") is None:
+        raise Failure(f"qemu-img is not installed: {install_hint('qemu-utils')}")
+    with tempfile.TemporaryDirectory(prefix=".nova0-", dir=path.absolute().parent) as scratch:
+        raw, converted = Path(scratch) / "raw", Path(scratch) / "qcow2"
+        write(raw, size, extents)
+        converted.touch(0o600)
+        command = ["qemu-img", "convert", "-f", "raw", "-O", "qcow2", str(raw), str(converted)]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise Failure(f"{path} could not be written: {done.stderr.strip()}")
+        atomic_file.move(converted, path)

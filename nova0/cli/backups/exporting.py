@@ -1,0 +1,95 @@
+"""Writes one disk of a server, or a volume, into a file that other programs can use."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+from nova0.cli.backups import disk_files
+from nova0.cli.backups.client import Capture, Client, find
+from nova0.cli.backups.repository import Repository
+from nova0.cli.backups.restoring import locate
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress
+from nova0.objects.backup import ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume
+from nova0.objects.instance import Instance
+
+
+@dataclass
+class Export:
+    """Exports the disk `device` of the server or volume `name`. `notes` gets what the file does not contain."""
+
+    kind: str
+    name: str
+    device: str
+    file: Path
+    disk_format: str
+    progress: Progress
+    notes: list[str] = field(default_factory=list)
+
+    def from_cloud(self, client: Client) -> None:
+        """Copy the disk as it is now."""
+        item = find(client.ask("capture.items", list[Item]), self.kind, self.name)
+        server: SavedServer | None = None
+        if item and self.kind == "server":
+            server = client.ask("capture.server", SavedServer | None, id=item.id)
+        if item is None or (self.kind == "server" and server is None):
+            raise Failure(
+                f"this machine knows no {self.kind} {self.name} with a disk: run the command on the controller, or "
+                "with --local on the host that has the disk"
+            )
+        volume_id = self._volume_id(server.instance) if server else item.id
+        if server and volume_id is None:
+            with Capture(client, server.host) as capture:
+                capture.ask("begin_server", uuid=item.id, disk=server.instance.disk, bitmaps=Bitmaps(), hold=False)
+                self._write(capture, self.device)
+            return
+        volume: SavedVolume | None = client.ask("capture.volume", SavedVolume | None, id=volume_id)
+        if volume is None:
+            raise Failure(f"the disk is a volume on another host: run `nova0 export --volume {volume_id}` there")
+        _refuse_encrypted(volume)
+        with Capture(client, volume.host) as capture:
+            capture.ask("begin_volume", volume=volume.volume, bitmaps=Bitmaps())
+            self._write(capture, ROOT_DEVICE)
+
+    def from_backup(self, repository: Repository, backup: str | None) -> None:
+        """Copy the disk from the named backup, or from the newest one that has it."""
+        backup, manifest, item = locate(repository, backup, self.kind, self.name)
+        server = manifest.servers.get(item.id)
+        volume_id = self._volume_id(server.saved.instance) if server else item.id
+        if volume := manifest.volumes.get(volume_id or ""):
+            _refuse_encrypted(volume.saved)
+            blob = volume.disk
+        elif server and self.device in server.disks:
+            blob = server.disks[self.device]
+        else:
+            raise Failure(f"backup {backup} does not contain that disk")
+        self.progress.stage("export", f"backup {backup}")
+        disk_files.write(self.file, blob.size, repository.extents(blob), self.disk_format)
+
+    def _volume_id(self, instance: Instance) -> str | None:
+        """Return the volume behind the wanted device, or None for a local disk. Raise Failure if there is neither."""
+        devices: dict[str, str | None] = dict.fromkeys([ROOT_DEVICE, *(one.device for one in instance.ephemeral_disks)])
+        devices |= {one.device: one.volume_id for one in instance.volumes}
+        if self.device not in devices:
+            raise Failure(f"server {self.name} has no disk {self.device}: its disks are {', '.join(sorted(devices))}")
+        if others := sorted(set(devices) - {self.device}):
+            self.notes.append(f"the server's other disks are not in the file: {', '.join(others)} (see --disk)")
+        if self.device == ROOT_DEVICE and instance.devices.keeps_state:
+            self.notes.append("the server uses UEFI or a TPM, whose state is not in the file")
+        if self.device == ROOT_DEVICE and instance.origin.kernel:
+            self.notes.append("the server boots a separate kernel image, which is not in the file")
+        return devices[self.device]
+
+    def _write(self, capture: Capture, device: str) -> None:
+        show = partial(self.progress.stage, "export")
+        disk = capture.wait(show).get(device)
+        if disk is None or disk.incremental:
+            raise Failure(f"the host has not sent a complete copy of {device}")
+        disk_files.write(self.file, disk.size, capture.extents(device, disk, show), self.disk_format)
+
+
+def _refuse_encrypted(saved: SavedVolume) -> None:
+    if saved.volume.encrypted:
+        raise Failure(f"volume {saved.label.id} is encrypted and cannot be exported: copy its files inside a server")

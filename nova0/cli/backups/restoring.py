@@ -1,0 +1,145 @@
+"""Restores the controller, servers and volumes from a repository."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from nova0 import atomic_file
+from nova0.cli.backups import disk_files
+from nova0.cli.backups.client import Client, find, title
+from nova0.cli.backups.repository import Blob, Manifest, Repository
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress
+from nova0.controller.db.transfer import archive, copying
+from nova0.controller.image import storage
+from nova0.controller.recovery import staging
+from nova0.mesh.errors import MeshError
+from nova0.objects.backup import ROOT_DEVICE, Item, OperationStatus
+
+POLL_INTERVAL_S = 0.2
+
+
+def unpack_controller(
+    repository: Repository, backup: str | None, into: Path, state_path: Path, progress: copying.Progress
+) -> archive.Manifest:
+    """Write the controller's files and its missing images into an empty directory, as `archive.unpack` does."""
+    manifest = repository.manifest(repository.up_to(backup)[0])
+    disk_files.write(into / "tar", manifest.controller.size, repository.extents(manifest.controller))
+    unpacked = archive.unpack(into / "tar", into, state_path, progress)
+    for id, blob in manifest.images.items():
+        if not storage.path(state_path, id).exists():
+            progress("unpack", f"image {id}")
+            disk_files.write(into / archive.IMAGES / id, blob.size, repository.extents(blob))
+    return unpacked
+
+
+def locate(repository: Repository, backup: str | None, kind: str, name: str) -> tuple[str, Manifest, Item]:
+    """Return the newest backup that has a server or volume, or the named one. Raise Failure if there is none."""
+    for candidate in repository.up_to(backup)[: 1 if backup else None]:
+        manifest = repository.manifest(candidate)
+        if item := find(manifest.items(), kind, name):
+            return candidate, manifest, item
+    where = f"backup {backup}" if backup else repository.path
+    raise Failure(f"{where} has no {kind} {name}: `nova0 backup --list --json` shows the contents")
+
+
+class DiskRestore:
+    """Restores lost servers and volumes. `results` gets an entry for each attempt."""
+
+    def __init__(self, client: Client, repository: Repository, state_path: Path, progress: Progress) -> None:
+        self._client, self._repository, self._state_path, self._progress = client, repository, state_path, progress
+        self.results: list[dict[str, Any]] = []
+
+    def everything(self, backup: str | None) -> None:
+        """Restore all that the store has and no host has, each from the newest backup that contains it."""
+        lost = self._lost(self._client.ask("capture.items", list[Item]))
+        sources: dict[str, tuple[str, Manifest]] = {}
+        for name in self._repository.up_to(backup):
+            if missing := {item.id for item in lost} - set(sources):
+                manifest = self._repository.manifest(name)
+                sources |= {item.id: (name, manifest) for item in manifest.items() if item.id in missing}
+        for item in sorted(lost, key=lambda item: item.kind != "volume"):
+            if item.id in sources:
+                self._restore(*sources[item.id], item)
+            else:
+                self._new_result(item, None)["error"] = "no backup contains it"
+
+    def one(self, backup: str | None, kind: str, name: str) -> None:
+        """Restore a volume, or a server with its lost volumes. Raise Failure if it exists."""
+        backup, manifest, item = locate(self._repository, backup, kind, name)
+        attached = (
+            {one.volume_id for one in manifest.servers[item.id].saved.instance.volumes} if kind == "server" else ()
+        )
+        volumes = [one for one in manifest.items() if one.id in attached]
+        lost = self._lost([*volumes, item])
+        if item not in lost:
+            raise Failure(
+                f"{title(item)} exists, and a restore never overwrites it. Delete it first, or use "
+                f"`nova0 export --from {self._repository.path}` to get its old disk"
+            )
+        for one in lost:
+            self._restore(backup, manifest, one)
+        self.results[-1]["notes"] += [
+            f"{title(one)} exists and keeps its current data" for one in volumes if one not in lost
+        ]
+
+    def _lost(self, items: list[Item]) -> list[Item]:
+        return list(self._client.ask("recovery.lost", list[Item], items=items))
+
+    def _new_result(self, item: Item, backup: str | None) -> dict[str, Any]:
+        self.results.append(
+            {"kind": item.kind, "id": item.id, "name": item.name, "backup": backup, "notes": [], "error": None}
+        )
+        return self.results[-1]
+
+    def _restore(self, backup: str, manifest: Manifest, item: Item) -> None:
+        result = self._new_result(item, backup)
+        try:
+            if item.kind == "volume":
+                volume = manifest.volumes[item.id]
+                with self._staged(item, {ROOT_DEVICE: volume.disk}, "qcow2"):
+                    self._wait(item, self._client.ask("recovery.restore_volume", saved=volume.saved))
+                return
+            server = manifest.servers[item.id]
+            with self._staged(item, server.disks, server.disk_format):
+                operation, result["notes"] = self._client.ask(
+                    "recovery.restore_server",
+                    saved=server.saved,
+                    disk_format=server.disk_format,
+                    firmware=server.firmware,
+                )
+                self._wait(item, operation)
+        except (MeshError, Failure) as error:
+            result["error"] = str(error)
+
+    @contextmanager
+    def _staged(self, item: Item, disks: dict[str, Blob], disk_format: str) -> Iterator[None]:
+        if self._state_path.stat().st_uid != os.geteuid():
+            raise Failure(f"the controller could not read your files: run this as the owner of {self._state_path}")
+        directory = staging.directory(self._state_path)
+        with atomic_file.locked(self._state_path / "run/restore.held") as held:
+            if not held:
+                raise Failure("another restore is running: wait until it has ended")
+            shutil.rmtree(directory, ignore_errors=True)
+            directory.mkdir(mode=0o700)
+            try:
+                for device, blob in disks.items():
+                    self._progress.stage(title(item), f"reading {device}")
+                    path = staging.path(self._state_path, item.id, device)
+                    disk_files.write(path, blob.size, self._repository.extents(blob), disk_format)
+                yield
+            finally:
+                shutil.rmtree(directory)
+
+    def _wait(self, item: Item, operation: str) -> None:
+        while not (status := self._client.ask("recovery.operation", OperationStatus, id=operation)).finished:
+            self._progress.stage(title(item), status.step)
+            time.sleep(POLL_INTERVAL_S)
+        if status.error:
+            raise Failure(status.error)

@@ -1,0 +1,157 @@
+"""Writes one backup of the whole cloud into a repository."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from nova0.cli.backups.client import Capture, Client, title
+from nova0.cli.backups.repository import Blob, Damaged, Manifest, Repository, ServerBackup, VolumeBackup
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress, counted
+from nova0.cli.store import access
+from nova0.controller.db.transfer import archive
+from nova0.controller.image import storage
+from nova0.mesh.errors import MeshError
+from nova0.objects.backup import ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume
+from nova0.objects.devices import FirmwareState
+from nova0.objects.errors import CaptureInterrupted, Stale
+
+RETRY_DELAYS_S = (0, 5, 30)
+
+
+class Backup:
+    """Saves the disks first and the controller last, so that the store knows everything that the disks need."""
+
+    def __init__(self, client: Client, repository: Repository, progress: Progress) -> None:
+        self._client, self._repository, self._progress = client, repository, progress
+        self.manifest = Manifest(made_at=time.time(), controller=Blob(0, {}))
+        self._previous = Manifest(made_at=0, controller=Blob(0, {}))
+        self.read_bytes = 0
+        for name in repository.names():
+            with suppress(Damaged):
+                older = repository.manifest(name)
+                self._previous.servers = older.servers | self._previous.servers
+                self._previous.volumes = older.volumes | self._previous.volumes
+                if not older.failed:
+                    break
+        self._previous.volumes = {
+            id: one for id, one in self._previous.volumes.items() if repository.has_all([one.disk])
+        }
+
+    def save_disks(self) -> None:
+        """Save all servers and volumes. Failures are recorded in the manifest, and do not stop the others."""
+        pending: list[Item] = self._client.ask("capture.items", list[Item])
+        for delay_s in RETRY_DELAYS_S:
+            if pending:
+                time.sleep(delay_s)
+                pending = [item for item in pending if not self._try(item)]
+        for item in self.manifest.items():
+            self.manifest.failed.pop(item.id, None)
+
+    def save_controller(self, state_path: Path, *, images: bool) -> list[str]:
+        """Save the store, the keys and the images. Return lines about what the backup does not contain."""
+        scratch = self._repository.path / "scratch"
+        shutil.rmtree(scratch, ignore_errors=True)
+        scratch.mkdir(mode=0o700)
+        self._progress.stage("controller")
+        try:
+            with access.connected(access.own(state_path)) as source:
+                written, _ = archive.write(scratch / "tar", source, state_path, scratch, images=False, progress=_ignore)
+            self.manifest.controller = self._repository.write_file(scratch / "tar")
+            with access.connected(scratch / archive.STORE) as copy:
+                image_ids, counts = archive.stored_images(copy), archive.count_disks(copy)
+        finally:
+            shutil.rmtree(scratch)
+        notes = archive.left_out(written.elsewhere)
+        notes += [
+            f"not in the backup: {counted(counts[what], what)}"
+            for what in ("volume snapshot", "volume backup")
+            if counts[what]
+        ]
+        for id in image_ids if images else ():
+            self._progress.stage("images", id)
+            try:
+                self.manifest.images[id] = self._repository.write_file(storage.path(state_path, id))
+            except FileNotFoundError:
+                self.manifest.failed[id] = f"image {id}: its file is missing, or it was deleted during the backup"
+        return notes
+
+    def _try(self, item: Item) -> bool:
+        """Save an item, and return False if another attempt is worthwhile."""
+        if item.id in self.manifest.volumes:
+            return True
+        self._progress.stage(title(item))
+        self.manifest.failed.pop(item.id, None)
+        try:
+            with ExitStack() as captures:
+                if item.kind == "server":
+                    self._save_server(item, captures)
+                elif saved := self._client.ask("capture.volume", SavedVolume | None, id=item.id):
+                    self.manifest.volumes[item.id] = self._read_volume(item, *self._begin_volume(saved, captures))
+        except (MeshError, Failure) as error:
+            self.manifest.failed[item.id] = f"{title(item)}: {error}"
+            return not isinstance(error, CaptureInterrupted | Stale)
+        return True
+
+    def _save_server(self, item: Item, captures: ExitStack) -> None:
+        saved: SavedServer | None = self._client.ask("capture.server", SavedServer | None, id=item.id)
+        if saved is None:
+            return
+        ids = [
+            one.volume_id
+            for one in saved.instance.volumes
+            if not (one.multiattach and one.volume_id in self.manifest.volumes)
+        ]
+        volumes = [self._client.ask("capture.volume", SavedVolume | None, id=id) for id in ids]
+        previous = self._previous.servers.get(item.id)
+        bases = previous.disks if previous and self._repository.has_all(previous.disks.values()) else {}
+        bitmaps = Bitmaps(since=previous.bitmap if previous and bases else "", new=self._repository.new_bitmap())
+        capture = captures.enter_context(Capture(self._client, saved.host))
+        firmware = capture.ask(
+            "begin_server", FirmwareState, uuid=item.id, disk=saved.instance.disk, bitmaps=bitmaps, hold=bool(volumes)
+        )
+        begun = {one.label.id: self._begin_volume(one, captures) for one in volumes if one}
+        capture.ask("resume")
+        formats = [disk.disk_format for disk in capture.wait(partial(self._progress.stage, title(item))).values()]
+        disks = self._read(item, capture, bases)
+        self.manifest.volumes |= {id: self._read_volume(item, *one) for id, one in begun.items()}
+        self.manifest.servers[item.id] = ServerBackup(
+            saved=saved,
+            disks=disks,
+            disk_format=formats[0] if formats else "qcow2",
+            firmware=firmware,
+            bitmap=bitmaps.new,
+        )
+
+    def _begin_volume(self, saved: SavedVolume, captures: ExitStack) -> tuple[SavedVolume, Capture, Bitmaps]:
+        previous = self._previous.volumes.get(saved.label.id)
+        bitmaps = Bitmaps(since=previous.bitmap if previous else "", new=self._repository.new_bitmap())
+        capture = captures.enter_context(Capture(self._client, saved.host))
+        capture.ask("begin_volume", volume=saved.volume, bitmaps=bitmaps)
+        return saved, capture, bitmaps
+
+    def _read_volume(self, item: Item, saved: SavedVolume, capture: Capture, bitmaps: Bitmaps) -> VolumeBackup:
+        previous = self._previous.volumes.get(saved.label.id)
+        disks = self._read(item, capture, {ROOT_DEVICE: previous.disk} if previous else {})
+        if ROOT_DEVICE not in disks:
+            raise Failure(f"{saved.host} has sent no data for volume {saved.label.id}")
+        return VolumeBackup(saved=saved, disk=disks[ROOT_DEVICE], bitmap=bitmaps.new)
+
+    def _read(self, item: Item, capture: Capture, bases: dict[str, Blob]) -> dict[str, Blob]:
+        show, blobs = partial(self._progress.stage, title(item)), {}
+        for device, disk in capture.wait(show).items():
+            if disk.incremental and device not in bases:
+                raise Failure(f"the host has sent only the changes of {device}, which no earlier backup contains")
+            base = bases[device] if disk.incremental else None
+            blobs[device] = self._repository.write(disk.size, capture.extents(device, disk, show), base)
+        self.read_bytes += capture.read_bytes
+        return blobs
+
+
+def _ignore(*_: Any) -> None:
+    """Discard the progress of the controller's archive, which names tables and files."""

@@ -1,0 +1,64 @@
+"""Write a server's disk or a volume into a file that `nova0 import` or QEMU can use.
+
+The server keeps running. On the controller, the command exports from any host. On a host, it exports that host's
+own disks and needs no controller. With --from, it reads a backup and needs no cloud at all (docs/backup.md).
+
+Example:
+    $ sudo nova0 export web
+    /home/lab/web.qcow2: 812.3 MB
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("server", metavar="SERVER", help="name or ID")
+    parser.add_argument("file", metavar="FILE", nargs="?", help="the new file (default: SERVER.FORMAT)")
+    parser.add_argument("--format", choices=("qcow2", "raw"), default="qcow2", help="file format (default: qcow2)")
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument("--disk", metavar="DEVICE", default="vda", help="the disk to export (default: vda)")
+    what.add_argument("--volume", action="store_true", help="SERVER names a volume")
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument("--local", action="store_true", help="use this host's records instead of the store")
+    source.add_argument("--from", dest="directory", metavar="DIR", help="read a directory of `nova0 backup --all`")
+    parser.add_argument("--backup", metavar="NAME", help="with --from: the backup to read (default: the newest)")
+
+
+def run(args: argparse.Namespace) -> int:
+    import os
+    from pathlib import Path
+
+    from nova0.cli.backups.client import Client
+    from nova0.cli.backups.exporting import Export
+    from nova0.cli.backups.repository import Repository
+    from nova0.cli.failure import Failure
+    from nova0.cli.machine import mesh_door
+    from nova0.cli.output import Progress, say, show_json
+
+    if args.backup and not args.directory:
+        raise Failure("--backup needs --from DIR", code=2)
+    file = Path(args.file or f"{args.server.replace('/', '_')}.{args.format}").absolute()
+    if os.path.lexists(file):
+        raise Failure(f"{file} already exists: remove it, or name another file")
+    if not file.parent.is_dir():
+        raise Failure(f"the directory {file.parent} does not exist")
+    kind, device = "volume" if args.volume else "server", args.disk.removeprefix("/dev/")
+    export = Export(kind, args.server, device, file, args.format, Progress(args.json))
+    try:
+        if args.directory:
+            export.from_backup(Repository(Path(args.directory)), args.backup)
+        else:
+            with mesh_door.local_node(args, ("host",) if args.local else ("controller", "host")) as node:
+                export.from_cloud(Client(node))
+    finally:
+        export.progress.end()
+    size = file.stat().st_size
+    if args.json:
+        show_json({"file": file, "bytes": size, "format": args.format, "notes": export.notes})
+        return 0
+    print(f"{file}: {size / 1e6:.1f} MB")
+    for note in export.notes:
+        say(note)
+    return 0

@@ -1,0 +1,79 @@
+"""Implements `nova0 store accept`."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import Any
+
+import msgspec
+
+from nova0.cli import asking
+from nova0.cli.backups.client import Client
+from nova0.cli.failure import Failure
+from nova0.cli.output import say, show_json, show_table
+from nova0.objects.recovery import Difference
+
+HINTS = {
+    "new": "`nova0 store accept --adopt` adds what is newer than the store. Until then, its network may be cut.",
+    "conflict": "All copies are kept. --choose ID@HOST selects one, and --discard ID@HOST deletes an unused one.",
+    "missing": "What no host has was lost or deleted after the backup. `nova0 restore DIR --disks` brings it back.",
+    "unreachable": "Run this command again when all hosts are reachable.",
+}
+
+
+def accept(node: Any, args: argparse.Namespace) -> None:
+    """Update the store before the hosts start to obey it, and print the result."""
+    client, adopt, choose, discard = Client(node), args.adopt, args.choose or [], args.discard or []
+    if args.dry_run and discard:
+        raise Failure("--dry-run cannot be combined with --discard", code=2)
+    asks = not (args.yes or args.json) and sys.stdin.isatty() and sys.stdout.isatty()
+    if args.dry_run or asks:
+        found = client.ask("recovery.compare", list[Difference], apply=False, choose=choose)
+        if args.json:
+            show_json({"differences": msgspec.to_builtins(found)})
+            return
+        _show(found)
+        if args.dry_run:
+            _show_hints(found)
+            return
+        if found:
+            asking.confirm("Update the store to match the hosts, and accept it?", False)
+        if not adopt and any(one.state == "new" for one in found):
+            adopt = asking.agrees("Adopt the servers and volumes that are newer than the store?")
+    if discard:
+        asking.confirm(f"Delete {', '.join(discard)} with all data?", args.yes)
+    found = client.ask("recovery.compare", list[Difference], apply=True, adopt=adopt, choose=choose)
+    answer = node.ask("adopt", 60.0)
+    for copy in discard:
+        client.ask("recovery.discard", copy=copy)
+    if args.json:
+        show_json(answer | {"differences": msgspec.to_builtins(found), "discarded": discard})
+        return
+    if found or not asks:
+        _show(found)
+    for copy in discard:
+        say(f"deleted {copy}")
+    takes = f"takes store {answer['store_id'][:8]}, epoch {answer['epoch']}"
+    rows = [[name, takes] for name in answer["taken"]]
+    rows += [[name, f"not reached, gets it later: {why}"] for name, why in answer["missing"].items()]
+    show_table(["NODE", "ANSWER"], rows, empty=f"no other node is known; store {answer['store_id'][:8]} is accepted")
+    _show_hints([one for one in found if set(discard).isdisjoint(one.copies)])
+
+
+def _show(found: list[Difference]) -> None:
+    if not found:
+        say("The store and the hosts agree on all servers and volumes.")
+    for one in found:
+        verb = "adopted" if one.state == "new" else "updated"
+        outcome = f" ({verb})" if one.applied else f". NOT {verb.upper()}: {one.error}" if one.error else ""
+        say(f"{one.kind} {one.name or one.id}: {one.detail}{outcome}")
+        for copy in one.copies if one.state == "conflict" else ():
+            print(f"    {copy}")
+
+
+def _show_hints(found: list[Difference]) -> None:
+    states = {one.state for one in found if one.state == "conflict" or not (one.applied or one.error)}
+    for state, hint in HINTS.items():
+        if state in states:
+            say(hint)

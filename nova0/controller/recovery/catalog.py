@@ -1,0 +1,82 @@
+"""Describes the cloud's servers and volumes for a backup."""
+
+from __future__ import annotations
+
+from nova0.controller.compute import server_actions
+from nova0.controller.conductor.instance_view import instance_of
+from nova0.controller.conductor.operation import OperationContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.network import facade as networks
+from nova0.controller.volume import attachments, work
+from nova0.controller.volume.encryption import keys
+from nova0.controller.volume.orders import label_of, on_the_wire
+from nova0.controller.volume.tables import NO_PROJECT, VolumeRow
+from nova0.objects.backup import Item, SavedServer, SavedVolume
+from nova0.objects.errors import CaptureInterrupted, RecoveryRefused
+from nova0.objects.states import PowerState
+
+# The disk of a shelved and offloaded server is an image, which is backed up with the controller.
+_SERVERS = "deleted_at IS NULL AND launched_at IS NOT NULL AND vm_state NOT IN ('soft-delete', 'shelved_offloaded')"
+_VOLUMES = f"project_id <> '{NO_PROJECT}' AND status NOT IN ('creating', 'downloading', 'deleting')"
+
+
+class StoreCatalog:
+    """Implements agents.capture.Catalog from the store.
+
+    A server or volume that is gone is None. One with a running operation raises CaptureInterrupted.
+    """
+
+    def __init__(self, context: OperationContext) -> None:
+        self._store, self._cluster_id = context.store, context.cluster_id
+
+    def items(self) -> list[Item]:
+        servers = self._store.read(lambda: InstanceRow.where(f"{_SERVERS} ORDER BY id", names=("uuid", "name")))
+        volumes = self._store.read(lambda: VolumeRow.where(f"{_VOLUMES} ORDER BY created_at", names=("id", "name")))
+        return [
+            *(Item(kind="server", id=row.uuid, name=row.name) for row in servers),
+            *(Item(kind="volume", id=row.id, name=row.name or "") for row in volumes),
+        ]
+
+    def server(self, id: str) -> SavedServer | None:
+        return self._store.read(lambda: self._server(id))
+
+    def volume(self, id: str) -> SavedVolume | None:
+        return self._store.read(lambda: _volume(id))
+
+    def _server(self, id: str) -> SavedServer | None:
+        row = next(iter(InstanceRow.where(f"uuid = ? AND {_SERVERS}", id)), None)
+        if row is None:
+            return None
+        if running := server_actions.unfinished(id):
+            raise CaptureInterrupted(f"the operation {running[0].kind} is in progress")
+        if not row.host:
+            raise RecoveryRefused("the server is on no host: restore or delete it")
+        return SavedServer(
+            instance=instance_of(row, self._cluster_id, tuple(networks.ports_of_each([id], rules=False)[id])),
+            host=row.host,
+            runs=row.power_state == PowerState.RUNNING,
+            spec=row.spec,
+            tags=list(row.tags),
+            port_groups={port.id: list(port.security_groups) for port in networks.rows_of(id)},
+            delete_on_termination=[one.volume_id for one in attachments.of_server(id) if one.delete_on_termination],
+        )
+
+
+def _volume(id: str) -> SavedVolume | None:
+    row = next(iter(VolumeRow.where(f"id = ? AND {_VOLUMES}", id)), None)
+    if row is None:
+        return None
+    if running := work.under_way(id):
+        raise CaptureInterrupted(f"the operation {running[0].kind} is in progress")
+    if not row.host:
+        raise RecoveryRefused(f"volume {id} is in no pool: restore or delete it")
+    return SavedVolume(
+        volume=on_the_wire(row),
+        label=label_of(row),
+        host=row.host,
+        description=row.description,
+        properties=row.properties,
+        image_properties=row.image_properties,
+        read_only=row.read_only,
+        wrapped_key=keys.wrapped(row.key_id) if row.key_id else None,
+    )

@@ -1,0 +1,157 @@
+"""Starts the operations that restore lost servers and volumes from a backup. Refusals raise RecoveryRefused."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from nova0.controller.compute.server_actions import system_context
+from nova0.controller.conductor import instance_actions, start_permission
+from nova0.controller.conductor.operation import OperationContext, set_instance
+from nova0.controller.context import RequestContext
+from nova0.controller.db.base_table import new_id
+from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow, spec_columns
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import ApiError
+from nova0.controller.network import facade as networks
+from nova0.controller.operations.recover import Recover
+from nova0.controller.recovery import port_rows, server_rows, volume_rows
+from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.volume import attachments, snapshots, work
+from nova0.controller.volume.encryption import keys
+from nova0.controller.volume.migration.targets import LEAP
+from nova0.controller.volume.operations.recover import RESTORING, RecoverVolume
+from nova0.controller.volume.tables import VolumeExportDebtRow, VolumeExportRow, VolumeKeyRow, VolumeRow
+from nova0.objects.backup import Item, OperationStatus, SavedServer, SavedVolume
+from nova0.objects.devices import FirmwareState
+from nova0.objects.errors import RecoveryRefused
+from nova0.objects.fields import STRIDE
+from nova0.objects.recovery import Kind
+from nova0.objects.states import TaskState, VmState
+
+T = TypeVar("T")
+GENERATION_LEAP = 100 * STRIDE  # Hosts may remember deletions at generations that a restored store never saw.
+
+
+def lost(context: OperationContext, items: list[Item]) -> list[Item]:
+    """Return the items whose data no host has."""
+    inventory = Inventory(context)
+    return context.store.read(lambda: [one for one in items if _is_lost(inventory, one.kind, one.id)])
+
+
+def begin_server(
+    context: OperationContext, saved: SavedServer, disk_format: str, firmware: FirmwareState
+) -> tuple[str, list[str]]:
+    """Start to restore a server from its staged files. Return the operation's ID, and notes for the administrator."""
+    uuid = saved.instance.uuid
+
+    def begin() -> tuple[str, list[str]]:
+        _require_volumes(saved)
+        row = InstanceRow.one("uuid", uuid)
+        if row is None or row.deleted_at is not None:
+            server_rows.create(saved)
+            row = InstanceRow.known("uuid", uuid)
+        start_permission.withdraw(uuid)
+        server_rows.unplace(row)
+        spec = replace(row.spec, **saved.instance.for_host() | {"rescue": None}, shelved=False)
+        generation = max(row.generation, saved.instance.generation) + GENERATION_LEAP
+        set_instance(
+            uuid, **spec_columns(spec), generation=generation, vm_state=VmState.ERROR, task_state=TaskState.SPAWNING
+        )
+        notes = port_rows.rewrite(saved) + volume_rows.rewrite_attachments(saved)
+        networks.bind(uuid, None)
+        if spec.devices.keeps_state:
+            ShelvedFirmwareRow.create(instance_uuid=uuid, state=firmware)
+        data = Recover.data_for(InstanceRow.known("uuid", uuid), disk_format, saved.runs)
+        return instance_actions.begin(Recover.kind, uuid, system_context(row), data).uuid, notes
+
+    return _if_lost(context, "server", uuid, begin)
+
+
+def begin_volume(context: OperationContext, saved: SavedVolume) -> str:
+    """Start to restore a volume from its staged file, under a new name in its pool. Return the operation's ID."""
+    id = saved.label.id
+
+    def begin() -> str:
+        row = VolumeRow.one("id", id) or volume_rows.create(saved)
+        for snapshot in snapshots.of_volume(id):
+            work.change(snapshot, status="error")
+        VolumeExportRow.delete().where(VolumeExportRow.volume_id == id).execute()
+        VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == id).execute()
+        keys.release(row.key_id)
+        work.change(
+            row,
+            status=RESTORING,
+            host=None,
+            backend=None,
+            name_id=new_id(),
+            size_gb=max(row.size_gb, saved.volume.size_gb),
+            generation=max(row.generation, saved.volume.generation) + LEAP,
+            key_id=VolumeKeyRow.create(wrapped=saved.wrapped_key).id if saved.wrapped_key else None,
+        )
+        caller = RequestContext(
+            request_id=f"req-{new_id()}", user_id=row.user_id, project_id=row.project_id, roles=frozenset({"admin"})
+        )
+        return str(work.begin(RecoverVolume.kind, row, caller, copy=new_id()).uuid)
+
+    return _if_lost(context, "volume", id, begin)
+
+
+def status(context: OperationContext, operation_id: str) -> OperationStatus:
+    """Return the progress of an operation."""
+    row = context.store.read(lambda: OperationRow.known("uuid", operation_id))
+    return OperationStatus(step=row.step or "", finished=row.state not in UNFINISHED, error=row.error or "")
+
+
+def _if_lost(context: OperationContext, kind: Kind, id: str, begin: Callable[[], T]) -> T:
+    inventory = Inventory(context)
+
+    def checked() -> T:
+        if not _is_lost(inventory, kind, id):
+            raise RecoveryRefused(f"the {kind} exists, and a restore never overwrites it")
+        if inventory.is_busy(id):
+            raise RecoveryRefused(f"an operation on the {kind} is in progress: try again when it has ended")
+        return begin()
+
+    try:
+        return context.store.write(checked)
+    except ApiError as error:
+        raise RecoveryRefused(error.message) from error
+
+
+def _is_lost(inventory: Inventory, kind: Kind, id: str) -> bool:
+    if inventory.ahead:
+        raise RecoveryRefused(f"{min(inventory.ahead)} has seen a newer store: run `nova0 store accept` first")
+    if kind == "server":
+        row = InstanceRow.one("uuid", id)
+        is_placed = row is not None and bool(row.host)
+        is_shelved = row is not None and row.deleted_at is None and (row.shelved_image_id or row.shown_spec.shelved)
+        if inventory.servers.get(id) or (is_shelved and not is_placed):
+            return False
+    else:
+        volume = VolumeRow.one("id", id)
+        is_placed = volume is not None and bool(volume.host)
+        if inventory.volumes.get(id):
+            return False
+    if is_placed and inventory.failed:
+        host = min(inventory.failed)
+        raise RecoveryRefused(
+            f"{host} may still have {kind} {id} ({inventory.failed[host]}). If that host is gone for good, run "
+            f"`nova0 fence {host}` first"
+        )
+    return True
+
+
+def _require_volumes(saved: SavedServer) -> None:
+    for one in saved.instance.volumes:
+        volume = VolumeRow.one("id", one.volume_id)
+        if volume is None or volume.status not in ("available", "in-use"):
+            raise RecoveryRefused(f"its volume {one.volume_id} is {volume.status if volume else 'missing'}")
+        others = [row for row in attachments.of_volume(volume.id) if row.server_id != saved.instance.uuid]
+        if others and not volume.multiattach:
+            raise RecoveryRefused(
+                f"its volume {volume.id} is attached to server {others[0].server_id}: detach it first"
+            )
+        work.refuse_while_migrated(volume)

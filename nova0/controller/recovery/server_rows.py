@@ -1,0 +1,139 @@
+"""Rewrites a server's rows from a host's record or from a backup. Call these in a transaction; they raise ApiError."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from nova0.controller.conductor.operation import set_instance
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import (
+    HostRow,
+    InstanceRow,
+    PastInstanceRow,
+    ShelvedFirmwareRow,
+    StartPermissionRow,
+    spec_columns,
+)
+from nova0.controller.db.operation_tables import DebtRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import Topic, notify
+from nova0.controller.errors import Conflict
+from nova0.controller.hosts import migrations, zones
+from nova0.controller.network import facade as networks
+from nova0.controller.recovery import kept_copies, port_rows, volume_rows
+from nova0.controller.scheduler.hosts import claims
+from nova0.controller.scheduler.request import Request
+from nova0.objects.backup import SavedServer
+from nova0.objects.fields import STRIDE
+from nova0.objects.recovery import ServerCopy
+from nova0.objects.server_spec import ServerSpec
+from nova0.objects.states import PowerState, VmState
+
+_STATES = {
+    PowerState.RUNNING: VmState.ACTIVE,
+    PowerState.PAUSED: VmState.PAUSED,
+    PowerState.SUSPENDED: VmState.SUSPENDED,
+}
+
+
+def adopt(uuid: str, host: str, copies: dict[str, ServerCopy]) -> list[str]:
+    """Create the rows of a guest that is newer than the store, and return notes for the administrator."""
+    saved = _described(host, copies[host])
+    other = InstanceRow.one("id", saved.instance.number)
+    if other is not None and other.uuid != uuid:  # The number is part of the guest's name in the hypervisor.
+        raise Conflict(f"Server {other.name} has taken its number. Use `nova0 export --local` on {host} to save it.")
+    port_rows.refuse_taken_addresses(saved.instance)
+    create(saved)
+    return follow(uuid, host, copies)
+
+
+def create(saved: SavedServer) -> None:
+    """Create or undelete the row of a server, without a host."""
+    instance = saved.instance
+    volume_rows.require_project(instance.project_id)
+    columns: dict[str, Any] = {
+        "name": instance.name,
+        "hostname": instance.hostname,
+        "metadata": instance.metadata,
+        "tags": saved.tags,
+        "user_data": instance.user_data,
+        "encrypted_password": instance.encrypted_password or None,
+        "vm_state": VmState.ERROR,
+    }
+    spec = saved.spec or ServerSpec(**instance.for_host())
+    if InstanceRow.one("uuid", instance.uuid):
+        set_instance(instance.uuid, **columns, **spec_columns(spec), deleted_at=None, terminated_at=None)
+        return
+    past = PastInstanceRow.one("uuid", instance.uuid)
+    if instance.number and InstanceRow.one("id", instance.number) is None:
+        columns["id"] = instance.number
+    InstanceRow.create(
+        uuid=instance.uuid,
+        generation=max(instance.generation, past.generation if past else 0),
+        project_id=instance.project_id,
+        user_id=instance.user_id,
+        reservation_id=instance.reservation_id,
+        created_at=instance.created_at,
+        launched_at=instance.created_at,
+        spec=spec,
+        **columns,
+    )
+    PastInstanceRow.delete().where(PastInstanceRow.uuid == instance.uuid).execute()
+    DATABASE.skip_used_ids("instance")
+
+
+def follow(uuid: str, host: str, copies: dict[str, ServerCopy]) -> list[str]:
+    """Make the guest on `host` the server, with its claim, ports and volumes. Return notes for the administrator."""
+    row, saved, guest = InstanceRow.known("uuid", uuid), _described(host, copies[host]), copies[host].guest
+    instance = saved.instance
+    if instance.project_id != row.project_id:
+        raise Conflict(f"{host} reports another project for the server. Check whether that host is compromised.")
+    if HostRow.one("host", host) is None:
+        raise Conflict(f"{host} has not reported its capacity yet. Run the command again in a minute.")
+    generation = max(row.generation, *(copy.guest.generation for copy in copies.values()))
+    if len(copies) > 1:  # From now on, the other copies are older than the store.
+        generation = (generation // STRIDE + 1) * STRIDE
+    for other in copies:
+        kept_copies.keep(uuid, other)
+    unplace(row)
+    kept_copies.forget(uuid, host)
+    set_instance(
+        uuid,
+        **spec_columns(replace(row.shown_spec, **instance.for_host(), shelved=False)),
+        generation=generation,
+        host=host,
+        node=host,
+        availability_zone=zones.zone_of(host),
+        vm_state=VmState.RESCUED if instance.rescue else _STATES.get(guest.power_state, VmState.STOPPED),
+        power_state=guest.power_state,
+        launched_at=row.launched_at or now(),
+    )
+    claims.record_existing(uuid, host, Request.of(InstanceRow.known("uuid", uuid)).takes)
+    StartPermissionRow.create(instance_uuid=uuid, host=host, until=now())
+    notes = port_rows.rewrite(saved) + volume_rows.rewrite_attachments(saved)
+    networks.bind(uuid, host)
+    networks.activate(uuid)
+    return notes
+
+
+def unplace(row: InstanceRow) -> None:
+    """Remove the store's record of where a server is. A guest that its old host may still have is kept."""
+    uuid = row.uuid
+    if row.host:
+        kept_copies.keep(uuid, row.host)
+    if migration := migrations.unconfirmed(uuid):
+        migrations.set_status(migration.uuid, "error")
+    claims.free(uuid)
+    DebtRow.delete().where(DebtRow.subject == uuid).execute()
+    StartPermissionRow.delete().where(StartPermissionRow.instance_uuid == uuid).execute()
+    ShelvedFirmwareRow.drop(uuid)
+    set_instance(uuid, host=None, node=None, task_state=None, shelved_image_id=None, power_state=PowerState.NOSTATE)
+    notify(Topic.HOSTS)
+
+
+def _described(host: str, copy: ServerCopy) -> SavedServer:
+    if copy.instance is None:
+        raise Conflict(f"{host} has lost its record of the guest. Use `nova0 import` on the guest's disk file.")
+    return SavedServer(instance=copy.instance, host=host, runs=copy.guest.power_state == PowerState.RUNNING)

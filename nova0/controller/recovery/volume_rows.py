@@ -1,0 +1,149 @@
+"""Rewrites the rows of volumes, attachments and exports. Call these in a transaction; they raise ApiError."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.identity_tables import ProjectRow
+from nova0.controller.errors import Conflict
+from nova0.controller.hosts import zones
+from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.volume import attachments, types, usage, work
+from nova0.controller.volume.tables import (
+    VolumeAttachmentRow,
+    VolumeExportDebtRow,
+    VolumeExportRow,
+    VolumeKeyRow,
+    VolumeRow,
+)
+from nova0.objects.backup import SavedServer, SavedVolume
+from nova0.objects.recovery import VolumeCopy
+
+
+def require_project(project_id: str) -> None:
+    """Raise Conflict if the project does not exist."""
+    if ProjectRow.one("id", project_id) is None:
+        raise Conflict(f"Its project {project_id} is not in the store. Use `nova0 export` to save its data.")
+
+
+def create(saved: SavedVolume) -> VolumeRow:
+    """Create the row of a volume, without a pool. The project's default type replaces a type that does not exist."""
+    label, encrypted = saved.label, saved.volume.encrypted
+    require_project(label.project_id)
+    if encrypted and not saved.wrapped_key:
+        raise Conflict("The volume is encrypted, and only the store that was replaced has its key.")
+    candidates = sorted(
+        [types.default_of(label.project_id), *types.everything()], key=lambda one: one.id != label.type_id
+    )
+    kind = next((one for one in candidates if types.is_encrypted(one) == encrypted), None)
+    if kind is None:
+        raise Conflict(f"Its volume type is gone. Create an {'' if encrypted else 'un'}encrypted volume type first.")
+    row: VolumeRow = VolumeRow.create(
+        id=label.id,
+        project_id=label.project_id,
+        user_id=label.user_id,
+        name=label.name or None,
+        description=saved.description,
+        size_gb=saved.volume.size_gb,
+        status="available",
+        type_id=kind.id,
+        multiattach=types.is_multiattach(kind),
+        zone="",
+        bootable=label.bootable,
+        read_only=saved.read_only,
+        properties=saved.properties,
+        image_properties=saved.image_properties,
+        key_id=VolumeKeyRow.create(wrapped=saved.wrapped_key).id if encrypted else None,
+    )
+    return row
+
+
+def follow(volume_id: str, host: str, copy: VolumeCopy) -> list[str]:
+    """Make a copy the volume, and create the volume's row if the store has none."""
+    volume, row = copy.volume, VolumeRow.one("id", volume_id)
+    if row is None:
+        if volume.label is None:
+            raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume` on {host} to save its data.")
+        row = create(SavedVolume(volume=volume, label=volume.label, host=host))
+    if volume.encrypted != (row.key_id is not None):
+        raise Conflict(f"The copy on {host} and the store disagree on whether the volume is encrypted.")
+    if volume.size_gb != row.size_gb:
+        usage.close(row)
+    # A backup that was taken during the migration has a second row for this copy. Deleting that would delete the data.
+    VolumeRow.change({"id": volume.id, "migration_status": f"target:{volume_id}"}, host=None, backend=None)
+    work.change(
+        row,
+        host=host,
+        backend=volume.backend,
+        zone=zones.zone_of(host),
+        name_id=None if volume.id == volume_id else volume.id,
+        size_gb=volume.size_gb,
+        generation=max(row.generation, volume.generation),
+        status=attachments.resting_status(volume_id),
+    )
+    return []
+
+
+def rewrite_attachments(saved: SavedServer) -> list[str]:
+    """Give a server the saved attachments and no others. Return notes on the volumes that are left out."""
+    instance, notes = saved.instance, []
+    before = {row.volume_id: row for row in attachments.of_server(instance.uuid)}
+    for extra in {row.id for row in before.values()} - {one.attachment_id for one in instance.volumes}:
+        attachments.remove(extra)
+    for one in instance.volumes:
+        volume, old = VolumeRow.one("id", one.volume_id), before.get(one.volume_id)
+        if old is not None and old.id == one.attachment_id:
+            attachments.set_status(old.id, "attached")
+        elif (
+            volume is None
+            or (old is None and volume.project_id != instance.project_id)
+            or VolumeAttachmentRow.one("id", one.attachment_id)
+        ):
+            if one.boot_index == 0:
+                raise Conflict(f"The project does not have the server's root volume {one.volume_id}.")
+            notes.append(f"volume {one.volume_id} is left out, because the project does not have it")
+        else:
+            VolumeAttachmentRow.create(
+                id=one.attachment_id,
+                volume_id=volume.id,
+                server_id=instance.uuid,
+                status="attached",
+                attached_at=now(),
+                device=one.device,
+                bus=one.bus,
+                boot_index=one.boot_index,
+                tag=one.tag or None,
+                read_only=one.read_only,
+                delete_on_termination=old.delete_on_termination if old else volume.id in saved.delete_on_termination,
+            )
+            attachments.settle(volume.id)
+    return notes
+
+
+def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str]) -> None:
+    """Record the exports that a volume's host serves, so that running guests keep their connections.
+
+    `updated` has the IDs of the servers and volumes whose rows were just rewritten.
+    """
+    row = VolumeRow.one("id", volume_id)
+    places = {(host, copy.volume.id): copy for host, copy in inventory.volumes[volume_id]}
+    if row is None or (copy := places.get((row.host or "", row.id_in_pool))) is None or row.is_migration_target:
+        return
+    attached = [one for one in attachments.of_volume(volume_id) if attachments.is_a_guests(one)]
+    subjects = {volume_id, *(one.server_id or "" for one in attached)}
+    if (row.host not in inventory.ahead and subjects.isdisjoint(updated)) or any(map(inventory.is_busy, subjects)):
+        return
+    table = VolumeExportRow
+    table.delete().where(table.volume_id == volume_id, table.name.not_in([one.name for one in copy.exports])).execute()
+    for attachment in attached:
+        host = InstanceRow.known("uuid", attachment.server_id).host
+        for export in copy.exports:
+            is_free = not table.one("name", export.name) and not table.get_or_none(
+                attachment_id=attachment.id, host=host
+            )
+            if is_free and (export.host, export.read_only) == (host, attachment.read_only):
+                table.create(name=export.name, volume_id=volume_id, attachment_id=attachment.id, host=host)
+    VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == volume_id).execute()
+    VolumeRow.change({"id": volume_id}, generation=max(row.generation, copy.volume.generation))

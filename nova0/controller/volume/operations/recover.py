@@ -1,0 +1,52 @@
+"""Recover: a lost volume is created again from the file that `nova0 restore` has staged."""
+
+from __future__ import annotations
+
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import zones
+from nova0.controller.recovery import staging
+from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.tables import VolumeRow
+from nova0.mesh.errors import FileIncomplete
+from nova0.mesh.streams.files import Files
+from nova0.objects.backup import ROOT_DEVICE
+
+RESTORING = "restoring-backup"
+
+
+class RecoverVolume(VolumeOperation):
+    kind = "volume.recover"
+    action = "restore volume"
+    steps = ("schedule", "act")
+    during = (RESTORING,)
+
+    def schedule(self) -> Done:
+        """Choose a pool of the volume's type in any zone, because the original zone may be gone."""
+
+        def commit() -> None:
+            row = self.stored()
+            wanted = VolumeRow(project_id=row.project_id, type_id=row.type_id, size_gb=row.size_gb, zone="")
+            host, backend = scheduler.choose(wanted, self.context.liveness.is_alive)
+            work.change(row, host=host, backend=backend, zone=zones.zone_of(host))
+
+        return Done(commit=commit)
+
+    def act(self) -> Done | RetryAfter:
+        """Send the file to the pool's host."""
+        file = staging.path(self.context.state_dir, self.uuid, ROOT_DEVICE)
+        try:
+            self.tell("take_copy", self.data["copy"], Files(self.context.bus).offer(file, peer=self.volume().host))
+        except (HostSilent, FileIncomplete) as error:
+            self.next_round()
+            return self.later(error)
+        except FileNotFoundError:
+            raise Failed("`nova0 restore` was interrupted: run it again") from None
+        return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        super().abandoned(row)
+        if (volume := VolumeRow.one("id", row.subject)) and volume.host:
+            work.drop_copy_later(row, volume, row.data["copy"])

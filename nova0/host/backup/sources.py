@@ -1,0 +1,78 @@
+"""Fills a capture from a server's local disks or from a volume."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, suppress
+
+from nova0.host.backup.captures import Capture
+from nova0.host.guests.guests import Guests
+from nova0.host.volumes.volumes import Volumes
+from nova0.objects.backup import ROOT_DEVICE, Bitmaps
+from nova0.objects.errors import CaptureInterrupted, DriverError, NotSupported
+from nova0.objects.instance import Instance
+from nova0.objects.states import PowerState
+from nova0.objects.volume import Volume
+
+MAX_PAUSE_S = 20.0
+
+
+def server(guests: Guests, uuid: str, disk: str, bitmaps: Bitmaps, hold: bool, capture: Capture) -> None:
+    """Implement ComputeAPI.begin_capture. Any other operation on the server interrupts the copy."""
+    if guests.locks.held(uuid) or uuid in guests.incoming or uuid in guests.outgoing:
+        raise CaptureInterrupted("another operation on the server is in progress")
+    with guests.locks.hold(uuid), ExitStack() as quiesced:
+        record = guests.record(uuid, 0)
+        instance, driver = record.instance, guests.driver
+        if instance.disk != disk:
+            raise CaptureInterrupted("the server's disk was replaced")
+        disks = {} if instance.root_volume else {ROOT_DEVICE: disk}
+        disks |= {one.device: one.beside(disk) for one in instance.ephemeral_disks}
+        targets = {guests.disk(uuid, id): capture.new_file(device) for device, id in disks.items()}
+        if targets and bitmaps.new:
+            obsolete = list(filter(bitmaps.supersedes, record.bitmaps))
+            driver.drop_bitmaps(uuid, list(targets), obsolete)
+            record.bitmaps = [*(name for name in record.bitmaps if name not in obsolete), bitmaps.new]
+            guests.records.keep(record)
+
+        def started() -> None:
+            if instance.devices.keeps_state:
+                capture.firmware = driver.read_firmware_state(instance, disk)
+            capture.started.set()
+            if hold and not capture.resumed.wait(MAX_PAUSE_S):
+                raise CaptureInterrupted(f"the copies of its volumes did not start within {MAX_PAUSE_S:g} s")
+            quiesced.close()
+
+        def check() -> None:
+            capture.check()
+            if guests.locks.is_contended(uuid):
+                raise CaptureInterrupted("another operation on the server has started")
+
+        _quiesce(guests, instance, hold, quiesced)
+        if not targets:
+            started()
+            return
+        incremental = driver.capture_disks(instance, targets, bitmaps, started, check)
+        capture.complete("qcow2" if driver.export_format == "qcow2" else "raw", incremental)
+
+
+def _quiesce(guests: Guests, instance: Instance, pause: bool, undo: ExitStack) -> None:
+    """Freeze a running guest's file systems if it has a guest agent, and pause the guest if `pause` is set."""
+    uuid = instance.uuid
+    if guests.info(uuid).power_state != PowerState.RUNNING:
+        return
+    with suppress(NotSupported):
+        guests.driver.volumes()
+        undo.callback(guests.volumes.thaw, uuid)
+        if not guests.volumes.freeze(uuid) and instance.image_says("os_require_quiesce"):
+            raise DriverError("the image sets os_require_quiesce, but no guest agent answers: stop the server first")
+    if pause:
+        guests.paused_for_backup.add(uuid)
+        undo.callback(guests.paused_for_backup.discard, uuid)
+        undo.callback(guests.driver.unpause, uuid)
+        guests.driver.pause(uuid)
+
+
+def volume(volumes: Volumes, wanted: Volume, bitmaps: Bitmaps, capture: Capture) -> None:
+    """Implement VolumeAPI.begin_capture."""
+    incremental = volumes.capture(wanted, capture.new_file(ROOT_DEVICE), bitmaps, capture.started.set, capture.check)
+    capture.complete("qcow2", incremental)

@@ -1,0 +1,201 @@
+"""Servers and volumes are saved and restored without touching live ones. The disks here are simulated."""
+
+import shutil
+
+import gevent
+import pytest
+
+from nova0.cli.backups import restoring, saving
+from nova0.cli.backups.client import Capture
+from nova0.cli.backups.repository import Repository
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress
+from nova0.controller.recovery import inventory
+from nova0.controller.volume.operations import base
+from nova0.host.backup import captures, sources
+from nova0.mesh.errors import MeshError
+from nova0.objects.backup import Bitmaps
+from nova0.objects.errors import CaptureInterrupted, NoSpace
+from tests.operations import checker
+from tests.operations.client import HOST
+from tests.operations.recovery import client, differences, set_doubt
+from tests.operations.test_boot_from_volume import backed, volumes_of
+from tests.operations.test_crash_matrix import VICTIMS
+from tests.operations.test_firmware import MODERN, tpm_of, write_state
+from tests.operations.test_server_volumes import attach
+from tests.operations.world import CONTROLLER, HOSTS
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.skipif(not shutil.which("qemu-img"), reason="needs qemu-img")
+
+
+@pytest.fixture
+def repository(world, tmp_path, monkeypatch):
+    monkeypatch.setattr(inventory, "RECONNECT_TIMEOUT_S", 0)
+    monkeypatch.setattr(restoring, "POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(saving, "RETRY_DELAYS_S", (0, 0))
+    monkeypatch.setattr(base, "LOOK_S", 0.02)
+    (world.controller_dir / "run").mkdir(exist_ok=True)
+    return Repository.create(tmp_path / "backups", "c1")
+
+
+def back_up(world, repository):
+    backup = saving.Backup(client(world), repository, Progress(quiet=True))
+    backup.save_disks()
+    repository.add(backup.manifest)
+    return backup.manifest
+
+
+def restore(world, repository, server=None):
+    """Return the errors by ID."""
+    world.history.clear()
+    run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+    run.one(None, "server", server) if server else run.everything(None)
+    return {one["id"]: one["error"] for one in run.results}
+
+
+@pytest.mark.postgresql
+def test_a_deleted_server_returns_with_its_identity_and_only_its_lost_volume(world, repository):
+    server, bystander = world.boot(metadata={"a": "b"}, tags=["t"], user_data="eHh4"), world.boot()
+    lost, kept = world.new_volume(name="lost", metadata={"k": "v"}), world.new_volume()
+    attach(world, server, lost, delete_on_termination=True)
+    attach(world, server, kept)
+    keys = ("name", "status", "addresses", "metadata", "tags", "security_groups", "OS-EXT-SRV-ATTR:user_data")
+    before, other = world.show(server), world.show(bystander)
+    assert back_up(world, repository).failed == {}
+    with pytest.raises(Failure, match="never overwrites"):
+        restore(world, repository, server)
+    world.do(server, "forceDelete")
+    assert restore(world, repository) == {}
+    assert restore(world, repository, before["name"]) == {lost: None, server: None}
+    assert [world.show(server)[key] for key in keys] == [before[key] for key in keys]
+    assert sorted(volumes_of(world, server)) == sorted([lost, kept])
+    assert world.volume(lost)["metadata"]["k"] == "v" and world.show(bystander) == other
+
+
+def test_a_stopped_server_with_a_root_volume_returns_stopped_and_gets_a_free_address(world, repository):
+    server = backed(world)
+    addresses = world.do(server, "os-stop")["addresses"]
+    back_up(world, repository)
+    world.do(server, "forceDelete")
+    world.boot()
+    assert not any(restore(world, repository, server).values())
+    assert world.show(server)["status"] == "SHUTOFF" and world.show(server)["addresses"] not in ({}, addresses)
+    assert world.do(server, "os-start")["status"] == "ACTIVE"
+
+
+def test_uefi_and_tpm_state_return_with_the_server(world, repository):
+    server = world.boot(imageRef=world.new_image(**MODERN))
+    write_state(world, server, b"sealed key")
+    back_up(world, repository)
+    world.do(server, "forceDelete")
+    assert restore(world, repository, server) == {server: None}
+    assert tpm_of(world, server) == b"sealed key" and not world.sql("SELECT 1 FROM shelved_firmware")
+
+
+def test_a_volume_is_not_taken_from_another_server(world, repository):
+    server, other, volume = world.boot(), world.boot(), world.new_volume()
+    attach(world, server, volume)
+    back_up(world, repository)
+    world.do(server, "forceDelete")
+    attach(world, other, volume)
+    assert f"attached to server {other}" in restore(world, repository, server)[server]
+    assert world.show(server)["status"] == "gone"
+
+
+def test_the_servers_of_a_dead_host_are_restored_once_it_is_fenced_and_its_copies_are_kept(world, repository):
+    volume = world.new_volume()
+    [(host,)] = world.sql("SELECT host FROM volume")
+    server, elsewhere = world.boot(host=host), world.boot(host=min(set(HOSTS) - {host}))
+    attach(world, server, volume)
+    back_up(world, repository)
+    set_doubt(world, "older")
+    with pytest.raises(MeshError, match="store accept"):
+        restore(world, repository)
+    set_doubt(world, "")
+    world.kill(host)
+    partial = back_up(world, repository)
+    assert (set(partial.failed), set(partial.servers)) == ({server, volume}, {elsewhere})
+    with pytest.raises(MeshError, match=f"nova0 fence {host}"):
+        restore(world, repository)
+    world.fence(host)
+    assert restore(world, repository) == {volume: None, server: None}
+    assert world.show(server)["status"] == "ACTIVE" and world.show(server)[HOST] != host
+    world.heal()
+    world.compare()
+    assert {id: one.state for id, one in differences(world).items()} == {server: "conflict", volume: "conflict"}
+    for id in (server, volume):
+        client(world).ask("recovery.discard", copy=f"{id}@{host}")
+    assert differences(world) == {}
+
+
+@pytest.mark.once
+@pytest.mark.parametrize("step", [7, pytest.param(1, marks=pytest.mark.full)])
+def test_a_restore_survives_a_crash_at_any_point(world, repository, step):
+    def run(at=None, controller=True):
+        def on_point(moment, what, host):
+            points.append(moment)
+            if len(points) - 1 == at:
+                world.crash(CONTROLLER if controller else host, True)
+
+        world.do(server, "forceDelete")
+        wait_until(lambda: not world.machines[CONTROLLER].engine._pool)
+        points, world.on_point = [], on_point
+        errors = restore(world, repository, server)
+        world.on_point = lambda *point: None
+        world.heal()
+        assert not any(errors.values()) and world.show(server)["status"] == "ACTIVE", (at, errors)
+        checker.settle(world)
+        return points
+
+    server = world.boot()
+    attach(world, server, world.new_volume(), delete_on_termination=True)
+    back_up(world, repository)
+    for at, moment in list(enumerate(run()))[::step]:
+        for controller in {controller for controller, _ in VICTIMS[moment]}:
+            run(at, controller)
+
+
+def begin(world, server, hold):
+    capture = Capture(client(world), world.show(server)[HOST])
+    capture.ask("begin_server", uuid=server, disk="", bitmaps=Bitmaps(), hold=hold)
+    return capture
+
+
+def test_a_guest_is_paused_only_until_its_volumes_are_captured_and_stays_active(world, repository):
+    server = world.boot(host="lab1")
+    with begin(world, server, hold=True) as capture:
+        world.compare()
+        assert (world.guests("lab1")[server]["power"], world.show(server)["status"]) == (3, "ACTIVE")
+        capture.ask("resume")
+        assert list(capture.wait(print)) == ["vda"] and world.guests("lab1")[server]["power"] == 1
+
+
+def test_a_client_that_disappears_leaves_no_paused_guest_and_no_file(world, repository, monkeypatch):
+    monkeypatch.setattr(sources, "MAX_PAUSE_S", 0.05)
+    server, guests = world.boot(host="lab1"), world.machines["lab1"].guests
+    with pytest.raises(CaptureInterrupted, match="did not start"):
+        begin(world, server, hold=True).wait(print)
+    assert world.guests("lab1")[server]["power"] == 1
+    monkeypatch.setattr(captures, "IDLE_TIMEOUT_S", 1.0)
+    begin(world, server, hold=False)
+    wait_until(lambda: not list(guests.transfers.iterdir()))
+
+
+def test_an_operation_or_a_full_disk_interrupts_a_copy(world, repository, monkeypatch):
+    def endless(instance, targets, bitmaps, started, check):
+        started()
+        while True:
+            check()
+            gevent.sleep(0.01)
+
+    server = world.boot(host="lab1")
+    monkeypatch.setattr(world.machines["lab1"].driver, "capture_disks", endless)
+    with begin(world, server, hold=False) as capture:
+        assert world.do(server, "os-stop")["status"] == "SHUTOFF"
+        with pytest.raises(CaptureInterrupted):
+            capture.wait(print)
+    with begin(world, server, hold=False) as capture:
+        monkeypatch.setattr(captures, "MIN_FREE_BYTES", 1 << 60)
+        with pytest.raises(NoSpace):
+            capture.wait(print)

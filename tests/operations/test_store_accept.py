@@ -1,0 +1,219 @@
+"""A restored store follows the servers and volumes that have moved, changed or appeared since its backup."""
+
+import msgspec
+import pytest
+
+from nova0.controller.recovery import inventory
+from nova0.host.operations import adopt
+from nova0.mesh.errors import BadArguments
+from tests.operations import checker
+from tests.operations.cases import CASES, LIVE
+from tests.operations.client import HOST
+from tests.operations.recovery import accept, client, differences, snapshot
+from tests.operations.test_boot_from_volume import backed
+from tests.operations.test_server_volumes import attach
+from tests.operations.test_volume_migration import act, migrated, one_place
+from tests.operations.world import HOSTS, World
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    monkeypatch.setattr(inventory, "RECONNECT_TIMEOUT_S", 0)
+    made = World(tmp_path, monkeypatch)
+    yield made
+    made.close()
+
+
+def reconnect(world):
+    for host in HOSTS:
+        adopt.adopt(world.machines[host].guests)
+    world.wait_idle()
+
+
+def outcomes(found):
+    assert not [one.error for one in found.values() if one.error]
+    return {id: (one.state, one.applied) for id, one in found.items()}
+
+
+def assert_consistent(world):
+    reconnect(world)
+    checker.settle(world)
+    assert differences(world) == {}
+
+
+def floating_ip(world, server):
+    def make(kind, **values):
+        answer = world.request("POST", f"/network/v2.0/{kind}s", {kind: values})
+        assert answer.ok, answer.text
+        return answer.json()[kind]["id"]
+
+    [(subnet,)], [(port,)] = (
+        world.sql("SELECT id FROM subnet"),
+        world.sql("SELECT id FROM port WHERE device_id = ?", server),
+    )
+    public = make("network", **{"router:external": True})
+    make("subnet", network_id=public, ip_version=4, cidr="192.0.2.0/24")
+    router = make("router", external_gateway_info={"network_id": public})
+    assert world.request("PUT", f"/network/v2.0/routers/{router}/add_router_interface", {"subnet_id": subnet}).ok
+    return make("floatingip", floating_network_id=public, port_id=port), port
+
+
+@pytest.mark.postgresql
+def test_a_backup_at_night_a_drain_by_day_and_a_restore(world):
+    web, volume = world.boot(host="lab2"), world.new_volume()
+    attach(world, web, volume)
+    assert differences(world) == {}
+    restore = snapshot(world)
+    world.do(web, "os-migrateLive", LIVE | {"host": "lab1"})
+    migrated(world, volume)
+    db, place = world.boot(name="db"), one_place(world, volume)
+    addresses, exports = world.show(db)["addresses"], world.sql("SELECT * FROM volume_export")
+    restore()
+    reconnect(world)
+
+    assert outcomes(differences(world)) == {web: ("moved", False), volume: ("moved", False), db: ("new", False)}
+    assert world.show(web)[HOST] == "lab2"
+    assert outcomes(accept(world)) == {web: ("moved", True), volume: ("moved", True), db: ("new", False)}
+    assert (world.show(web)[HOST], one_place(world, volume)) == ("lab1", place)
+    assert world.sql("SELECT * FROM volume_export") == exports
+    reconnect(world)
+    assert outcomes(accept(world, adopt=True)) == {db: ("new", True)}
+    assert (world.show(db)["name"], world.show(db)["addresses"]) == ("db", addresses)
+    assert_consistent(world)
+    world.boot()
+    for server in (web, db):
+        assert world.do(server, "os-migrateLive", LIVE)["status"] == "ACTIVE"
+    world.clear()
+    checker.settle(world)
+
+
+def test_a_floating_ip_is_associated_again_with_the_port_of_a_moved_server(world):
+    server = world.boot(host="lab2")
+    address, port = floating_ip(world, server)
+    path = f"/network/v2.0/floatingips/{address}"
+    world.request("PUT", path, {"floatingip": {"port_id": None}})
+    restore = snapshot(world)
+    world.request("PUT", path, {"floatingip": {"port_id": port}})
+    world.do(server, "os-migrateLive", LIVE | {"host": "lab1"})
+    restore()
+    accept(world)
+    assert world.request("GET", path).json()["floatingip"]["port_id"] == port
+    assert world.request("GET", f"/network/v2.0/ports/{port}").json()["port"]["binding:host_id"] == "lab1"
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("", "migrate confirm"),
+        ("", "resize confirm"),
+        ("migrate", "revert"),
+        ("", "attach"),
+        ("attach", "detach"),
+        ("", "rescue"),
+        ("soft-delete", "restore"),
+        ("stop", "start"),
+        ("shelve", "unshelve"),
+    ],
+)
+def test_the_store_follows_what_happened_to_a_server(world, option, before, after):
+    def run(names):
+        for name in names.split():
+            CASES[name].ask(world, server)
+            world.wait_idle()
+
+    def shown():
+        return [world.show(server)[key] for key in ("status", HOST, "flavor", "addresses")]
+
+    option("reclaim_instance_interval", 3600)
+    server = world.boot()
+    run(before)
+    restore = snapshot(world)
+    run(after)
+    expected = shown()
+    restore()
+    assert accept(world)[server].applied
+    assert shown() == expected
+    reconnect(world)
+    assert differences(world) == {} and shown() == expected
+
+
+def test_new_and_grown_volumes_are_found_and_an_attached_one_needs_no_adoption(world):
+    server, grown = world.boot(), world.new_volume()
+    restore = snapshot(world)
+    attached, spare, from_volume = world.new_volume(name="data"), world.new_volume(), backed(world)
+    attach(world, server, attached)
+    act(world, grown, "os-extend", new_size=3)
+    restore()
+    reconnect(world)
+    found = outcomes(accept(world))
+    assert [found[id] for id in (attached, spare, grown)] == [("new", True), ("new", False), ("changed", True)]
+    assert (world.volume(attached)["name"], world.volume(attached)["status"]) == ("data", "in-use")
+    assert world.volume(grown)["size"] == 3
+    assert outcomes(accept(world, adopt=True))[from_volume] == ("new", True)
+    assert_consistent(world)
+
+
+def test_a_server_is_followed_while_its_old_host_is_off(world):
+    moved, stayed = world.boot(host="lab2"), world.boot(host="lab2")
+    restore = snapshot(world)
+    world.do(moved, "os-migrateLive", LIVE | {"host": "lab1"})
+    restore()
+    world.cut.add("lab2")
+    assert outcomes(accept(world)) == {"lab2": ("unreachable", False), moved: ("moved", True)}
+    world.heal()
+    assert_consistent(world)
+    assert world.show(stayed)[HOST] == "lab2"
+
+
+@pytest.mark.parametrize("runs", [True, False])
+def test_conflicting_copies_are_kept_until_the_administrator_discards_one(world, runs):
+    server = world.boot(host="lab1")
+    if not runs:
+        world.do(server, "os-stop")
+    restore = snapshot(world)
+    world.do(server, "migrate", {"host": "lab2"})
+    restore()
+    reconnect(world)
+    assert outcomes(accept(world)) == {server: ("conflict", runs)}
+    assert world.show(server)[HOST] == ("lab2" if runs else "lab1")
+    for refused in ([f"{server}@lab3"], [f"{server}@lab1", f"{server}@lab2"]):
+        with pytest.raises(BadArguments):
+            accept(world, choose=refused)
+    for host in ("lab1", "lab2"):
+        accept(world, choose=[f"{server}@{host}"])
+        reconnect(world)
+        assert outcomes(accept(world)) == {server: ("conflict", False)}
+        assert world.show(server)[HOST] == host and server in world.guests("lab1") and server in world.guests("lab2")
+    with pytest.raises(BadArguments, match="not an unused"):
+        client(world).ask("recovery.discard", copy=f"{server}@lab2")
+    client(world).ask("recovery.discard", copy=f"{server}@lab1")
+    assert_consistent(world)
+
+
+def test_a_guest_that_has_the_address_of_a_deleted_server_is_adopted_once_that_is_deleted_again(world):
+    old = world.boot()
+    restore = snapshot(world)
+    world.do(old, "forceDelete")
+    new = world.boot()
+    restore()
+    found = accept(world, adopt=True)
+    assert found[old].state == "missing" and old in found[new].error
+    assert world.do(old, "forceDelete")["status"] == "gone"
+    assert outcomes(accept(world, adopt=True)) == {new: ("new", True)}
+    assert_consistent(world)
+
+
+def test_a_hosts_record_cannot_attach_the_volume_of_another_project(world):
+    server, volume = world.boot(host="lab1"), world.new_volume()
+    other = (
+        world.users.as_user("admin", "admin").post("/volume/v3/volumes", {"volume": {"size": 1}}).json()["volume"]["id"]
+    )
+    world.wait_idle()
+    restore = snapshot(world)
+    attach(world, server, volume)
+    restore()
+    record = world.machines["lab1"].records.get(server)
+    forged = msgspec.structs.replace(record.instance.volumes[0], volume_id=other)
+    record.instance = msgspec.structs.replace(record.instance, volumes=(forged,))
+    assert f"volume {other} is left out" in accept(world)[server].detail
+    assert world.volume(other)["status"] == "available"
