@@ -43,6 +43,7 @@ from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, M
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
+from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.recovery import ServerCopy
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import Mirror
@@ -131,6 +132,9 @@ class ComputeAgent(ComputeAPI):
 
     def offer_incoming(self, uuid: str, generation: int, source: str, mode: MigrationMode) -> dict[str, Ticket]:
         return incoming.offer(self._guests, self.machine.bus, uuid, generation, source, mode)
+
+    def take_connections(self, uuid: str, port_id: str, connections: list[TrackedConnection]) -> None:
+        incoming.take_connections(self._guests, self.machine.bus.caller().host, uuid, port_id, connections)
 
     def end_incoming(self, uuid: str, generation: int, order: TargetOrder, run: bool) -> TargetState:
         return incoming.end(self._guests, uuid, generation, order, run)

@@ -26,6 +26,7 @@ from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, M
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkPiece, Port
+from nova0.objects.network.connections import TrackedConnections
 from nova0.objects.recovery import ServerCopies
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import DeviceName, Mirror, Percent
@@ -139,6 +140,11 @@ class ComputeAPI(Surface):
     ) -> dict[Word, Ticket]:
         """Let that host send the guest, once: a ticket for each stream. It is held paused until the source or
         `end_incoming` says that it is off there. Raises Stale, InstanceNotFound."""
+
+    @call(timeout=SHORT, allow=HOST)
+    def take_connections(self, uuid: Uuid, port_id: Uuid, connections: TrackedConnections) -> None:
+        """Track the connections of an incoming guest. Only the migration's source may call this, once for each port.
+        Raises NotAllowed, NetworkError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def end_incoming(self, uuid: Uuid, generation: Generation, order: TargetOrder, run: bool) -> TargetState:  # type: ignore[empty-body]

@@ -185,8 +185,7 @@ def test_connections_through_the_router_and_a_floating_address_outlive_live_migr
     real.expose_web()
     port = 5001 if timed else 5000
     outgoing = Pulse(real.world, port)
-    # its new host knows a connection that the guest began only once the guest has sent on it (docs/moving.md)
-    real.beside("db", f"nc {WORLD} {port} -e sh -c 'while sleep 2; do printf t; done & cat'")
+    real.beside("db", f"nc {WORLD} {port} -e cat")
     pulses = {"db": (outgoing, real.external), "web": (Pulse(real.world, 80, real.floating), real.floating)}
     [web_host] = real.holders(real.floating)
     db_host = "lab3" if web_host == "lab2" else "lab2"

@@ -20,6 +20,7 @@ class Incoming:
     """On the target. `used`: names of the streams that were opened; each may be, once."""
 
     generation: int
+    source: str
     used: set[str] = field(default_factory=set)
     streams: dict[str, Stream] = field(default_factory=dict)
     takes: bool = True

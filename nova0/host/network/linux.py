@@ -23,7 +23,7 @@ from nova0.host.network import forwarding, links, requirements, shaping
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
 from nova0.host.network.dnsmasq import Dhcp
-from nova0.host.network.firewall import nft, packets, probe
+from nova0.host.network.firewall import conntrack, nft, packets, probe
 from nova0.host.network.firewall.monitor import FirewallMonitor
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace
@@ -35,6 +35,7 @@ from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of, one_line
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
 from nova0.objects.network import NetworkView, Port, kept_view
+from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.routers import RouterView
 
 LOG = logging.getLogger(__name__)
@@ -211,6 +212,17 @@ class LinuxNetworkDriver(Builder):
                     self._bridges.redirect(view, port, tunnel_address)
                     if view.segment and tunnel_address == self.tunnel_address:
                         self._segments.announce(view, port.mac)
+
+    def connections(self, port: Port) -> list[TrackedConnection]:
+        return conntrack.read(self._zone(port), port)
+
+    def add_connections(self, port: Port, connections: list[TrackedConnection]) -> None:
+        conntrack.create(self._zone(port), port, connections)
+
+    def _zone(self, port: Port) -> int:
+        if port.network_id not in self._views:
+            raise NetworkError(f"{self.host} does not have the network of port {port.id}")
+        return packets.ZONES_FROM + self._gateways.number(port.network_id)
 
     def unplug(self, port_id: str) -> None:
         with self._lock:

@@ -13,6 +13,7 @@ from nova0.host.network.namespace import Namespace
 from nova0.host.network.wireguard.underlay import Underlay
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
 from nova0.objects.network import NetworkView, Port
+from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.routers import RouterView
 
 
@@ -88,6 +89,14 @@ class NetworkDriver(ABC):
     def redirect(self, port: Port, tunnel_address: str | None) -> None:  # noqa: B027  (without devices no frames go)
         """The port's guest has moved to the host of that address, which may be this one: its frames go there, also
         those that other hosts still send here, until a view knows of it. None: the view is right after all."""
+
+    def connections(self, port: Port) -> list[TrackedConnection]:
+        """Return the established connections that the port's security groups track."""
+        return []
+
+    def add_connections(self, port: Port, connections: list[TrackedConnection]) -> None:
+        """Track the connections that the port had on its previous host."""
+        return
 
     @abstractmethod
     def forget(self, network_id: str) -> None:

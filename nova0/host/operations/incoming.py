@@ -24,7 +24,7 @@ from nova0.host.operations.prepare import redefine, remember
 from nova0.host.virt.driver import config_drive_name
 from nova0.host.virt.live_migration import Receiving
 from nova0.mesh.bus import Bus
-from nova0.mesh.errors import BadArguments
+from nova0.mesh.errors import BadArguments, NotAllowed
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.native import offload
@@ -32,6 +32,7 @@ from nova0.objects.errors import DriverError, Stale
 from nova0.objects.host import MigrationMode
 from nova0.objects.instance import Instance
 from nova0.objects.network import NetworkView
+from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.states import TargetOrder, TargetState
 
 LOG = logging.getLogger(__name__)
@@ -65,7 +66,7 @@ def offer(guests: Guests, bus: Bus, uuid: str, generation: int, source: str, mod
         instance = guests.record(uuid, generation).instance
         if instance.generation != generation:
             raise Stale(f"{guests.host}: {uuid} was prepared for generation {instance.generation}, not {generation}")
-        incoming = guests.incoming.setdefault(uuid, Incoming(generation))
+        incoming = guests.incoming.setdefault(uuid, Incoming(generation, source))
         receiving = Receiving(
             instance=instance,
             disk=guests.disk(uuid, instance.disk),
@@ -111,6 +112,18 @@ def end(guests: Guests, uuid: str, generation: int, order: TargetOrder, run: boo
         if guests.driver.find(uuid):
             guests.driver.cut_power(uuid)
         return TargetState.NOTHING
+
+
+def take_connections(
+    guests: Guests, source: str, uuid: str, port_id: str, connections: list[TrackedConnection]
+) -> None:
+    """Implement ComputeAPI.take_connections."""
+    incoming, record = guests.incoming.get(uuid), guests.records.get(uuid)
+    port = next((one for one in record.instance.ports if one.id == port_id), None) if record else None
+    if incoming is None or incoming.source != source or port is None or port_id in incoming.used:
+        raise NotAllowed(f"{guests.host} expects no connections of port {port_id} from {source}")
+    incoming.used.add(port_id)
+    guests.networks.driver.add_connections(port, connections)
 
 
 def _serve(guests: Guests, receiving: Receiving, incoming: Incoming, name: str, stream: Stream) -> None:

@@ -37,6 +37,7 @@ from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import MigrationMode, MigrationProgress
 from nova0.objects.states import MigrationWish, PowerState, SourceState
+from nova0.rpcapi.compute import ComputeAPI
 
 LOG = logging.getLogger(__name__)
 WATCH_S = 0.5
@@ -145,10 +146,21 @@ def _send(guests: Guests, record: Record, outgoing: Outgoing, target: Target, mo
             except Exception:
                 _settle(guests, record, mode.run)  # the controller may be away
                 raise
+            _send_connections(guests, record, target)
     except Exception as error:
         why = getattr(error, "message", "") or f"{guests.host}: {type(error).__name__}: {error}"
         LOG.warning("live migration of %s: %s", record.uuid, why, exc_info=not isinstance(error, MeshError))
         outgoing.progress = replace(outgoing.progress, error=one_line(why), cut=isinstance(error, _CUTS))
+
+
+def _send_connections(guests: Guests, record: Record, target: Target) -> None:
+    """Send the conntrack entries after the guest has moved. That adds no downtime, and peers retransmit meanwhile."""
+    for port in record.instance.ports:
+        try:
+            if connections := guests.networks.driver.connections(port):
+                target.bus.stub(ComputeAPI, target.host).take_connections(record.uuid, port.id, connections)
+        except (MeshError, OSError) as error:
+            LOG.warning("the connections of port %s were not moved to %s: %s", port.id, target.host, error)
 
 
 def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target, mode: MigrationMode) -> None:

@@ -1,0 +1,114 @@
+"""Reads and creates the conntrack entries of a port, so that security groups recognize replies after a migration."""
+
+from __future__ import annotations
+
+import _socket
+import errno
+import os
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import closing
+from ipaddress import ip_address
+from itertools import islice
+from typing import Literal
+
+from nova0 import programs
+from nova0.host.network.requirements import ENVIRONMENT
+from nova0.native import let_others
+from nova0.objects.errors import NetworkError
+from nova0.objects.network import Port
+from nova0.objects.network.connections import MAX_CONNECTIONS, MAX_TIMEOUT_S, TrackedConnection
+
+# These values are from the kernel's netlink.h, nfnetlink_conntrack.h, nf_conntrack_common.h and nf_conntrack_tcp.h.
+NETLINK_NETFILTER = 12
+IPCTNL_MSG_CT_NEW = 0x100
+REQUEST_ACK_EXCL_CREATE = 0x605
+NLA_F_NESTED = 0x8000
+CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, CTA_STATUS, CTA_PROTOINFO, CTA_TIMEOUT, CTA_ZONE = 1, 2, 3, 4, 7, 18
+CTA_TUPLE_IP, CTA_TUPLE_PROTO = 1, 2
+CTA_IP_V4_SRC, CTA_IP_V6_SRC = 1, 3  # Each destination attribute has the next number.
+CTA_PROTO_NUM, CTA_PROTO_SRC_PORT, CTA_PROTO_DST_PORT = 1, 2, 3
+CTA_PROTOINFO_TCP = 1
+TCP_STATE, TCP_FLAGS_ORIGINAL, TCP_FLAGS_REPLY = 1, 4, 5
+TCP_CONNTRACK_ESTABLISHED = 3
+SEEN_REPLY_ASSURED_CONFIRMED = 0xE
+SACK_PERM_BE_LIBERAL = 0xA
+
+
+def read(zone: int, port: Port) -> list[TrackedConnection]:
+    """Return at most MAX_CONNECTIONS of the port's established connections. Raise NetworkError or OSError."""
+    addresses = _addresses(port)
+    found = (one for family in {"ipv6" if ":" in ip else "ipv4" for ip in addresses} for one in _list(zone, family))
+    return list(islice((one for one in found if addresses & {one.source, one.destination}), MAX_CONNECTIONS))
+
+
+def create(zone: int, port: Port, connections: list[TrackedConnection]) -> None:
+    """Create the entries that do not exist yet. Raise NetworkError for a connection of another port, or OSError.
+
+    conntrack(8) cannot do this: the window scale is unknown here, so each entry needs the "liberal" flag.
+    """
+    addresses = _addresses(port)
+    for one in connections:
+        if not addresses & {one.source, one.destination} or (":" in one.source) != (":" in one.destination):
+            raise NetworkError(f"a connection from {one.source} to {one.destination} is not one of port {port.id}")
+    with closing(_socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)) as netlink:
+        for one in connections:
+            let_others()
+            netlink.send(_request(zone, one))
+            [code] = struct.unpack_from("i", netlink.recv(4096, socket.MSG_DONTWAIT), 16)
+            if code not in (0, -errno.EEXIST):
+                raise OSError(-code, os.strerror(-code))
+
+
+def _addresses(port: Port) -> set[str]:
+    pairs = (one.address.removesuffix("/128" if ":" in one.address else "/32") for one in port.pairs)
+    return {str(ip_address(ip)) for ip in (*port.ipv4, *port.ipv6, *pairs) if "/" not in ip}
+
+
+def _list(zone: int, family: str) -> Iterator[TrackedConnection]:
+    done = programs.run(["conntrack", "-L", "--family", family, "--zone", str(zone)], env=ENVIRONMENT)
+    if done.returncode:
+        raise NetworkError(f"conntrack cannot list connections: {done.stderr.strip()[:300]}")
+    for line in done.stdout.splitlines():
+        let_others()
+        words = line.split()
+        if words[0] == "udp" or (words[0], words[3]) == ("tcp", "ESTABLISHED"):
+            protocol: Literal["tcp", "udp"] = "udp" if words[0] == "udp" else "tcp"
+            source, destination, *ports = [word.partition("=")[2] for word in words if "=" in word][:4]
+            timeout_s = min(int(words[2]), MAX_TIMEOUT_S)
+            yield TrackedConnection(protocol, source, destination, int(ports[0]), int(ports[1]), timeout_s)
+
+
+def _request(zone: int, one: TrackedConnection) -> bytes:
+    ends = (one.source, one.source_port), (one.destination, one.destination_port)
+    protocol = socket.IPPROTO_TCP if one.protocol == "tcp" else socket.IPPROTO_UDP
+    body = bytes([socket.AF_INET6 if ":" in one.source else socket.AF_INET, 0, 0, 0])
+    body += _tuple(CTA_TUPLE_ORIG, protocol, *ends) + _tuple(CTA_TUPLE_REPLY, protocol, ends[1], ends[0])
+    body += _attribute(CTA_STATUS, SEEN_REPLY_ASSURED_CONFIRMED.to_bytes(4))
+    body += _attribute(CTA_TIMEOUT, one.timeout_s.to_bytes(4)) + _attribute(CTA_ZONE, zone.to_bytes(2))
+    if one.protocol == "tcp":
+        flags_and_mask = bytes([SACK_PERM_BE_LIBERAL] * 2)
+        state = _attribute(TCP_STATE, bytes([TCP_CONNTRACK_ESTABLISHED]))
+        flags = _attribute(TCP_FLAGS_ORIGINAL, flags_and_mask) + _attribute(TCP_FLAGS_REPLY, flags_and_mask)
+        body += _nested(CTA_PROTOINFO, _nested(CTA_PROTOINFO_TCP, state, flags))
+    return struct.pack("IHHII", 16 + len(body), IPCTNL_MSG_CT_NEW, REQUEST_ACK_EXCL_CREATE, 0, 0) + body
+
+
+def _tuple(kind: int, protocol: int, source: tuple[str, int], destination: tuple[str, int]) -> bytes:
+    first = CTA_IP_V6_SRC if ":" in source[0] else CTA_IP_V4_SRC
+    ips = _attribute(first, ip_address(source[0]).packed), _attribute(first + 1, ip_address(destination[0]).packed)
+    transport = (
+        _attribute(CTA_PROTO_NUM, bytes([protocol])),
+        _attribute(CTA_PROTO_SRC_PORT, source[1].to_bytes(2)),
+        _attribute(CTA_PROTO_DST_PORT, destination[1].to_bytes(2)),
+    )
+    return _nested(kind, _nested(CTA_TUPLE_IP, *ips), _nested(CTA_TUPLE_PROTO, *transport))
+
+
+def _nested(kind: int, *attributes: bytes) -> bytes:
+    return _attribute(kind | NLA_F_NESTED, b"".join(attributes))
+
+
+def _attribute(kind: int, value: bytes) -> bytes:
+    return struct.pack("HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
