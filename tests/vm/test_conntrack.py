@@ -1,10 +1,13 @@
-"""Conntrack entries can be moved with a port, and a neighbour cannot forge them."""
+"""Conntrack entries can be moved with a port, and a neighbour can neither forge nor exhaust them."""
 
 import pytest
 
+from nova0.config import CONF
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import Rule
-from tests.vm.test_ports import is_ready
+from nova0.objects.network import AddressPair, Rule
+from tests.vm.networks import PING, PING6
+from tests.vm.talk import Connection, serves
+from tests.vm.test_ports import change, is_ready
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
@@ -50,3 +53,50 @@ def test_a_connection_on_which_the_guest_only_waits_continues_with_its_moved_ent
             driver.add_connections(guest.port, connections)
     sender.communicate("\n")
     assert int(receiver.communicate()[0]) == 8 << 20
+
+
+@pytest.mark.parametrize(
+    ("family", "everything", "unused"), [("ipv4", "0.0.0.0/0", "192.168.92.99"), ("ipv6", "::/0", "fd00:92::99")]
+)
+def test_an_address_range_does_not_cover_the_address_of_another_server(cloud, family, everything, unused):
+    network, host = cloud.network(92, six="slaac"), cloud.hosts[0]
+    victim, sender, witness = (boot(cloud, network, host, last, PING, PING6) for last in (5, 6, 7))
+    taken, target = getattr(victim.port, family)[0], getattr(witness.port, family)[0]
+
+    def opens_a_connection_as(address):
+        sender.run("ip", "addr", "replace", address, "dev", "lo")
+        sender.run("ping", "-c", "1", "-W", "0.1", "-I", address, target)
+        assert sender.pings_soon(target)
+        return bool(host.run("conntrack", "-L", "-f", family, "-s", address, "-d", target))
+
+    wide = AddressPair(mac=sender.port.mac, address=everything)
+    change(cloud, network, sender, pairs=(wide,))
+    sender.run("ip", "neigh", "replace", target, "lladdr", witness.port.mac, "dev", "eth0")
+    assert opens_a_connection_as(unused)
+    assert not opens_a_connection_as(taken)
+    change(cloud, network, sender, pairs=(wide, AddressPair(mac=sender.port.mac, address=taken)))
+    assert opens_a_connection_as(taken)
+
+
+FLOOD = """
+import socket, sys
+link = socket.socket(type=socket.SOCK_DGRAM)
+for port in range(1000, 11000):
+    link.sendto(b"x", (sys.argv[1], port))
+"""
+
+
+def test_one_project_cannot_fill_the_hosts_table(cloud, request):
+    request.addfinalizer(lambda: CONF.clear_override("max_connections_per_project"))
+    CONF.set_override("max_connections_per_project", 1024)
+    network, host = cloud.network(93), cloud.hosts[0]
+    noisy, peer = (cloud.boot(network, host, last, *OPEN, project_id="noisy") for last in (5, 6))
+    quiet, server = (cloud.boot(network, host, last, PING, project_id="quiet") for last in (7, 8))
+    serves(peer, 80)
+    established = Connection(noisy, peer.port.ip, 80)
+    assert established.seen_as()
+    noisy.run("python3", "-c", FLOOD, peer.port.ip, check=True)
+    assert 900 < len(host.run("conntrack", "-L", "-s", noisy.port.ip).splitlines()) <= 1024
+    assert established.seen_as() and quiet.pings_soon(server.port.ip)
+    host.run("conntrack", "-F")
+    assert noisy.pings_soon(peer.port.ip)

@@ -11,8 +11,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import msgspec
+from oslo_config import cfg
 
 from nova0 import atomic_file
+from nova0.config import CONF, declare
 from nova0.host.network import forwarding, links
 from nova0.host.network.bridge import Bridges
 from nova0.host.network.dnsmasq import Dhcp, Place
@@ -29,6 +31,18 @@ from nova0.objects.fields import ipv4_of
 from nova0.objects.network import NetworkView, Port
 
 LOG = logging.getLogger(__name__)
+
+declare(
+    [
+        cfg.IntOpt(
+            "max_connections_per_project",
+            default=65536,
+            min=0,
+            help="Maximum number of tracked connections of one project's servers on this host. New connections are "
+            "dropped as a project approaches it. The default is a quarter of the usual nf_conntrack_max. 0: no limit.",
+        )
+    ]
+)
 
 
 class Builder(NetworkDriver):
@@ -192,7 +206,7 @@ class Builder(NetworkDriver):
         views = sorted((self._views | {view.id: view for view in coming}).values(), key=lambda view: view.id)
         carried = [packets.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
         ends = ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
-        ways = packets.Ways(self.guest_nat, self._members | ends)
+        ways = packets.Ways(self.guest_nat, self._members | ends, CONF.max_connections_per_project)
         nics = forwarding.table(self._seen.every.values()) if self._forwarding.enabled_by_nova0() else None
         self._firewall.load(carried, self._routers.with_uplink, ways, nics)
 

@@ -201,6 +201,7 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     dhcp_options: tuple[DhcpOption, ...] = ()
     limits: tuple[BandwidthLimit, ...] = ()  # at most one each way
     admin_state_up: bool = True  # its own and its network's; False: no frame passes
+    project_id: Name = ""
 
     @property
     def tap(self) -> str:

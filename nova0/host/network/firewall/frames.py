@@ -5,6 +5,7 @@ router. Each device of a network finds its chain by a map, so a frame costs the 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from ipaddress import ip_address
 
 from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.groups import Groups
@@ -67,7 +68,7 @@ def of_network(view: NetworkView) -> Table:
         if port.port_security:
             senders[port.tap], received = groups.chains(port)
             usual_sent, usual_received = network.usual(port, received)
-            says = [*usual_sent, *says, *network.may_say(port)]
+            says = [*usual_sent, *says, *_not_as_another_port(made, network, port), *network.may_say(port)]
             hears = [*usual_received, *hears, *network.may_hear(port, received)]
         if not port.admin_state_up:
             says = hears = ["drop"]
@@ -314,6 +315,27 @@ class _Network:
     def _plain_frames(self) -> str:
         """Newer kernels let these rules read the packet inside of a PPPoE frame, which connection tracking does not."""
         return f"ether type != {{ ip, arp{', ip6' if self.six else ''} }} drop"
+
+
+def _not_as_another_port(table: Table, network: _Network, port: Port) -> list[str]:
+    """Return the rules that keep an allowed address range from covering the fixed IPs of other ports.
+
+    Otherwise the port could pose as a member of a remote group, or open a connection in a neighbour's name and send
+    "replies" through that neighbour's security groups. A pair of exactly one address still allows that address.
+    """
+    lines = []
+    for version, sources in ((4, ("ip saddr", "arp saddr ip")), (6, ("ip6 saddr",))):
+        pairs = [one for pair in port.pairs for one in ranges([pair.address], version)]
+        if all(one.num_addresses == 1 for one in pairs):
+            continue
+        name = f"fixed{version}_{network.word}"
+        if name not in table.sets:
+            fixed = (ip_address(ip) for one in network.view.neighbours for ip in one.addresses)
+            table.sets[name] = Set.of(f"type ipv{version}_addr", (str(ip) for ip in fixed if ip.version == version))
+        own = ranges([*port.ipv4, *port.ipv6, *(str(one) for one in pairs if one.num_addresses == 1)], version)
+        for source in sources:
+            lines.append(f"{source} @{name} {source} != {any_of(own)} drop" if own else f"{source} @{name} drop")
+    return lines
 
 
 def _own_link_layer(macs: Iterable[str]) -> list[str]:

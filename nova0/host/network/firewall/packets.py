@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from nova0.host.network.firewall import marks
+from nova0.host.network.firewall import connection_limits, marks
 from nova0.host.network.firewall.nft import Set, Table, hook
 from nova0.objects.network import NetworkView
 from nova0.objects.network.routers import RouterView
@@ -32,6 +32,7 @@ class Ways:
 
     guest_nat: str = INTERNET
     members: frozenset[str] = field(default_factory=frozenset)
+    max_connections: int = 0  # This limit applies to each project; 0 disables it.
 
 
 def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways) -> Table:
@@ -50,7 +51,11 @@ def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways)
         "insides": Set.of("type ipv4_addr", [*(inside for _, inside in uplinks), *off_link]),
         "members": Set.of("type ipv4_addr", ways.members),
     }
-    return Table(sets, _bridged() | _forwarded(ways))
+    made = Table(sets, _bridged() | _forwarded(ways))
+    if ways.max_connections:
+        made.add(connection_limits.table((one.view for one in carried), ways.max_connections))
+        made.chains["marking"].insert(0, f"ct status & confirmed == 0 jump {connection_limits.CHAIN}")
+    return made
 
 
 def _bridged() -> dict[str, list[str]]:
