@@ -8,8 +8,10 @@ import pytest
 from gevent.event import Event
 
 from nova0.host.compute.removal import Removal
-from nova0.host.disk import shared_storage
+from nova0.host.disk import file_server, shared_storage
 from nova0.host.disk.shared_storage import SharedStorage
+from nova0.native import offload
+from tests.blocking import no_access_from_the_loop
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
@@ -187,3 +189,20 @@ def test_a_host_that_leaves_takes_only_its_own_names_along(world, server, tmp_pa
 def test_no_crash_loses_a_shared_disk_or_leaves_a_name_of_it(world, option, name, way):
     world.only(*(HOSTS if name == "boot" else SHARING))  # a boot may be tried on three
     crash_everywhere(world, option, name, way, fails_at={"evacuate": "redefine"}.get(name))
+
+
+def test_no_operation_waits_for_the_file_server_on_the_event_loop(world, monkeypatch):
+    for module in (shared_storage, file_server):
+        monkeypatch.setattr(module, "offload", offload)
+    with no_access_from_the_loop(world.shared):
+        server = world.boot(host="lab3")
+        for action, body in (
+            ("os-migrateLive", LIVE | {"host": "lab1"}),
+            ("os-migrateLive", TO_LAB2),
+            ("createImage", {"name": "copy"}),
+            ("migrate", {"host": "lab1"}),
+            ("confirmResize", None),
+            ("rebuild", {"imageRef": world.image}),
+            ("forceDelete", None),
+        ):
+            world.do(server, action, body)

@@ -35,7 +35,7 @@ from nova0.controller.image import catalogue
 from nova0.controller.operations import boot, delete, live_migrate, rebuild, snapshot, staged, swap_volume
 from nova0.controller.volume.operations import copying, migrate
 from nova0.controller.volume.servers import exports
-from nova0.host.disk import shared_storage
+from nova0.host.disk import file_server, shared_storage
 from nova0.host.guests import lease, records
 from nova0.host.operations import adopt, disks, incoming, interfaces, outgoing, prepare, start, volumes
 from nova0.host.operations import delete as host_delete
@@ -236,6 +236,7 @@ class World(Client):
             disks,
             host_delete,
             shared_storage,
+            file_server,
             lease,
         ):  # a thread would write on after its host was killed
             patch.setattr(module, "offload", lambda function, *args, **named: function(*args, **named))

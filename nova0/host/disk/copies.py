@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from nova0.host.disk import overlay, ownership
+from nova0.host.disk import file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.objects.errors import DriverError, NoSpace
 
@@ -48,15 +48,13 @@ def grow(disk: Path, size_gb: int, owner: Owner) -> None:
 
 def header_size(disk: Path) -> int:
     """Return the virtual size of a qcow2 file in bytes."""
-    with ownership.opened(disk, 0) as descriptor:
-        return int.from_bytes(os.pread(descriptor, 8, 24), "big")
+    return int.from_bytes(ownership.read_at(disk, 24, 8))
 
 
 def remove_bitmaps(qemu_img: QemuImg, disk: Path) -> None:
     """Remove all dirty bitmaps from a qcow2 file that is not in use."""
-    with ownership.opened(disk, 0) as descriptor:
-        if not int.from_bytes(os.pread(descriptor, 8, 88), "big") & 1:  # This autoclear feature bit marks bitmaps.
-            return
+    if not int.from_bytes(ownership.read_at(disk, 88, 8)) & 1:  # This autoclear feature bit marks bitmaps.
+        return
     name = "json:" + json.dumps({**qemu_img.node(disk, "qcow2"), "backing": None})
     for bitmap in json.loads(qemu_img.run(["info", "--output=json", name]))["format-specific"]["data"].get(
         "bitmaps", []
@@ -72,9 +70,9 @@ class QemuImg(ExitStack):
         self._owner, self.descriptors = owner, list[int]()
 
     def name(self, path: Path) -> str:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        descriptor = file_server.call(os.open, path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         self.callback(os.close, descriptor)
-        status = os.fstat(descriptor)
+        status = file_server.call(lambda _: os.fstat(descriptor), path)
         if not stat.S_ISREG(status.st_mode) or status.st_uid != self._owner.uid:
             raise DriverError(f"{path} is no file of the hypervisor's user: see who changed it")
         return self.passed(descriptor)

@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from nova0.host.disk import file_server
+
 FOLDER, FILE = 0o700, 0o600
 PASSAGE = 0o711  # may be passed through, not listed
 
@@ -28,6 +30,9 @@ class Owner:
 
     def folder(self, path: Path) -> None:
         """Make a folder, or take one that is there. Raises OSError."""
+        file_server.call(self._folder, path)
+
+    def _folder(self, path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         with contextlib.suppress(FileExistsError):
             path.mkdir(mode=FOLDER)
@@ -36,6 +41,9 @@ class Owner:
 
     def file(self, path: Path) -> None:
         """Make an empty file, or take one that is there. Raises OSError."""
+        file_server.call(self._file, path)
+
+    def _file(self, path: Path) -> None:
         with opened(path, os.O_CREAT) as descriptor:
             if _is_a_file(descriptor):
                 self._take(descriptor, FILE)
@@ -116,3 +124,13 @@ def opened(path: Path, flags: int, at: int | None = None) -> Iterator[int]:
 def _is_a_file(descriptor: int) -> bool:
     status = os.fstat(descriptor)
     return stat.S_ISREG(status.st_mode) and status.st_nlink == 1
+
+
+def read_at(path: Path, offset: int, length: int) -> bytes:
+    """Read from a local or remote file without following a symbolic link. Raise OSError."""
+
+    def read(path: Path) -> bytes:
+        with opened(path, 0) as descriptor:
+            return os.pread(descriptor, length, offset)
+
+    return file_server.call(read, path)

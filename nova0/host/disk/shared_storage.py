@@ -24,7 +24,7 @@ from oslo_config import cfg
 
 from nova0 import atomic_file
 from nova0.config import declare
-from nova0.host.disk import ownership
+from nova0.host.disk import file_server, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.native import Aside
 from nova0.objects.errors import DriverError
@@ -64,6 +64,7 @@ class SharedStorage:
         """One that was never seen must be there; later the host starts without it. Raises also OSError."""
         if self._path is None:
             return
+        file_server.register(self._path)
         if self._remembered.exists():
             self.id = _id_in(self._remembered)
             return

@@ -7,6 +7,7 @@ late it comes. Copies on their way lie in `Guests.transfers`, where the hypervis
 from __future__ import annotations
 
 import errno
+import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from nova0 import atomic_file
 from nova0.crashpoints import crash_point
-from nova0.host.disk import ownership
+from nova0.host.disk import file_server, ownership
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.prepare import fetch_medium, redefine, remember
@@ -38,7 +39,8 @@ def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> 
             _drop_transfer(guests, uuid, copy)
             part = whole.with_suffix(".out")
             source = guests.disk(uuid, disk)
-            if source.exists() and source.stat().st_blocks * 512 > shutil.disk_usage(guests.transfers).free:
+            used = file_server.call(os.stat, source).st_blocks * 512 if file_server.exists(source) else 0
+            if used > shutil.disk_usage(guests.transfers).free:
                 raise OSError(errno.ENOSPC, "there is no room for a copy")
             driver.owner().file(part)
             try:
@@ -86,7 +88,7 @@ def receive(
     with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
         remember(guests, instance)
         copy, disk = transfer(guests, uuid, id), guests.disk(uuid, id)
-        if disk.exists():
+        if file_server.exists(disk):
             return
         if not copy.exists():
             if offered is None:
@@ -96,7 +98,7 @@ def receive(
         driver.owner().file(copy)
         driver.grow_disk(copy, size_gb)
         driver.owner().folder(disk.parent)
-        offload(atomic_file.move, copy, disk)
+        (file_server.offload if file_server.is_remote(disk) else offload)(atomic_file.move, copy, disk)
 
 
 def link(guests: Guests, instance: Instance, host: str, disk: str) -> None:
@@ -105,7 +107,7 @@ def link(guests: Guests, instance: Instance, host: str, disk: str) -> None:
     with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
         own = guests.shared.folder(uuid, instance.disk) / disk_name(instance.disk)
         remember(guests, instance)
-        if not own.exists():
+        if not file_server.exists(own):
             guests.shared.link(host, disk_name(disk), own, guests.driver.owner())
         guests.driver.check_shared_disk(own)
 
@@ -131,7 +133,7 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
         for path in (*guests.files(uuid).glob(disk_name(blanks)), *copies):
             offload(path.unlink, missing_ok=True)
         if guests.shared.has(disk):
-            offload(guests.disk(uuid, disk).unlink, missing_ok=True)
+            file_server.call(Path.unlink, guests.disk(uuid, disk), missing_ok=True)
         if record is not None and guests.records.deleted_at_generation(uuid) < record.generation:
             record.generation = max(record.generation, generation)
             record.bases.pop(disk, None)

@@ -7,6 +7,7 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 from typing import Any
 
+from nova0.host.disk import file_server
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.libvirt import libvirt
 
@@ -55,5 +56,5 @@ def hand_over(xml: str, folder: Path, owner: Owner) -> None:
     paths |= {Path(text) for name in ("os/kernel", "os/initrd") if (text := domain.findtext(name))}
     paths |= {Path(text) for text in [domain.findtext("os/nvram")] if text and Path(text).exists()}
     for path in paths:
-        if path.parent == folder or path.exists():
+        if path.parent == folder or file_server.exists(path):
             owner.file(path)

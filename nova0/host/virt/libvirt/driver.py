@@ -20,7 +20,7 @@ from oslo_config import cfg
 from nova0 import native
 from nova0.config import CONF, declare
 from nova0.drivers.findings import Finding, Look
-from nova0.host.disk import copies, ownership
+from nova0.host.disk import copies, file_server, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.image import cache
 from nova0.host.virt import qemu_watchdog
@@ -274,7 +274,7 @@ class LibvirtDriver(Driver):
                     on_domain, self._slow, target, self._owner, instance.image_says("os_require_quiesce"), check
                 )
             else:
-                disk.stat()  # one that is gone is not made
+                file_server.call(Path.stat, disk)  # one that is gone is not made
                 self._owner.file(disk)
                 copies.flatten(disk, target, self._owner, check)
 

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import os
+import shutil
 import struct
 import tempfile
 from pathlib import Path
 
 from nova0 import atomic_file
-from nova0.host.disk import blank, copies, overlay, ownership
+from nova0.host.disk import blank, copies, file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.libvirt import guest_xml
-from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable
 from nova0.objects.instance import Instance
 
@@ -25,18 +24,18 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
     NoSpace, ImageUnusable, OSError."""
     root = disks.root(instance)
     owner.folder(disks.directory)
-    if instance.image and (instance.rescue or not (disks.base or disks.blank)) and not root.exists():
+    if instance.image and (instance.rescue or not (disks.base or disks.blank)) and not file_server.exists(root):
         raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
     boots, size_gb = root, 0 if instance.root_volume else instance.flavor.root_gb
     if instance.rescue:
         boots, size_gb = disks.directory / disk_name(instance.rescue.disk), 0
-    if (disks.base or size_gb) and not boots.exists():
+    if (disks.base or size_gb) and not file_server.exists(boots):
         local = disks.directory / boots.name
         overlay.make(local, disks.base, disks.base_format, size_gb)
         if local != boots:
             _copy_whole(local, disks.base, boots, owner)
     for path in (boots, disks.base):
-        if path and path.exists():
+        if path and file_server.exists(path):
             owner.file(path)
     for one in instance.blank_disks:
         if not (path := disks.of(instance, one)).exists():
@@ -48,8 +47,7 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
 def check_header(disk: Path) -> None:
     """Raises ImageUnusable unless it is a qcow2 that names no other file. Its tables are not looked at: they change
     while its guest runs."""
-    with ownership.opened(disk, 0) as descriptor:
-        head = offload(os.pread, descriptor, _HEADER.size, 0).ljust(_HEADER.size, b"\0")
+    head = ownership.read_at(disk, 0, _HEADER.size).ljust(_HEADER.size, b"\0")
     magic, backing_file, features = _HEADER.unpack(head)
     if magic != b"QFI\xfb\0\0\0\3" or backing_file or features & _DATA_FILE:
         raise ImageUnusable(f"{disk} is no qcow2 that stands alone: see who has changed it")
@@ -58,10 +56,13 @@ def check_header(disk: Path) -> None:
 def _copy_whole(local: Path, base: Path | None, shared: Path, owner: Owner) -> None:
     """A disk on shared storage stands alone: this host's cache of images dies with it. Never half there."""
     owner.folder(shared.parent)
-    with tempfile.TemporaryDirectory(prefix=".new-", dir=shared.parent) as aside:
-        fresh = Path(aside) / shared.name
+    aside = Path(file_server.offload(lambda: tempfile.mkdtemp(prefix=".new-", dir=shared.parent)))
+    try:
+        fresh = aside / shared.name
         for path in filter(None, (local, base, fresh)):
             owner.file(path)
         copies.flatten(local, fresh, owner, lambda: None)
-        offload(atomic_file.move, fresh, shared)
+        file_server.offload(atomic_file.move, fresh, shared)
+    finally:
+        file_server.offload(shutil.rmtree, aside)
     local.unlink()

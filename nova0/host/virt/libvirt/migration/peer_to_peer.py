@@ -22,7 +22,7 @@ from oslo_config import cfg
 
 from nova0 import native
 from nova0.config import CONF, declare
-from nova0.host.disk import copies, overlay, ownership
+from nova0.host.disk import copies, file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.libvirt import confinement, guest_xml, libvirt, tap_grip
 from nova0.host.virt.libvirt.connection import Connection
@@ -256,7 +256,7 @@ class PeerToPeer(LiveMigration):
         return {"destination_xml": domain, **addresses}, incoming_xml.cookie(cookie)
 
     def _fit(self, instance: Instance, disk: Path, size: int) -> None:
-        if not instance.flavor.root_gb and size > shutil.disk_usage(disk.parent).free:
+        if not instance.flavor.root_gb and size > file_server.call(shutil.disk_usage, disk.parent).free:
             raise NoSpace(f"{self._host} has no room for a disk of {size} bytes: free space there")
         if 0 < instance.flavor.root_gb * overlay.GIB < size:
             raise NotAllowed(f"its disk has {size} bytes, and {instance.flavor.root_gb} GiB were ordered")
@@ -264,7 +264,7 @@ class PeerToPeer(LiveMigration):
             self._empty(disk, size)
 
     def _empty(self, disk: Path, size_bytes: int) -> None:
-        disk.unlink(missing_ok=True)  # never into a file that has another name
+        file_server.call(Path.unlink, disk, missing_ok=True)  # never into a file that has another name
         self._driver.owner().file(disk)
         copies.make_empty(disk, size_bytes, self._driver.owner())
 
