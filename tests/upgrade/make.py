@@ -28,10 +28,12 @@ PASSWORD = "a password of tests"
 BYTES = b"an image of a few words\n" * 100
 IMAGE = {"name": "words", "disk_format": "raw", "container_format": "bare", "visibility": "shared", "os": "none"}
 FOR_EVER = "start:100000,remove:100000"  # seconds that hosts take for what is under way at the end
-# what nothing in nova0 writes yet, so that its table has a row to migrate, too
+# The scenario leaves these tables empty, and every table needs a row that a test can migrate.
 BY_HAND = (
     """INSERT INTO outbox (event_type, payload, created_at) VALUES ('test', '{"a": 1}', 1.5)""",
     "INSERT INTO image_removal (image_id, store) VALUES ('00000000-0000-4000-8000-000000000000', 'away')",
+    "INSERT INTO shelved_firmware (instance_uuid, state) VALUES ('00000000-0000-4000-8000-000000000000', '{}')",
+    "INSERT INTO kept_copy (instance_uuid, host) VALUES ('00000000-0000-4000-8000-000000000000', 'away')",
     "INSERT INTO debt (host, method, arguments, created_at) VALUES ('away', 'delete', '[]', 1.5)",
 )
 
