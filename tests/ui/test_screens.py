@@ -260,6 +260,9 @@ def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, vis
     wait_until(
         lambda: cloud.ask("GET", f"/volume/v3/volumes/{root['id']}")["volume"]["status"] == "available", "restore"
     )
+    tab.go("images")
+    tab.go("volumes")  # The buttons move until the page shows the end of the restore.
+    expect(volumes).to_contain_text("available")
     tab.do("Delete", within=volumes)
     expect(tab.main).to_contain_text("No volumes yet.")
     tab.do("Make a volume of it", {"name": "again"}, tab.row("monday"))
@@ -267,6 +270,19 @@ def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, vis
     for name in ("again", "monday"):
         tab.do("Delete", within=tab.row(name))
     expect(tab.main).to_contain_text(re.compile("No volumes yet.*No backups yet.", re.S))
+
+
+def test_a_button_keeps_its_action_when_its_row_changes(cloud, visit):
+    volume = cloud.ask("POST", "/volume/v3/volumes", {"volume": {"name": "changing", "size": 1}})["volume"]["id"]
+    tab = visit()
+    tab.go("volumes")
+    button = tab.row("changing").get_by_role("button", name="Attach").element_handle()
+    cloud.ask("POST", f"/volume/v3/volumes/{volume}/action", {"os-reset_status": {"status": "error"}})
+    expect(tab.row("changing")).to_contain_text("error")
+    label = button.text_content()
+    tab.do("Delete", within=tab.row("changing"))
+    expect(tab.row("changing")).to_have_count(0)
+    assert label == "Attach"
 
 
 def test_an_encrypted_volume_is_shown_as_one(cloud, visit):

@@ -97,7 +97,7 @@ export function Table({ label, columns, rows, empty }) {
 
 /** The column of a row's buttons: `of(row)` gives [label, run] each, or something falsy. */
 export function buttonsColumn(of) {
-  const button = ([label, run]) => html`<button onClick=${run}>${label}</button>`;
+  const button = ([label, run]) => html`<button key=${label} onClick=${run}>${label}</button>`;
   return {
     title: html`<span class="unseen">${t("Actions")}</span>`,
     class: "actions",

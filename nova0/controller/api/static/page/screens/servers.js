@@ -49,7 +49,7 @@ function List({ all }) {
   return html`<div class="heading">
       <input type="search" aria-label=${t("Search")} placeholder=${t("Search")} value=${search} onInput=${(event) => setSearch(event.target.value)} />
       <span class="muted">${t("{shown} of {all}, chosen: {chosen}", { shown: rows.length, all: all.length, chosen: chosen.length })}</span>
-      <div class="buttons">${offeredForAll(chosen).map(([label, run]) => html`<button disabled=${!run} onClick=${run}>${label}</button>`)}</div>
+      <div class="buttons">${offeredForAll(chosen).map(([label, run]) => html`<button key=${label} disabled=${!run} onClick=${run}>${label}</button>`)}</div>
     </div>
     <${Table} label=${t("Servers")} columns=${columns} rows=${rows} empty=${all.length ? t("Nothing matches.") : t("No servers yet.")} />`;
 }
