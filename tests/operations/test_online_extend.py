@@ -79,7 +79,7 @@ def test_a_failure_is_reported_and_an_encrypted_volume_is_refused(world, option)
     world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=volume))
     refused = extend(world, volume, 3)
     world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=None))
-    assert refused.status_code == 409 and "encrypted: detach it" in refused.text
+    assert refused.status_code == 409 and "encrypted: stop server" in refused.text
 
 
 def test_a_silent_host_owes_it_and_the_volume_grows_no_more_before(world):

@@ -90,6 +90,18 @@ def test_bitmaps_outlive_a_stop_and_an_export_equals_the_backup(cloud, tmp_path)
 
 
 @pytest.mark.full
+def test_volumes_with_bitmaps_grow_while_their_server_is_stopped(cloud):
+    back_up(cloud)
+    sums = cloud.ssh(SUMS)
+    cloud.do(cloud.server, "os-stop")
+    for name in ("plain", "locked"):
+        cloud.nova0("volume", "extend", name, "2")
+    cloud.do(cloud.server, "os-start")
+    assert cloud.ssh("cat /sys/block/vd[cd]/size").split() == [str(2048 * MIB // 512)] * 2
+    assert cloud.ssh(SUMS) == sums
+
+
+@pytest.mark.full
 def test_a_restored_store_follows_a_running_guest_and_its_volume(cloud):
     back_up(cloud)
     host = cloud.do(cloud.server, "os-migrateLive", LIVE)[HOST]

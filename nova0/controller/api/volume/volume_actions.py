@@ -69,14 +69,9 @@ def extend(request: Request, volume_id: str) -> None:
                 "Invalid input received: New size for extend must be greater than current size. "
                 f"(current: {row.size_gb}, extended: {size_gb})."
             )
-        attached = attachments.of_volume(row.id)
-        if attached and (row.key_id or not _extends_online(row)):
-            why = "and encrypted" if row.key_id else "and its pool extends only volumes that are not"
-            raise Conflict(
-                f"Volume {row.id} is in use, {why}: detach it (openstack "
-                f"server remove volume {attached[0].server_id} {row.id}), extend it, and attach it again. Of a root "
-                "disk, make a larger volume from a snapshot."
-            )
+        offline = bool(attachments.of_volume(row.id)) and (row.key_id is not None or not _extends_online(row))
+        if offline:
+            growth.refuse_while_open(row)
         growth.refuse_until_notified(row)
         work.refuse_while_copied(row)
         types.check_size(types.of(row.type_id), size_gb)
@@ -84,7 +79,7 @@ def extend(request: Request, volume_id: str) -> None:
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)
         usage.close(row)
         work.change(row, status="extending", size_gb=size_gb)  # so that quota and pool count it from now on
-        work.begin("volume.resize", row, request.context, size_before=before)
+        work.begin("volume.resize", row, request.context, size_before=before, offline=offline)
 
     _on(request, volume_id, change)
 

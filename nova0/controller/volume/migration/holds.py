@@ -1,4 +1,4 @@
-"""What a server can't do while one of its volumes is migrated or swapped. Everything here runs inside a transaction."""
+"""What a server can't do while one of its volumes is migrated, swapped or extended. Call these in a transaction."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 KIND = "volume.migrate"
 _NEVER_HELD = ("delete", "soft_delete", "evacuate", "swap_volume")
 _OF_SERVER = (
-    "migration_status IN ('migrating', 'completing') "
+    "(migration_status IN ('migrating', 'completing') OR status = 'extending') "
     "AND id IN (SELECT volume_id FROM volume_attachment WHERE server_id = ? AND device IS NOT NULL)"
 )
 
@@ -20,6 +20,12 @@ def is_copied(volume_id: str) -> bool:
     return any(not one.data["mirrored_by"] for one in under_way)
 
 
+def is_extended_offline(volume_id: str) -> bool:
+    """Return whether an attached volume is being extended in a way that requires its exports to stay closed."""
+    under_way = OperationRow.where(f"subject = ? AND kind = 'volume.resize' AND state IN {UNFINISHED}", volume_id)
+    return any(one.data.get("offline") for one in under_way)
+
+
 def is_mirrored(uuid: str) -> bool:
     """Whether a swap is at work on that server, and has not decided: a new guest would leave the mirror behind."""
     return bool(VolumeAttachmentRow.where("server_id = ? AND replaces IS NOT NULL AND status <> 'reserved'", uuid))
@@ -27,6 +33,8 @@ def is_mirrored(uuid: str) -> bool:
 
 def refuse_server_task(kind: str, name: str, uuid: str) -> None:
     """Raises Conflict."""
-    for volume in VolumeRow.where(_OF_SERVER, uuid, names=("id",)) if kind not in _NEVER_HELD else ():
-        if kind != "reboot" or is_copied(volume.id):
+    for volume in VolumeRow.where(_OF_SERVER, uuid, names=("id", "status")) if kind not in _NEVER_HELD else ():
+        if is_extended_offline(volume.id):
+            raise Conflict(f"Cannot '{name}' instance {uuid} while its volume {volume.id} is being extended.")
+        if volume.status != "extending" and (kind != "reboot" or is_copied(volume.id)):
             raise Conflict(f"Cannot '{name}' instance {uuid} while its volume {volume.id} is being migrated.")

@@ -10,7 +10,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import attachments, scheduler, work
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.create import image_of
-from nova0.controller.volume.servers import growth
+from nova0.controller.volume.servers import exports, growth
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.mesh.errors import StoreMismatch
 from nova0.objects.errors import NoSpace
@@ -56,6 +56,8 @@ class Extend(Change):
         def commit() -> None:
             scheduler.choose(self.stored(), lambda _: True)
             self.raise_generation()
+            if self.data.get("offline"):
+                exports.withdraw(VolumeExportRow.volume_id == self.uuid)
 
         return Done(commit=commit)
 

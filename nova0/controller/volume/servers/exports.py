@@ -72,6 +72,8 @@ def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
         raise VolumeError(f"{host}: server {uuid} has no attachment {attachment_id}")
     if holds.is_copied(attachment.volume_id):
         raise VolumeError(f"volume {attachment.volume_id} is being migrated: start the server when that is over")
+    if holds.is_extended_offline(attachment.volume_id):
+        raise VolumeError(f"volume {attachment.volume_id} is being extended: start the server afterwards")
     table = VolumeExportRow
     withdraw((table.attachment_id == attachment_id) & table.host.not_in(list(hosts)))
     export = table.get_or_none(attachment_id=attachment_id, host=host)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import debts
 from nova0.controller.volume import attachments
+from nova0.controller.volume.migration.targets import RESTS
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 
 KIND = "extend_volume"  # of the server's operation, and the name of the call to its host
@@ -18,6 +20,20 @@ def tell_guests(volume: VolumeRow, grew_by: OperationRow) -> None:
     for one in _of_guests(volume):
         data = {"attachment_id": one.id, "volume_id": volume.id, "size_gb": volume.size_gb}
         instance_actions.begin(KIND, str(one.server_id), context, data)
+
+
+def refuse_while_open(volume: VolumeRow) -> None:
+    """Raise Conflict unless every server of the volume is stopped or shelved, and has no operation."""
+    for one in attachments.of_volume(volume.id):
+        server = InstanceRow.one("uuid", one.server_id) if attachments.is_a_guests(one) else None
+        is_busy = OperationRow.where(f"subject = ? AND state IN {UNFINISHED}", one.server_id)
+        if server is None or server.vm_state not in RESTS or is_busy:
+            why = "is encrypted" if volume.key_id else "its pool cannot extend it online"
+            stop = f"stop server {one.server_id}, or " if server else ""
+            raise Conflict(
+                f"Volume {volume.id} is in use, and {why}: {stop}detach it (openstack server remove volume "
+                f"{one.server_id} {volume.id})."
+            )
 
 
 def refuse_until_notified(volume: VolumeRow) -> None:
