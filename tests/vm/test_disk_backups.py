@@ -127,7 +127,7 @@ def test_the_whole_cloud_returns_on_new_machines(cloud):
     home = cloud.backups / ".home"  # The user's ssh key is not part of the cloud.
     shutil.copytree(cloud.controller_dir / ".ssh", home)
     lab.nova0("lab1", "destroy", "--force", "--purge", "--yes", timeout_s=300)
-    lab.nova0("lab2", "leave", "--without-controller", "--purge", "--yes", timeout_s=300)
+    lab.nova0("lab2", "leave", "--without-controller", "--delete-volumes", "--purge", "--yes", timeout_s=300)
     for directory in cloud.host_dirs.values():
         shutil.rmtree(directory, ignore_errors=True)
     cloud.nova0("restore", str(cloud.backups), "--yes")
