@@ -128,6 +128,9 @@ class Delete(Operation):
         first time stays."""
         row = InstanceRow.known("uuid", self.uuid)
         if row.deleted_at is not None:
+            if row.task_state is not None:  # An earlier delete has ended since this one was accepted.
+                set_instance(self.uuid, task_state=None)
+                finish_action(self)
             return
         for group in ServerGroupRow.select().where(ServerGroupRow.members.has(self.uuid)):
             group.members = [member for member in group.members if member != self.uuid]
