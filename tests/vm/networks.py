@@ -3,6 +3,7 @@ tap."""
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 import time
@@ -32,6 +33,11 @@ def tcp(port: int, *remotes: str) -> Rule:
     return Rule(
         direction="ingress", protocol="tcp", port_min=port, port_max=port, remotes=remotes, any_remote=not remotes
     )
+
+
+def without_counters(ruleset: str) -> str:
+    """Remove the connection counters from an nft listing. The kernel adds and removes them with the traffic."""
+    return re.sub(r"\n\t\telements = \{ [^},]*ct count over[^}]*\}", "", ruleset)
 
 
 class Network:

@@ -11,7 +11,7 @@ import pytest
 from nova0.host.network.firewall import monitor, probe
 from tests.vm.firewalls import DOCKER, Sandbox
 from tests.vm.hosts import run
-from tests.vm.networks import NetworkDrivers, network_driver, python, tcp
+from tests.vm.networks import NetworkDrivers, network_driver, python, tcp, without_counters
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
@@ -153,10 +153,10 @@ def test_guests_work_after_the_fix_and_after_the_firewall_restarts(switch, sandb
         assert not connects(server.namespace, client.port.ip, 80, 0.5), "security groups still apply"
         assert not connects(client.namespace, host.address, 7740, 0.5), "guests still cannot reach the host"
 
-        rules = sandbox.shell("nft -s list ruleset")
+        rules = without_counters(sandbox.shell("nft -s list ruleset"))
         assert "was not changed" in sandbox.doctor("--fix", "--yes")[1]
         sandbox.shell("if [ -e /etc/nova0/firewall.sh ]; then sh /etc/nova0/firewall.sh; fi")
-        assert sandbox.shell("nft -s list ruleset") == rules
+        assert without_counters(sandbox.shell("nft -s list ruleset")) == rules
 
         sandbox.shell(("" if name == "firewalld" else "nft flush ruleset; ") + FIREWALLS[name][1])
         with host.inside():

@@ -17,7 +17,7 @@ from nova0.host.network.firewall import nft
 from nova0.objects.network import FixedIpv4
 from tests.slowness import slowness
 from tests.timing import Cost, also_timed
-from tests.vm.networks import CLUSTER, PING
+from tests.vm.networks import CLUSTER, PING, without_counters
 
 pytestmark = pytest.mark.root
 TABLE = nft.table_name(CLUSTER)
@@ -80,7 +80,7 @@ def picture(host, network) -> dict[str, str]:
             )
         routes = json.loads(ask("ip", "-j", "route", "show"))
         found[f"{where} routes"] = str(sorted((one["dst"], one.get("gateway"), one["dev"]) for one in routes))
-        found[f"{where} rules"] = ask("nft", "-s", "list", "ruleset")
+        found[f"{where} rules"] = without_counters(ask("nft", "-s", "list", "ruleset"))
         found[f"{where} forwards"] = ask("cat", "/proc/sys/net/ipv4/ip_forward")
     entries = json.loads(host.run("bridge", "-j", "fdb", "show"))
     found["entries"] = str(sorted((one["mac"], one["ifname"], one["dst"]) for one in entries if "dst" in one))
