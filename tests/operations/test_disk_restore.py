@@ -26,7 +26,9 @@ from tests.operations.test_server_volumes import attach
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.skipif(not shutil.which("qemu-img"), reason="needs qemu-img")
+pytestmark = pytest.mark.skipif(
+    not shutil.which("qemu-img"), reason="a restore converts volumes to qcow2 with qemu-img"
+)
 
 
 @pytest.fixture

@@ -261,7 +261,7 @@ def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, vis
         lambda: cloud.ask("GET", f"/volume/v3/volumes/{root['id']}")["volume"]["status"] == "available", "restore"
     )
     tab.go("images")
-    tab.go("volumes")  # The buttons move until the page shows the end of the restore.
+    tab.go("volumes")  # The buttons move until the web UI shows the end of the restore.
     expect(volumes).to_contain_text("available")
     tab.do("Delete", within=volumes)
     expect(tab.main).to_contain_text("No volumes yet.")

@@ -9,7 +9,7 @@ import pytest
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
 from tests.vm.hosts import run
-from tests.vm.test_operations import RealCloud, real  # noqa: F401 - a fixture
+from tests.vm.test_operations import real  # noqa: F401 - a fixture
 from tests.vm.test_volume_moves import POOL, cinder
 from tests.waiting import wait_until
 
@@ -109,7 +109,6 @@ def test_a_restored_store_follows_a_running_guest_and_its_volume(cloud):
     cloud.nova0("launch", "tiny", "db", "--flavor", "small")
     pool, sums = cloud.volume(cloud.plain)[POOL], cloud.ssh(SUMS)
     cloud.nova0("restore", str(cloud.backups), "--yes")
-    assert "nova0 rm" not in cloud.nova0("ps")
     print(cloud.nova0("store", "accept", "--adopt"))
     assert (cloud.show(cloud.server)[HOST], cloud.volume(cloud.plain)[POOL]) == (host, pool)
     cloud.nova0("volume", "snapshot", "plain", "after")

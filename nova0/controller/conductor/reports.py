@@ -119,7 +119,7 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
             unknown.append(guest.uuid)
             continue
         if isinstance(row, PastInstanceRow) or row.host != host:
-            if _busy(guest.uuid) or _holds_room(row, host):
+            if _busy(guest.uuid) or _is_still_needed(row, host):
                 continue
             is_first = not disk_on("", guest.disk)  # as a boot leaves it that went on elsewhere
             if (
@@ -163,12 +163,12 @@ def _catch_up(row: InstanceRow, guest: GuestInfo) -> None:
 def still_unassigned(host: str, uuid: str) -> UnassignedGuest | None:
     """In a transaction: what is to be said of that guest now; None when it is the host's again, or at work on."""
     row = _known(uuid)
-    if row is None or (isinstance(row, InstanceRow) and row.host == host) or _busy(uuid) or _holds_room(row, host):
+    if row is None or (isinstance(row, InstanceRow) and row.host == host) or _busy(uuid) or _is_still_needed(row, host):
         return None
     return _unassigned(row)
 
 
-def _holds_room(row: InstanceRow | PastInstanceRow, host: str) -> bool:
+def _is_still_needed(row: InstanceRow | PastInstanceRow, host: str) -> bool:
     """Return whether a server that is placed elsewhere still needs its guest on `host`.
 
     It does while a move can be reverted, and while an administrator has to choose between conflicting copies."""

@@ -1,4 +1,4 @@
-"""What a server can't do while one of its volumes is migrated, swapped or extended. Call these in a transaction."""
+"""Refuses server operations while a volume is migrated, swapped or extended. Call these in a transaction."""
 
 from __future__ import annotations
 

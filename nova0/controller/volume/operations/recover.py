@@ -17,6 +17,8 @@ RESTORING = "restoring-backup"
 
 
 class RecoverVolume(VolumeOperation):
+    """Restores a volume from `nova0 backup --all`. After a failure, its status is error."""
+
     kind = "volume.recover"
     action = "restore volume"
     steps = ("schedule", "act")
