@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import signal
 from itertools import pairwise
 from types import SimpleNamespace
@@ -213,3 +214,15 @@ def test_links_grow_with_the_number_of_nodes(tmp_path):
         wait_until(lambda: all(both <= set(links(host)) for host in hosts), "and each has the controllers")
     finally:
         lab.close()
+
+
+def test_a_controller_that_stalls_right_after_its_start_suspects_no_host(lab):
+    for name in ("lab1", "lab2", "lab3"):
+        lab.bus(name).start()
+    wait_until(lambda: up(lab.main) == 4, "the controller hears all")
+    changes = []
+    lab.main.on_member(lambda member, old: changes.append((member.node, member.detail)))
+    ctypes.PyDLL(None).sleep(3)  # This call holds the interpreter lock, as a long garbage collection does.
+    beats = [(peer, peer.heartbeat) for peer in lab.main.roster.peers.values()]
+    wait_until(lambda: all(peer.heartbeat >= before + 2 for peer, before in beats), "heartbeats arrive again")
+    assert changes == []

@@ -63,11 +63,12 @@ class FailureDetector:
     def run(self) -> None:
         """A look at who is silent, several times a second, until its greenlet is ended."""
         while True:
-            self._doubt.wait(TICK_S if self._suspicion.restless else until_next(CALM_TICK_S))
-            self._doubt.clear()
+            # The first tick comes before any wait, because only the gap between two ticks reveals a local stall.
             self._probing, self._linked = 0, None
             for verdict in self._suspicion.tick(time.monotonic(), self._roster.peers.values()):
                 self._apply(verdict)
+            self._doubt.wait(TICK_S if self._suspicion.restless else until_next(CALM_TICK_S))
+            self._doubt.clear()
 
     def _apply(self, verdict: Verdict) -> None:
         if verdict.status is not None:
