@@ -41,7 +41,9 @@ class NetworkRow(Table):
 
 class RbacPolicyRow(Table):
     """Another project may use a network. All may where the target is "*": such a row is there just while the network
-    is `shared`. With the action `access_as_external` it is for gateways and floating addresses only."""
+    is `shared`. With the action `access_as_external` it is for gateways and floating addresses only.
+
+    `object_id` can also be the ID of a QoS policy. One that release 0.1.0 made `shared` has no row for "*"."""
 
     id = CharField(primary_key=True, default=new_id)
     project_id = CharField(index=True)

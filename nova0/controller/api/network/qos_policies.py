@@ -12,8 +12,9 @@ from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
-from nova0.controller.db.network_tables import QosPolicyRow
-from nova0.controller.network.extensions import qos
+from nova0.controller.db.network_tables import QosPolicyRow, RbacPolicyRow
+from nova0.controller.network.extensions import qos, qos_sharing
+from nova0.controller.network.sharing import EVERYBODY
 
 RESOURCE = Resource(
     name="policy",
@@ -35,9 +36,10 @@ _UPDATE = v.obj(_CHANGEABLE)
 _FILTERS = listing.columns(QosPolicyRow, "shared", "is_default")
 
 
-def view(row: QosPolicyRow) -> dict[str, Any]:
+def view(row: QosPolicyRow, project_id: str) -> dict[str, Any]:
     rules = [rule | {"qos_policy_id": row.id, "type": RULE_TYPE} for rule in row.rules]
-    return listing.common(row) | {"shared": row.shared, "is_default": row.is_default, "rules": rules}
+    shared = qos_sharing.is_shared(row, project_id)
+    return listing.common(row) | {"shared": shared, "is_default": row.is_default, "rules": rules}
 
 
 def get(request: Request, id: str) -> QosPolicyRow:
@@ -49,7 +51,7 @@ def get(request: Request, id: str) -> QosPolicyRow:
 
 
 def _may_use(request: Request, row: QosPolicyRow) -> bool:
-    return row.shared or request.context.can_see(row.project_id)
+    return request.context.can_see(row.project_id) or qos_sharing.is_shared(row, request.context.project_id)
 
 
 def chosen(request: Request, item: dict[str, Any], had: str | None = None) -> str | None:
@@ -65,13 +67,18 @@ def chosen(request: Request, item: dict[str, Any], had: str | None = None) -> st
 
 @route("GET", "/qos/policies", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
-    selected = listing.visible(request, QosPolicyRow, QosPolicyRow.shared)
-    return listing.page(request, "policies", selected, _FILTERS, lambda rows: map(view, rows))
+    project_id = request.context.project_id
+    shared = qos_sharing.with_project(project_id)
+    selected = listing.visible(request, QosPolicyRow, shared)
+    # Only a column can be a sort key, so the condition replaces it only when the caller filters by it.
+    filters = _FILTERS | ({"shared": listing.whether(shared)} if request.query.get("shared") else {})
+    return listing.page(request, "policies", selected, filters, lambda rows: (view(row, project_id) for row in rows))
 
 
 @route("GET", "/qos/policies/<id>", needs="reader", query=listing.FIELDS)
 def show(request: Request, id: str) -> dict[str, Any]:
-    return {"policy": listing.only_fields(request, request.store.read(lambda: view(get(request, id))))}
+    shown = request.store.read(lambda: view(get(request, id), request.context.project_id))
+    return {"policy": listing.only_fields(request, shown)}
 
 
 @route("POST", "/qos/policies", needs="admin", success=201, takes=listing.body("policy", _CREATE, "policies"))
@@ -82,7 +89,7 @@ def create(request: Request) -> dict[str, Any]:
         row = QosPolicyRow(project_id=listing.owner(request, item))
         _take(row, item)
         row.save(force_insert=True)
-        return view(row)
+        return view(row, request.context.project_id)
 
     made = request.store.write(lambda: [one(item) for item in items])
     return listing.answer_created("policy", "policies", made, many)
@@ -95,12 +102,10 @@ def update(request: Request, id: str) -> dict[str, Any]:
     def closure() -> dict[str, Any]:
         row = get(request, id)
         if_match.check(request, row)
-        if row.shared and item.get("shared") is False:
-            _check_unused(id, beside=row.project_id)
         _take(row, item)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
-        return view(row)
+        return view(row, request.context.project_id)
 
     return {"policy": request.store.write(closure)}
 
@@ -110,7 +115,9 @@ def delete(request: Request, id: str) -> None:
     def closure() -> None:
         row = get(request, id)
         if_match.check(request, row)
-        _check_unused(id)
+        if user := qos.user_of(id):
+            raise errors.Conflict(f"QoS Policy {id} is used by {user}.", "QosPolicyInUse")
+        RbacPolicyRow.delete().where(RbacPolicyRow.object_id == id).execute()
         row.delete_instance()
 
     request.store.write(closure)
@@ -120,10 +127,9 @@ def _take(row: QosPolicyRow, item: dict[str, Any]) -> None:
     if item.get("is_default") and qos.default_of(row.project_id) not in (None, row.id):
         message = f"is_default: A default QoS policy exists for project {row.project_id}."
         raise errors.Conflict(message, "QoSPoliciesDefaultAlreadyExists")
+    if item.get("shared") and not row.shared:
+        qos_sharing.grant(row, EVERYBODY, row.project_id)
+    elif row.shared and item.get("shared") is False:
+        qos_sharing.revoke(row, EVERYBODY, "QosPolicyInUse")
     for name in item.keys() & _CHANGEABLE.keys():
         setattr(row, name, item[name])
-
-
-def _check_unused(id: str, beside: str | None = None) -> None:
-    if user := qos.user_of(id, beside=beside):
-        raise errors.Conflict(f"QoS Policy {id} is used by {user}.", "QosPolicyInUse")

@@ -27,11 +27,11 @@ def default_of(project_id: str) -> str | None:
     return next((row.id for row in QosPolicyRow.where("project_id = ? AND is_default", project_id)), None)
 
 
-def user_of(policy_id: str, *, beside: str | None = None) -> str | None:
-    """A network or a port that has it, in words; `beside`: of another project than this."""
+def user_of(policy_id: str) -> str | None:
+    """Describe one network or port that has the policy, or return None if none has it."""
     tables: dict[str, Any] = {"network": NetworkRow, "port": PortRow}
     for what, table in tables.items():
-        for row in table.where("qos_policy_id = ? AND project_id != ? LIMIT 1", policy_id, beside or ""):
+        for row in table.where("qos_policy_id = ? LIMIT 1", policy_id):
             return f"{what} {row.id}"
     return None
 
