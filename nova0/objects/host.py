@@ -12,6 +12,7 @@ from nova0.objects.fields import (
     Address,
     AddressOrNone,
     Cidr4,
+    Cidr6,
     Count,
     Described,
     DiskId,
@@ -40,7 +41,8 @@ from nova0.objects.volume import Pool
 # What a host can do, as a number: one more whenever a feature needs all hosts to have new code. `Task.service_version`
 # has an action wait for it.
 # 0: it does not say. 1: live migration. 2: CD drives. 3: volumes. 4: blank local disks.
-SERVICE_VERSION = 4
+# 5: online extend through a connector, LUKS2, IPv6 router gateways.
+SERVICE_VERSION = 5
 
 # The controller lists this as the `what` of a Trouble for a host with which it has no protocol in common.
 INCOMPATIBLE_VERSION = "incompatible version"
@@ -170,6 +172,7 @@ class HostState(msgspec.Struct, kw_only=True):
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
     ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
+    ipv6_addresses: Annotated[list[Cidr6], Meta(max_length=MOST)] = []  # These have global scope.
     underlay: UnderlayEnd | None = None  # None: its tunnels are clear text
     carries: Carries = Carries()
     guest_nat: Literal["all", "internet", "none"] = "internet"  # its option

@@ -192,7 +192,7 @@ def test_a_port_takes_the_address_and_mac_asked_for(cloud):
     assert port["mac_address"].startswith("fa:16:3e:")
     body = {"port": {"network_id": network["id"], "fixed_ips": fixed}}
     refused(cloud.demo.post(V2 + "/ports", body), 409, "10.51.0.77")
-    for address, word in (("10.52.0.1", "10.52.0.1"), ("10.51.0.1", "gateway"), ("10.51.0.255", "10.51.0.255")):
+    for address, word in (("10.52.0.1", "10.52.0.1"), ("10.51.0.0", "10.51.0.0"), ("10.51.0.255", "10.51.0.255")):
         body["port"]["fixed_ips"] = [{"ip_address": address}]
         refused(cloud.demo.post(V2 + "/ports", body), 400, word)
     found = cloud.demo.get(f"{V2}/ports?fixed_ips=ip_address=10.51.0.77").json()["ports"]

@@ -6,7 +6,16 @@ from dataclasses import dataclass, field
 
 import msgspec
 import pytest
-from network_requests import V2, make_external, make_floating, make_inside, make_port, make_router
+from network_requests import (
+    V2,
+    make_external,
+    make_floating,
+    make_inside,
+    make_network,
+    make_port,
+    make_router,
+    make_subnet,
+)
 from served import FakeHosts
 
 from nova0.controller.db.compute_tables import HostRow
@@ -29,8 +38,8 @@ class Lab:
     cloud: object
     hosts: FakeHosts = field(default_factory=FakeHosts)
 
-    def host(self, name, *ranges, status="up", is_own=False):
-        state = {"ranges": ranges, "tunnel_address": f"192.0.2.{ord(name)}"}
+    def host(self, name, *ranges, status="up", is_own=False, **more):
+        state = {"ranges": ranges, "tunnel_address": f"192.0.2.{ord(name)}", **more}
         row = {"host": name, "state": state, "vcpus": 1, "memory_mb": 1, "disk_gb": 1}
         self.cloud.store.write(lambda: HostRow.change({"host": name}, state=state) or HostRow.create(**row))
         self.hosts.statuses[name] = HostStatus(host=name, alive=status == "up", status=status, age_s=0, is_own=is_own)
@@ -205,3 +214,13 @@ def test_a_host_whose_agent_is_disabled_holds_only_what_no_other_can(cloud, lab)
     assert change("b", admin_state_up=False) == ["a", "b"]
     assert change("a", admin_state_up=True) == ["a"]
     assert change("b", admin_state_up=True) == ["a", "b"]
+
+
+def test_the_hosts_on_an_ipv6_only_external_network_are_the_candidates(cloud, lab):
+    for name, address in (("a", "2001:db8:1::a/64"), ("b", "2001:db8:2::b/64")):
+        lab.host(name, ipv6_addresses=[address])
+    outside = make_network(cloud.admin, **{"router:external": True})
+    make_subnet(cloud.admin, outside, "2001:db8:2::/64", ip_version=6)
+    hosts, view = lab.candidates(make_router(cloud.demo, outside))
+    assert (hosts, view.gateway.on_link) == ("b", True)
+    assert view.gateway.ipv6.host_addresses == ("2001:db8:1::a", "2001:db8:2::b")

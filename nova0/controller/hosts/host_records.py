@@ -6,6 +6,7 @@ import contextlib
 import logging
 import threading
 from collections.abc import Iterable
+from ipaddress import IPv6Address, IPv6Interface
 from typing import Any
 
 import msgspec
@@ -41,6 +42,15 @@ def reported(name: str, which: Any = TRUE) -> dict[str, Any]:
     for host, text in DATABASE.execute(HostRow.select(HostRow.host, HostRow.state).where(which).order_by(HostRow.host)):
         with contextlib.suppress(msgspec.MsgspecError, KeyError, RecursionError):  # `state_of` logs it
             found[host] = msgspec.json.decode(_FIELDS.decode(text)[name])
+    return found
+
+
+def ipv6_addresses(which: Any = TRUE) -> dict[str, list[IPv6Address]]:
+    """Return the IPv6 addresses that each host has reported, and skip the records that cannot be read."""
+    found = {}
+    for host, addresses in reported("ipv6_addresses", which).items():
+        with contextlib.suppress(ValueError, TypeError):
+            found[host] = [ip for one in addresses if not (ip := IPv6Interface(one).ip).ipv4_mapped]
     return found
 
 

@@ -9,7 +9,7 @@ from socket import AF_INET, AF_INET6, inet_pton
 import peewee
 
 from nova0.controller import errors
-from nova0.controller.db.network_tables import FixedAddressRow, SubnetRow
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 
 Range = IPv4Network | IPv6Network
@@ -193,14 +193,20 @@ def take(subnet: SubnetRow, port_id: str, wanted: str | None = None, known: Used
 
 
 def check_usable(subnet: SubnetRow, wanted: str) -> None:
-    """ApiError 400 when it is no host address of the subnet, or its gateway's."""
+    """Raise BadRequest unless `wanted` is a host address of the subnet, and not that of a physical gateway."""
     cidr = ip_network(subnet.cidr)
     if "/" in wanted or not is_host(cidr, canonical("fixed_ip", wanted)):
         raise errors.BadRequest(
             f"IP address {wanted} is not a valid IP for the specified subnet {cidr}.", "InvalidIpForSubnet"
         )
-    if wanted == subnet.gateway_ip:
+    if wanted == subnet.gateway_ip and has_physical_gateway(subnet):
         raise errors.BadRequest(f"IP address {wanted} is the gateway of subnet {cidr}.", "InvalidIpForSubnet")
+
+
+def has_physical_gateway(subnet: SubnetRow) -> bool:
+    """Return whether the subnet's gateway is a machine outside the cloud."""
+    network = NetworkRow.known("id", subnet.network_id)
+    return bool(network.external) or network.physical_network is not None
 
 
 def is_taken(subnet: SubnetRow, wanted: str) -> bool:

@@ -7,7 +7,7 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
-from nova0.controller.network import addresses, making, sharing
+from nova0.controller.network import addresses, gateway_ports, making, sharing
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.physical import segments
 from nova0.controller.routing import external
@@ -82,6 +82,7 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
         wanted = entry["fixed_ip"] = addresses.canonical("fixed_ip", wanted)
         subnet = addresses.subnet_for(wanted, subnets, row.id)
         segments.check_named(row, wanted, context)
+        gateway_ports.check_allowed(row, wanted, context)
         if ipv6.is_automatic(subnet):
             making.check_automatic(subnet, wanted, None)
         if addresses.is_taken(subnet, wanted):

@@ -14,7 +14,7 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import fitting, host_records
-from nova0.controller.network import addresses, fixed_ips, making
+from nova0.controller.network import addresses, fixed_ips, gateway_ports, making
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
 from nova0.controller.network.physical import segments
@@ -273,7 +273,7 @@ def _pairs(row: _Row) -> tuple[AddressPair, ...]:
 
 def _subnet(row: SubnetRow) -> Subnet:
     routes = tuple(HostRoute(**route) for route in row.host_routes)
-    return Subnet(
+    subnet = Subnet(
         cidr=row.cidr,
         gateway=row.gateway_ip,
         dhcp=row.enable_dhcp,
@@ -281,7 +281,14 @@ def _subnet(row: SubnetRow) -> Subnet:
         routes=routes,
         nat=not (row.gateway_ip and addresses.is_taken(row, row.gateway_ip)),
     )
+    may_be_taken = not subnet.nat or subnet.has_gateway_outside
+    return subnet.with_foreign_gateway() if may_be_taken and _has_guest_gateway(row) else subnet
+
+
+def _has_guest_gateway(row: SubnetRow) -> bool:
+    return gateway_ports.is_guest(gateway_ports.holder(row.network_id, row.gateway_ip))
 
 
 def _subnet6(row: SubnetRow) -> Subnet6:
-    return Subnet6(cidr=row.cidr, gateway=row.gateway_ip, mode=ipv6.mode(row), dns=tuple(row.dns_nameservers))
+    gateway = None if _has_guest_gateway(row) else row.gateway_ip
+    return Subnet6(cidr=row.cidr, gateway=gateway, mode=ipv6.mode(row), dns=tuple(row.dns_nameservers))

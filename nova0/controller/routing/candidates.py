@@ -6,13 +6,14 @@ from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Network
 from typing import Any, NamedTuple
 
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.hosts import host_records
+from nova0.controller.network import making
 from nova0.controller.routing import changes, own_ports
 from nova0.controller.routing.tables import CandidateRow, NetworkAgentRow, RouterRow
 from nova0.controller.services import Hosts
@@ -61,6 +62,10 @@ class Choice(NamedTuple):
 def hosts_on(network_id: str, which: Any = TRUE) -> set[str]:
     """Those that have reported a range which overlaps one of an external network's."""
     subnets = [IPv4Network(row.cidr) for row in own_ports.ipv4_subnets(network_id)]
+    if not subnets:
+        subnets6 = [IPv6Network(row.cidr) for row in making.subnets_of(network_id)]
+        reported = host_records.ipv6_addresses(which).items()
+        return {host for host, ips in reported if any(ip in subnet for ip in ips for subnet in subnets6)}
     found = set()
     for host, ranges in host_records.reported("ranges", which).items():
         with suppress(ValueError, TypeError):  # a record that cannot be read

@@ -11,7 +11,7 @@ from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow, SubnetRow
 from nova0.controller.network import addresses, revision
-from nova0.controller.routing import candidates, changes, floating, own_ports
+from nova0.controller.routing import candidates, changes, floating, gateway_addresses, own_ports
 from nova0.controller.routing.own_ports import Held
 from nova0.controller.routing.tables import FloatingIpRow, InterfaceRow, RouterRow
 
@@ -147,21 +147,20 @@ def _leads_a_route(router: RouterRow, held: Held) -> bool:
     return any(ip_address(route["nexthop"]) in held.interface.network for route in router.routes)
 
 
-def set_gateway(router: RouterRow, network_id: str, fixed: dict[str, str], liveness: candidates.Liveness) -> None:
-    """On an external network; `fixed`: which address, as far as that is said. ApiError 400, 409."""
+def set_gateway(router: RouterRow, network_id: str, fixed: list[dict[str, str]], liveness: candidates.Liveness) -> None:
+    """Connect the router to an external network, with the addresses in `fixed` or any. Raises ApiError 400 or 409."""
     if router.external_network_id != network_id:
         clear_gateway(router)
         port = own_ports.make(network_id, own_ports.GATEWAY, router.id)
-    elif own_ports.is_as_asked(router.gateway_port_id, [fixed]):
+    elif own_ports.is_as_asked(router.gateway_port_id, fixed) if fixed else own_ports.held_by(router.gateway_port_id):
         return
     else:
         port = PortRow.known("id", router.gateway_port_id)
-        addresses.give_back([port.id])
     router.gateway_port_id = None  # it is not in its own way
-    if ":" in fixed.get("ip_address", "") or SubnetRow.where("id = ? AND ip_version = 6", fixed.get("subnet_id", "")):
-        raise errors.BadRequest("external_fixed_ips: nova0 has no gateways with an IPv6 address yet.", "InvalidInput")
-    if fixed or own_ports.ipv4_subnets(network_id):  # else it waits for `address_gateways`
-        own_ports.give_ipv4(port, fixed.get("subnet_id"), fixed.get("ip_address"))
+    if fixed:
+        gateway_addresses.replace(port, fixed)
+    else:
+        gateway_addresses.allocate_defaults(port)
     for held in own_ports.held_by(port.id):
         _check_apart(router, held.subnet_id, held.cidr)
     router.external_network_id, router.gateway_port_id = network_id, port.id
@@ -174,14 +173,10 @@ def set_gateway(router: RouterRow, network_id: str, fixed: dict[str, str], liven
 
 
 def address_gateways(subnet: SubnetRow) -> None:
-    """A new subnet: gateways on its network that have no address get one, while it has any, unless the router has its
-    range inside."""
-    cidr, known = ip_network(subnet.cidr), addresses.Used()
+    """Give an address of a new external subnet to each gateway on its network that has none of that IP version."""
+    known = addresses.Used()
     for router in RouterRow.where("external_network_id = ? ORDER BY created_at, id", subnet.network_id):
-        if cidr.version == 6 or own_ports.held_by(router.gateway_port_id) or not addresses.lowest_free(subnet, known):
-            continue
-        if not any(cidr.overlaps(one.interface.network) for one in _held(router)):
-            addresses.take(subnet, str(router.gateway_port_id), None, known)
+        if gateway_addresses.allocate_if_missing(PortRow.known("id", router.gateway_port_id), subnet, known):
             router.generation = changes.next_generation()
             saved(router)
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable
+from ipaddress import IPv4Network
 from itertools import groupby
 
+from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import fitting, host_records
 from nova0.controller.routing import changes, own_ports, reach
@@ -15,6 +18,7 @@ from nova0.objects.network.routers import (
     Candidate,
     ExternalGateway,
     FloatingAddress,
+    Ipv6Gateway,
     PortForwarding,
     RouterView,
     RouterViews,
@@ -22,6 +26,8 @@ from nova0.objects.network.routers import (
 
 PAGE = 2000  # ports, routes, floating addresses and forwardings, after which a page takes no further router
 EACH = 20  # what a router costs beside these
+# Hosts elect a router's holder by ARP. For an IPv6-only gateway, they compete for one of these reserved addresses.
+ELECTION_ADDRESSES = IPv4Network("240.0.0.0/5")
 _INTERFACES = (
     'SELECT "port"."id", "router_id", "port"."network_id", "mac_address", "ip_address", "cidr" '
     'FROM "router_interface" JOIN "router" ON "router"."id" = "router_id" AND "router"."admin_state_up" '
@@ -77,18 +83,31 @@ def view(router_id: str) -> RouterView:
 
 def _gateway(row: RouterRow) -> ExternalGateway | None:
     """None while it has no address."""
-    held = next((one for one in own_ports.held_by(row.gateway_port_id) if one.interface.version == 4), None)
-    if held is None:
+    by_version = {one.interface.version: one for one in own_ports.held_by(row.gateway_port_id)}
+    if not by_version:
         return None
+    held = by_version.get(4)
+    placeholder = ELECTION_ADDRESSES[zlib.crc32(row.id.encode()) % ELECTION_ADDRESSES.num_addresses]
     hosts = changes.candidates_of(row.id)
     tunnels = host_records.tunnel_addresses(hosts)
     return ExternalGateway(
-        address=held.ip,
+        address=held.ip if held else str(placeholder),
         ranges=tuple(subnet.cidr for subnet in own_ports.ipv4_subnets(str(row.external_network_id))),
-        nexthop=held.gateway,
-        snat=row.enable_snat,
+        nexthop=held.gateway if held else None,
+        snat=row.enable_snat and held is not None,
+        ipv6=_ipv6_gateway(row, by_version[6]) if 6 in by_version else None,
         on_link=row.on_link,
         candidates=tuple(Candidate(host=host, tunnel_address=tunnels.get(host, "")) for host in hosts),
+    )
+
+
+def _ipv6_gateway(row: RouterRow, held: own_ports.Held) -> Ipv6Gateway:
+    return Ipv6Gateway(
+        address=str(held.interface),
+        mac=PortRow.known("id", held.port_id).mac_address,
+        nexthop=held.gateway,
+        snat=row.enable_snat,
+        host_addresses=tuple(sorted({str(ip) for ips in host_records.ipv6_addresses().values() for ip in ips})),
     )
 
 

@@ -96,7 +96,9 @@ class Resources:
         underlay: Callable[[], UnderlayEnd | None] = lambda: None,
         carries: Callable[[], Carries] = Carries,
         pools: Callable[[], tuple[Pool, ...]] = tuple,
+        ipv6_addresses: Callable[[], list[str]] = list,
     ) -> None:
+        self._ipv6_addresses = ipv6_addresses
         self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
@@ -136,6 +138,7 @@ class Resources:
             address=measured.address or self._address,
             tunnel_address=measured.tunnel_address or self._tunnel_address,
             ranges=measured.ranges or self._ranges()[:MOST],
+            ipv6_addresses=self._ipv6_addresses()[:MOST],
             underlay=self._underlay(),
             reserved_memory_mb=measured.reserved_memory_mb or CONF.reserved_host_memory_mb,
             reserved_disk_gb=measured.reserved_disk_gb or -(-CONF.reserved_host_disk_mb // 1024),

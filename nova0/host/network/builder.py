@@ -73,7 +73,7 @@ class Builder(NetworkDriver):
         self._seen = links.Seen()  # what was on the host when the kernel last reported a change
         self._firewall = Firewall(host, cluster_id)
         builder = devices.Devices(host, cluster_id, tunnel_address)
-        self._routers = Routers(builder, self._gateways, self._views, self._load_rules)
+        self._routers = Routers(builder, self._gateways, self._views, self._load_rules, guest_nat != packets.ALL)
         self._doubted: set[str] = set()  # networks whose gateway's rules may not be as they were loaded
         self._new: set[str] = set()  # networks with a new namespace, until their gateway is built in it
         self._broken: dict[str, str] = {}  # networks, or HOST, that could not be mended, and why

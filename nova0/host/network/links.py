@@ -7,6 +7,8 @@ the path of a network namespace that a command is run in; "" runs it on the host
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from ipaddress import IPv6Address
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
@@ -39,6 +41,7 @@ class Device:
     is_bridge: bool = False
     link_kind: str = ""  # as in `ip link add type KIND`; "" for hardware and loopback
     addresses: frozenset[str] = frozenset()  # with their length
+    global_ipv6: frozenset[str] = frozenset()  # Unlike `addresses`, this includes autoconfigured addresses.
     settings: dict[str, Any] = field(default_factory=dict)  # of its kind, as iproute2 names them
     as_port: dict[str, Any] = field(default_factory=dict)  # the same, of a bridge's port
 
@@ -98,6 +101,16 @@ def look(host: str, cluster_id: str, *, uplinks: str = "", tunnels: bool = False
     for entry in ask(host, "ip", "-j", "neigh", "show", "nud", "permanent") if tunnels else []:
         seen.answered.setdefault(entry["dev"], {})[entry["dst"]] = str(entry.get("lladdr"))
     return seen
+
+
+def global_ipv6_addresses() -> list[str]:
+    """Return the machine's IPv6 addresses of global scope, with their prefix lengths."""
+    try:
+        rows = [line.split()[:4] for line in Path("/proc/thread-self/net/if_inet6").read_bytes().splitlines()]
+    except FileNotFoundError:  # The kernel has no IPv6.
+        return []
+    found = {(IPv6Address(int(ip, 16)), int(length, 16)) for ip, _, length, scope in rows if scope == b"00"}
+    return sorted(f"{ip}/{length}" for ip, length in found if not ip.ipv4_mapped)
 
 
 def look_inside(host: str, path: str) -> Seen:
@@ -197,6 +210,11 @@ def _device(link: dict[str, Any], kind: str = "", id_: str = "") -> Device:
             f"{address['local']}/{address['prefixlen']}"
             for address in link.get("addr_info", [])
             if address.get("family") == "inet" or address.get("nodad")  # of IPv6 not those that the kernel makes
+        ),
+        global_ipv6=frozenset(
+            f"{address['local']}/{address['prefixlen']}"
+            for address in link.get("addr_info", [])
+            if (address.get("family"), address.get("scope")) == ("inet6", "global") and "." not in address["local"]
         ),
         settings=about.get("info_data", {}),
         as_port=about.get("info_slave_data", {}),

@@ -168,6 +168,9 @@ class LinuxNetworkDriver(Builder):
     def ranges(self) -> list[str]:
         return sorted({str(lan.own.network) for lan in devices.lans(self._seen)})
 
+    def ipv6_addresses(self) -> list[str]:
+        return links.global_ipv6_addresses()  # `_seen` may be stale, because IPv6 changes do not refresh it.
+
     def carries(self) -> Carries:
         return self._segments.carries(self._seen, tunnels=bool(self.tunnel_address))
 

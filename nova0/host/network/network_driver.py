@@ -62,6 +62,10 @@ class NetworkDriver(ABC):
         """The IPv4 networks that the machine itself is on."""
         return []
 
+    def ipv6_addresses(self) -> list[str]:
+        """Return the machine's own IPv6 addresses of global scope, with their prefix lengths."""
+        return []
+
     def carries(self) -> Carries:
         """The physical networks that the machine is on, and what its kernel lacks."""
         return Carries()

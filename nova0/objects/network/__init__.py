@@ -100,6 +100,16 @@ class Subnet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         """Its gateway's address is none of its range: guests and hosts need a route that says it is on the link."""
         return self.gateway is not None and IPv4Address(self.gateway) not in self.range
 
+    def with_foreign_gateway(self) -> Subnet:
+        """Return the subnet as a host builds it when another machine is the gateway: DHCP offers it as a route."""
+        if self.gateway is None:
+            return self
+        on_link = HostRoute(destination=f"{self.gateway}/32", nexthop="0.0.0.0")  # noqa: S104
+        routes = [on_link, *self.routes] if self.has_gateway_outside else [*self.routes]
+        if all(route.destination != "0.0.0.0/0" for route in routes):
+            routes.append(HostRoute(destination="0.0.0.0/0", nexthop=self.gateway))
+        return msgspec.structs.replace(self, gateway=None, routes=tuple(routes), dns=self.dns or (self.gateway,))
+
 
 class Subnet6(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """An IPv6 range of a network. `mode`: how its guests learn their addresses; None where the cloud says nothing of

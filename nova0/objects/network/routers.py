@@ -9,9 +9,12 @@ import msgspec
 from nova0.objects.fields import (
     AddressOrNone,
     Cidr4,
+    Cidr6,
     Generation,
     HostName,
     Ipv4,
+    Ipv6,
+    Mac,
     Name,
     PortNumber,
     Uuid,
@@ -19,12 +22,24 @@ from nova0.objects.fields import (
 )
 from nova0.objects.network import Route, RouterPort
 
+UNIQUE_LOCAL = "fc00::/7"
+
 
 class Candidate(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A host that may hold a router's external address."""
 
     host: HostName
     tunnel_address: AddressOrNone
+
+
+class Ipv6Gateway(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Describes the IPv6 side of a router's gateway port, which is on the host that holds the IPv4 address."""
+
+    address: Cidr6
+    mac: Mac
+    nexthop: Ipv6 | None = None  # Without one, the router learns its default route from router advertisements.
+    snat: bool = True  # Only unique local addresses are translated.
+    host_addresses: tuple[Ipv6, ...] = ()  # Guests may not connect to these addresses, unless guest_nat is "all".
 
 
 class ExternalGateway(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -37,6 +52,7 @@ class ExternalGateway(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     snat: bool = True
     on_link: bool = True
     candidates: tuple[Candidate, ...] = ()  # the preferred first
+    ipv6: Ipv6Gateway | None = None
 
 
 class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, gc=False):

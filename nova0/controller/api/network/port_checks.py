@@ -8,7 +8,7 @@ from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SecurityGroupRow
-from nova0.controller.network import bindings
+from nova0.controller.network import bindings, gateway_ports
 from nova0.controller.network.groups import check_alike, default_group
 from nova0.controller.network.physical import segments
 
@@ -40,6 +40,7 @@ def own_network(request: Request, network: NetworkRow, item: dict[str, Any]) -> 
             raise errors.Forbidden(f"{key}: only the network's owner may set it.", "PolicyNotAuthorized")
     for one in item.get("fixed_ips") or ():
         segments.check_named(network, one.get("ip_address") or "", request.context)
+        gateway_ports.check_allowed(network, one.get("ip_address") or "", request.context)
 
 
 def groups_for(request: Request, project_id: str, wanted: list[str] | None, secure: bool) -> list[str]:

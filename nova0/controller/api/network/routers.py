@@ -153,14 +153,13 @@ def _set_gateway(request: Request, row: RouterRow, info: dict[str, Any], livenes
         raise errors.BadRequest("external_gateway_info: it needs a network_id.", "InvalidInput")
     network = networks.get(request, info["network_id"])
     external.check_open(network, request.context, "router")
-    if len(info.get("external_fixed_ips", ())) > 1:
-        raise errors.BadRequest("external_fixed_ips: nova0 has no gateways with several addresses yet.", "InvalidInput")
-    [fixed], snat = info.get("external_fixed_ips") or [{}], v.truth(info.get("enable_snat", True))
+    fixed = [one for one in info.get("external_fixed_ips") or () if one]
+    snat = v.truth(info.get("enable_snat", True))
     stays = row.external_network_id == network.id
     if not request.context.is_admin:  # others may repeat what is
         if not snat and not (stays and not row.enable_snat):
             raise errors.Forbidden("enable_snat: only an admin may set it.", "PolicyNotAuthorized")
-        if fixed and not (stays and own_ports.is_as_asked(row.gateway_port_id, [fixed])):
+        if fixed and not (stays and own_ports.is_as_asked(row.gateway_port_id, fixed)):
             raise errors.Forbidden("external_fixed_ips: only an admin may set it.", "PolicyNotAuthorized")
     row.enable_snat = snat
     routers.set_gateway(row, network.id, fixed, liveness)

@@ -14,7 +14,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
-from nova0.controller.network import addresses, making, revision, sharing
+from nova0.controller.network import addresses, gateway_ports, making, revision, sharing
 from nova0.controller.network.addresses import Range
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.subnet_pools import allocate
@@ -267,6 +267,8 @@ def _check_gateway(cidr: Range, gateway: str | None) -> None:
     address = ip_address(gateway)
     if address.version != cidr.version or any(address in kept for kept in addresses.NOT_FOR_GUESTS):
         raise errors.BadRequest(f"gateway_ip: {gateway} can't be the gateway of {cidr}.", "InvalidInput")
+    if cidr.version == 6 and address == cidr.network_address:
+        return  # Neutron chooses this subnet-router anycast address by default.
     if (address in cidr or cidr.version == 6) and not addresses.is_host(cidr, gateway):
         raise errors.BadRequest(f"gateway_ip: {gateway} is no host address of {cidr}.", "InvalidInput")
 
@@ -314,12 +316,14 @@ def update(request: Request, id: str) -> dict[str, Any]:
 def _change_gateway(row: SubnetRow, cidr: Range, gateway: str | None, pools: list[addresses.Pool] | None) -> None:
     """`pools`: those that come with it, where they change too."""
     _check_gateway(cidr, gateway)
-    if row.gateway_ip and addresses.is_taken(row, row.gateway_ip):
+    old, new = (gateway_ports.holder(row.network_id, address) for address in (row.gateway_ip, gateway))
+    if row.gateway_ip and addresses.is_taken(row, row.gateway_ip) and not gateway_ports.is_guest(old):
         raise errors.Conflict(
             f"gateway_ip: the current one, {row.gateway_ip}, is in use by a router.", "GatewayIpInUse"
         )
     if gateway is not None:
-        if addresses.is_taken(row, gateway):
+        may_route = gateway_ports.is_guest(new) and not addresses.has_physical_gateway(row)
+        if addresses.is_taken(row, gateway) and not may_route:
             raise errors.Conflict(f"gateway_ip: {gateway} is in use by a port.", "GatewayIpInUse")
         addresses.check_pools(cidr, gateway, row.allocation_pools if pools is None else pools)
     row.gateway_ip = gateway

@@ -17,6 +17,7 @@ from nova0.controller.exposure import exposed_ports
 from nova0.controller.exposure.exposed_ports import ExposedPortRow
 from nova0.controller.hosts import host_records
 from nova0.controller.network import facade as networks
+from nova0.controller.network import gateway_ports
 from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import StoreModel
 from nova0.objects.network import METADATA, PROTOCOLS, FixedIpv4, Port
@@ -118,6 +119,8 @@ def _blocked(model: StoreModel, ports: list[Port], number: int) -> str | None:
     if port is None or own is None:
         return "openstack server add network SERVER NETWORK"
     gateway = None if NetworkRow.known("id", port.network_id).physical_network else own.gateway  # there another's
+    if gateway_ports.is_guest(gateway_ports.holder(port.network_id, gateway)):
+        gateway = None
     packet = rules.Packet(source=gateway or METADATA, destination=own.ip, protocol=PROTOCOLS["tcp"], port=number)
     needed = [("ingress", packet), *([] if port.stateful else [("egress", packet.answer())])]
     lacking = [(way, one) for way, one in needed if port.port_security and not rules.allowing(port, way, one)]

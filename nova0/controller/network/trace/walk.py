@@ -15,7 +15,7 @@ from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import Model
 from nova0.controller.network.trace.rules import Packet, within
 from nova0.objects.network import METADATA, METADATA6, NetworkView, Port, Subnet, Subnet6
-from nova0.objects.network.routers import RouterView
+from nova0.objects.network.routers import UNIQUE_LOCAL, Ipv6Gateway, RouterView
 
 Verdict = Literal["passes", "leaves", "dropped", "unknown"]
 LINK_LOCAL, UPLINKS = "169.254.0.0/16", "169.254.0.0/17"
@@ -236,6 +236,11 @@ class _Walk:
         if packet.is_answer and router_id == self._came_in_by:
             self._hop("nat", f"{name} translates it back, and it returns the way that it came")
             return None
+        if not packet.is_answer and packet.ethertype == "IPv6" and router.gateway and router.gateway.ipv6:
+            if not router.gateway.on_link:
+                self._drop("router", f"no host is on the external network of {name}, so IPv6 cannot leave")
+            self._out6(router, router.gateway.ipv6)
+            return None
         if packet.is_answer or router.gateway is None or packet.ethertype == "IPv6":
             remedy = f"openstack router set --route destination=RANGE,gateway=ADDRESS {router.id}"
             if not packet.is_answer and packet.ethertype == "IPv4":
@@ -259,6 +264,19 @@ class _Walk:
             self._drop("router", f"{name} has no route by which answers reach {source}", remedy)
         self.packet, self._left_by = replace(self.packet, source=address), router.id
         return self._leave(by_host=not gateway.on_link)
+
+    def _out6(self, router: RouterView, gateway: Ipv6Gateway) -> None:
+        packet, model = self.packet, self.model
+        self._to_holder(router)
+        if (packet.protocol, packet.port) == (UDP, 4789):
+            self._drop("nat", "nothing leaves for UDP port 4789, which the tunnels use")
+        if model.shows_hosts and packet.destination in gateway.host_addresses and model.guest_nat(self.host) != "all":
+            self._drop("nat", "guests are kept from the cluster's machines", "set the option guest_nat=all there")
+        if gateway.snat and within(packet.source, [UNIQUE_LOCAL]):
+            self._hop("nat", f"{_name(router)} translates the source to {gateway.address.partition('/')[0]}")
+        else:
+            self._hop("router", f"the source stays {packet.source}, so the upstream router needs a route to it")
+        self._left()
 
     def _to_holder(self, router: RouterView) -> None:
         candidates = [one.host for one in router.gateway.candidates] if router.gateway else []
@@ -300,10 +318,13 @@ class _Walk:
             self._hop("nat", f"the host gives it {'its own address' if self._hidden else address} (guest_nat={nat})")
         if target is not None:
             return self._in(target)
-        unless = "" if model.shows_hosts else ", unless it is for one of the cluster's machines"
+        self._left()
+        return None
+
+    def _left(self) -> None:
+        unless = "" if self.model.shows_hosts else ", unless it is for one of the cluster's machines"
         self._hop("outside", f"it leaves{unless}: what happens beyond is not known here")
         self.trace.verdict = "leaves"
-        return None
 
     def _reaches(self, router: RouterView) -> bool:
         """An external network that no host is on is one host's own. Another project's router is like the world."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from nova0.host.network.firewall.nft import Ruleset, Set, Table, any_of, hook, ranges
-from nova0.host.network.firewall.packets import LINK_LOCAL
+from nova0.host.network.firewall.packets import LINK_LOCAL, VXLAN_PORT
 from nova0.objects.network import METADATA, METADATA6, NetworkView
-from nova0.objects.network.routers import RouterView
+from nova0.objects.network.routers import UNIQUE_LOCAL, Ipv6Gateway, RouterView
 
 BY_UPLINK = 1  # in a router: the mark, and the routing table, of what leaves here whoever holds the router's address
+EXTERNAL6 = "external6"  # This device of a router carries IPv6 to the external network.
 _ANSWERS = "ct state established,related accept"
 _ND = "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert } accept"
 
@@ -45,7 +46,7 @@ def of_gateway(view: NetworkView) -> Ruleset:
     return {"inet": Table(chains=chains)}
 
 
-def of_router(view: RouterView, inside: str | None) -> Ruleset:
+def of_router(view: RouterView, inside: str | None, protect_hosts: bool = True) -> Ruleset:
     """Between its networks a router filters nothing and tracks nothing: answers take the router of the other host.
     `inside`: the address of its uplink, where it has one here.
 
@@ -54,7 +55,12 @@ def of_router(view: RouterView, inside: str | None) -> Ruleset:
     pings = ["icmp type echo-request accept", "icmpv6 type echo-request accept", _ND]
     chains = {
         "input": [hook("filter", "input", "filter", "drop"), *pings],
-        "forward": [hook("filter", "forward", "filter"), 'iifname "transit" oifname != "up" drop'],
+        "forward": [
+            hook("filter", "forward", "filter"),
+            f'iifname "{EXTERNAL6}" drop',  # The rules for this device come first while the router has an IPv6 gateway.
+            f'oifname "{EXTERNAL6}" drop',
+            'iifname "transit" oifname != "up" drop',
+        ],
     }
     if view.gateway is None or inside is None:
         chains["forward"].append(f"ip saddr {LINK_LOCAL} drop")
@@ -76,7 +82,7 @@ def of_router(view: RouterView, inside: str | None) -> Ruleset:
         f"{up} ip saddr @subnets drop",
         f"{up} meta mark set {BY_UPLINK} accept",
         f"ip saddr {LINK_LOCAL} drop",
-        "meta nfproto ipv6 notrack",
+        "ip6 saddr @subnets6 ip6 daddr @subnets6 notrack" if view.gateway.ipv6 else "meta nfproto ipv6 notrack",
         "ip saddr @subnets ip daddr @subnets notrack accept",
         f"ip saddr @here meta mark set {BY_UPLINK}",
     ]
@@ -98,7 +104,39 @@ def of_router(view: RouterView, inside: str | None) -> Ruleset:
         'oifname "up" snat ip to ip saddr map @outwards',
         *([f'oifname "up" snat ip to {address}'] if view.gateway.snat else []),
     ]
-    return {"inet": Table(sets, chains)}
+    table = Table(sets, chains)
+    if view.gateway.ipv6:
+        _add_ipv6(table, view, view.gateway.ipv6, protect_hosts)
+    return {"inet": table}
+
+
+def _add_ipv6(table: Table, view: RouterView, gateway: Ipv6Gateway, protect_hosts: bool) -> None:
+    """Add the rules for IPv6 to and from the external network. This traffic does not pass the host's own rules."""
+    inbound, outbound = f'iifname "{EXTERNAL6}"', f'oifname "{EXTERNAL6}"'
+    subnets = ranges((one for port in view.ports for one in port.addresses), 6)
+    table.sets["subnets6"] = Set.of("type ipv6_addr; flags interval", map(str, subnets))
+    table.sets["hosts6"] = Set.of("type ipv6_addr", gateway.host_addresses)
+    table.chains["arriving"][1:1] = [f"{inbound} meta nfproto ipv4 drop", f"{inbound} ip6 saddr @subnets6 drop"]
+    table.chains["input"].append(f"{inbound} icmpv6 type {{ nd-router-advert, mld-listener-query }} accept")
+    table.chains["forward"][1:1] = [f"{inbound} goto inbound6", f"{outbound} goto outbound6"]
+    table.chains["inbound6"] = [
+        f"{outbound} drop",
+        _ANSWERS,
+        *([f"ip6 daddr {UNIQUE_LOCAL} drop"] if gateway.snat else []),
+        "accept",
+    ]
+    table.chains["outbound6"] = [
+        "ct state invalid drop",
+        f"udp dport {VXLAN_PORT} drop",
+        f"ip6 saddr {ranges([gateway.address], 6)[0]} drop",
+        "ip6 saddr @hosts6 drop",
+        "ct direction reply accept",
+        *(["ip6 daddr @hosts6 drop"] if protect_hosts else []),
+        "accept",
+    ]
+    if gateway.snat:
+        address = gateway.address.partition("/")[0]
+        table.chains["outwards"].append(f"{outbound} ip6 saddr {UNIQUE_LOCAL} snat ip6 to {address}")
 
 
 def _map(declaration: str, values: dict[str, str]) -> Set:

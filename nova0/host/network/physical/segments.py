@@ -18,11 +18,10 @@ from nova0.host.network.physical import cards, kernel
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Carries, Trouble, lacking
-from nova0.objects.network import HostRoute, NetworkView, Subnet
+from nova0.objects.network import NetworkView, Subnet
 
 LOG = logging.getLogger(__name__)
 _NAME, _INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,64}"), re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}")
-_DEFAULT, _ON_LINK = "0.0.0.0/0", "0.0.0.0"  # noqa: S104
 
 
 def mapping(host: str, entries: Iterable[str]) -> dict[str, str]:
@@ -42,17 +41,7 @@ def without_gateways(view: NetworkView) -> NetworkView:
     """A provider network as a host builds it. Its gateways are other machines: no namespace has their addresses, and
     to DHCP each is a route like any other."""
     subnets6 = tuple(replace(subnet, gateway=None) for subnet in view.subnets6)
-    return replace(view, subnets=tuple(map(_routed, view.subnets)), subnets6=subnets6)
-
-
-def _routed(subnet: Subnet) -> Subnet:
-    if subnet.gateway is None:
-        return subnet
-    routes = [HostRoute(destination=f"{subnet.gateway}/32", nexthop=_ON_LINK)] if subnet.has_gateway_outside else []
-    routes += subnet.routes
-    if all(route.destination != _DEFAULT for route in routes):
-        routes.append(HostRoute(destination=_DEFAULT, nexthop=subnet.gateway))
-    return replace(subnet, gateway=None, routes=tuple(routes), dns=subnet.dns or (subnet.gateway,))
+    return replace(view, subnets=tuple(map(Subnet.with_foreign_gateway, view.subnets)), subnets6=subnets6)
 
 
 class Segments:

@@ -16,9 +16,10 @@ from nova0.host.network import links
 from nova0.host.network.firewall.namespaces import BY_UPLINK
 from nova0.host.network.firewall.packets import VXLAN_PORT
 from nova0.host.network.gateway import Pair
+from nova0.host.network.routers import ipv6
 from nova0.objects.fields import reachable
 from nova0.objects.network import NetworkView, RouterPort, link_local
-from nova0.objects.network.routers import RouterView
+from nova0.objects.network.routers import Ipv6Gateway, RouterView
 
 HOLDER, OTHER = "169.254.128.1", "169.254.128.2"
 PROTOCOL = "110"  # of our routes and rules, by which they are found again
@@ -30,6 +31,7 @@ TRANSIT_SETTINGS = {  # who has HOLDER is asked again within two seconds, and of
     "ipv4/neigh/transit/ucast_solicit": 1,
     "ipv4/neigh/transit/mcast_resolicit": 3,
 }
+TRANSIT_SETTINGS |= {name.replace("ipv4", "ipv6"): value for name, value in TRANSIT_SETTINGS.items()}
 
 
 class Route(NamedTuple):
@@ -68,6 +70,17 @@ class Placed:
     def holds(self) -> bool:
         return self.view.gateway is not None and self.view.gateway.address in self.held
 
+    @property
+    def gateway6(self) -> Ipv6Gateway | None:
+        """Return the router's IPv6 gateway, if it has one and some host is on the external network."""
+        gateway = self.view.gateway
+        return gateway.ipv6 if gateway and gateway.on_link else None
+
+    @property
+    def has_transit6(self) -> bool:
+        """Return whether IPv6 crosses the transit tunnel. Without an IPv6 subnet, its MTU may be too small."""
+        return self.gateway6 is not None and any(":" in one for port, _ in self.legs for one in port.addresses)
+
 
 @dataclass(frozen=True)
 class Routing:
@@ -96,6 +109,10 @@ def lan_of(view: RouterView, seen: links.Seen) -> Lan | None:
     """None where the host is not on the router's external network."""
     if view.gateway is None or not view.gateway.on_link:
         return None
+    if view.gateway.ipv6 and not view.gateway.ranges:
+        subnet = ipaddress.IPv6Interface(view.gateway.ipv6.address).network
+        on_it = {one.name for one in seen.others for ip in one.global_ipv6 if ipaddress.ip_interface(ip).ip in subnet}
+        return next((lan for lan in lans(seen) if lan.device in on_it), None)
     wanted = [ipaddress.IPv4Network(one, strict=False) for one in view.gateway.ranges]
     return next((lan for lan in lans(seen) if any(lan.own.network.overlaps(one) for one in wanted)), None)
 
@@ -151,8 +168,13 @@ class Devices:
             how = f"id {view.vni} local {self.tunnel_address} dstport {VXLAN_PORT} ttl 64"
             outer += [] if transit else [f"link add name transit netns {inside} type vxlan {how}"]
             inner += links.brought(transit, "transit", mtu=max((network.mtu for _, network in placed.legs), default=0))
-            inner += links.addressed(transit, "transit", {f"{HOLDER if placed.holds else OTHER}/30": ""})
-        return {"before": before, "outer": outer, "inner": inner, "entries": entries}
+            addresses = [f"{HOLDER if placed.holds else OTHER}/30"]
+            addresses += [f"{ipv6.HOLDER if placed.holds else ipv6.OTHER}/64"] if placed.has_transit6 else []
+            inner += links.addressed(transit, "transit", dict.fromkeys(addresses, ""))
+        parent = seen.every.get(placed.lan.device) if placed.lan and placed.holds else None
+        more = ipv6.device_commands(placed.gateway6, parent, there.devices.get(ipv6.DEVICE), inside)
+        phases = {"before": before, "outer": outer, "inner": inner, "entries": entries}
+        return {phase: commands + more.get(phase, []) for phase, commands in phases.items()}
 
     def has_transit(self, view: RouterView) -> bool:
         return view.gateway is not None and bool(self.tunnel_address)
@@ -174,6 +196,10 @@ class Devices:
             leg = next((leg for own, leg in legs if via in own.network and _is_a_guests(via, own)), None)
             if leg and (":" in to) == (via.version == 6) and all(to != str(own.network) for own, _ in legs):
                 routes[to] = Route("254", to, str(via), leg)
+        if placed.gateway6 and placed.holds and placed.gateway6.nexthop:
+            routes.setdefault("::/0", Route("254", "::/0", placed.gateway6.nexthop, ipv6.DEVICE))
+        elif placed.has_transit6 and not placed.holds and self.has_transit(placed.view):
+            routes.setdefault("::/0", Route("254", "::/0", ipv6.HOLDER, "transit"))
         wanted = set(routes.values())
         if placed.pair:
             wanted.add(Route(str(BY_UPLINK), "0.0.0.0/0", placed.pair.outside, "up"))

@@ -15,7 +15,7 @@ from nova0.host.network import gateway, links
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import namespaces, nft
 from nova0.host.network.namespace import settle
-from nova0.host.network.routers import devices
+from nova0.host.network.routers import devices, ipv6
 from nova0.host.network.routers.devices import Devices, Lan, Placed
 from nova0.host.network.routers.election import SILENCE_S, ArpLink, Claim, Election
 from nova0.objects.errors import NetworkError
@@ -55,8 +55,9 @@ class Routers:
         gateways: gateway.Gateways,
         networks: Mapping[str, NetworkView],
         guard: Callable[[], None],
+        protect_hosts: bool,
     ) -> None:
-        self._guard = guard
+        self._guard, self._protect_hosts = guard, protect_hosts
         self.host, self._devices, self._gateways, self._networks = builder.host, builder, gateways, networks
         self._routers: dict[str, _Router] = {}
         self._namespaces = gateway.Namespaces(self.host, gateways.directory)
@@ -143,7 +144,8 @@ class Routers:
         )
         if namespace := self._namespaces.find(router_id):
             # at once: the kernel takes its time with a namespace, and the tunnel's number may be wanted again
-            links.change_where_possible(self.host, "ip", ["link del dev transit"], inside=namespace.path)
+            lines = ["link del dev transit", f"link del dev {ipv6.DEVICE}"]
+            links.change_where_possible(self.host, "ip", lines, inside=namespace.path)
         self._namespaces.let_go(router_id)
         self._keeper(router_id).stop()
         self._gateways.forget(router_id)
@@ -247,13 +249,15 @@ class Routers:
         self._keeper(view.id).keep(Place.of(inside, namespace.identity, 0))
         self._translate(router, placed, inside)
         if before is None or not _same_devices(placed, before):
-            ipv6 = any(":" in one for port in view.ports for one in port.addresses)
-            settings = gateway.settings(ipv6) | SETTINGS
+            has_ipv6 = bool(placed.gateway6) or any(":" in one for port in view.ports for one in port.addresses)
+            settings = gateway.settings(has_ipv6) | SETTINGS
             namespace.run(lambda: settle(settings))
             seen = links.look(host, self._devices.cluster_id, tunnels=True)
             lines = self._devices.lacks(placed, seen, links.look_inside(host, inside), inside)
             links.change(host, step, "ip", lines["before"], inside)
             links.change(host, step, "ip", lines["outer"])
+            if gateway6 := placed.gateway6:
+                namespace.run(lambda: settle(ipv6.settings(gateway6)))
             links.change(host, step, "ip", lines["inner"], inside)
             links.change(host, step, "bridge", lines["entries"])
             links.change(host, step, "bridge", self._devices.flooding(view, inside), inside)
@@ -269,7 +273,7 @@ class Routers:
         router.built, router.linked = placed, placed.pair is not None
 
     def _translate(self, router: _Router, placed: Placed, inside: str) -> None:
-        wanted = namespaces.of_router(placed.view, placed.pair.inside if placed.pair else None)
+        wanted = namespaces.of_router(placed.view, placed.pair.inside if placed.pair else None, self._protect_hosts)
         known, router.rules, name = router.rules, {}, nft.NAMESPACE_TABLE
         nft.load(self.host, nft.changes(name, known, wanted) if known else nft.whole(name, wanted), inside)
         if self._namespaces.events[placed.view.id].rules() <= 1:
@@ -284,6 +288,9 @@ class Routers:
         ways = [(one.gateway.address, one.gateway.snat) if one.gateway else None for one in (old, view)]
         if ways[0] != ways[1] or held != placed.holds:
             return nft.forget_connections(inside=inside)
+        gateways6 = (one.gateway.ipv6 if one.gateway else None for one in (old, view))
+        if len({(one.address, one.snat) if one else None for one in gateways6}) > 1:
+            nft.forget_connections("-f", "ipv6", inside=inside)
         floating = [{(f.address, f.fixed, f.host is None) for f in one.floating} for one in (old, view)]
         for address, fixed, _ in floating[0] ^ floating[1]:
             nft.forget_connections("--orig-src", fixed, inside=inside)
