@@ -141,6 +141,7 @@ class VolumeKey(msgspec.Struct, frozen=True, kw_only=True):
     """Of an encrypted volume, in clear: for memory and the mesh alone."""
 
     secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
+    luks_version: Literal[1, 2] = 1  # A volume that is created or reimaged with this key gets this header format.
 
     def __repr__(self) -> str:
         return "VolumeKey(...)"

@@ -12,7 +12,7 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from nova0.host.volumes.encryption import luks
+from nova0.host.volumes.encryption import luks, luks2
 from nova0.objects.errors import ImageUnusable, VolumeError
 from nova0.objects.volume import LUKS_HEADER_BYTES, Source, Volume, VolumeKey
 from tests import ceph
@@ -171,3 +171,24 @@ class TestInCeph:
                 start = file.read(2 * LUKS_HEADER_BYTES)
             assert start.startswith(luks.header(key)) and first not in start and second not in start
         assert not places_of(second, lab.directory) + places_of(key.secret, lab.directory)
+
+
+def test_cryptsetup_reads_the_header_of_a_luks2_volume(lab, tmp_path):
+    key, content, raw = VolumeKey(secret=bytes(range(32)), luks_version=2), secrets.token_bytes(32), tmp_path / "raw"
+    volume = encrypted(lab, image=lab.images.add("one", content), key=key)
+    [disk] = lab.directory.glob(f"store/volumes/*/{volume.id}/disk.qcow2")
+    subprocess.run(["qemu-img", "convert", "-O", "raw", disk, raw], check=True)
+    assert start_of(unlocked(lab, volume, key)) == content
+    if shutil.which("cryptsetup"):
+        for action in (
+            ["open", "--test-passphrase", "--type=luks2", "--key-file=-"],
+            ["convert", "-q", "--type=luks1"],
+        ):
+            command = ["cryptsetup", *action, "--disable-locks", raw]
+            subprocess.run(command, input=luks.passphrase(key), text=True, check=True)
+        image = ["--image-opts", f"driver=luks,key-secret=key,file.filename={raw}"]
+        secret = ["--object", f"secret,id=key,data={luks.passphrase(key)}"]
+        assert content[:16].hex(" ") in subprocess.check_output(
+            ["qemu-io", *secret, *image, "-c", "read -v 0 16"], text=True
+        )
+    assert hashlib.sha256(luks2.header(key)).hexdigest()[:32] == "ff3577a5351e63c936f415c7d88d8148"

@@ -9,6 +9,7 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import views
 from nova0.controller.api.volume.service import route
+from nova0.controller.compute import preconditions
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.volume import types, volumes
@@ -16,8 +17,10 @@ from nova0.controller.volume.type_tables import VolumeTypeRow
 
 CIPHER, KEY_BITS = "aes-xts-plain64", 512  # what every volume gets: a type's `key_size` is the least that it asks for
 _LUKS = ("luks", "LuksEncryptor", "os_brick.encryptors.luks.LuksEncryptor", "nova.volume.encryptors.luks.LuksEncryptor")
+_LUKS2 = ("luks2", "Luks2Encryptor", "os_brick.encryptors.luks.Luks2Encryptor")
+LUKS2_SERVICE_VERSION = 5
 _FIELDS = {
-    "provider": {"enum": list(_LUKS), "missing": "other providers of encryption than luks"},
+    "provider": {"enum": [*_LUKS, *_LUKS2], "missing": "other providers of encryption than luks and luks2"},
     "cipher": v.missing(f"other ciphers than {CIPHER}", CIPHER, ""),
     "key_size": v.missing(f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", 128, 256, KEY_BITS, 0),
     "control_location": {"enum": ["front-end"], "missing": "encryption by the back-end"},
@@ -72,7 +75,8 @@ def delete(request: Request, type_id: str, key: str) -> None:
 def of_volume(request: Request, volume_id: str) -> dict[str, Any]:
     """No API gives the key that its id names."""
     row = request.store.read(lambda: volumes.get(volume_id, request.context))
-    how = {"provider": "luks", "cipher": CIPHER, "key_size": KEY_BITS, "control_location": "front-end"}
+    provider = "luks2" if request.store.read(lambda: types.luks_version(types.of(row.type_id))) == 2 else "luks"
+    how = {"provider": provider, "cipher": CIPHER, "key_size": KEY_BITS, "control_location": "front-end"}
     return {"encryption_key_id": row.key_id} | (how if row.key_id else {})
 
 
@@ -96,6 +100,8 @@ def _change(request: Request, type_id: str, changed: Callable[[VolumeTypeRow], d
         row.encryption = changed(row)
         if types.is_in_use(row):
             raise BadRequest(f"Cannot change the encryption of volume type {row.name}: volumes have it. Make another.")
+        if types.luks_version(row) == 2:
+            preconditions.all_hosts_have(LUKS2_SERVICE_VERSION, "Encryption with luks2")
         return types.save(row)
 
     return request.store.write(closure)

@@ -117,6 +117,7 @@ def restore_new(
     if types.is_encrypted(types.of(volume.type_id)) != (row.key_id is not None):
         need = "an encrypted type" if row.key_id else "a type that is not encrypted"
         raise BadRequest(f"Invalid input received: backup {row.id} needs a volume of {need}: name one.")
+    types.refuse_other_encryption(types.of(volume.type_id), row.key_id)
     keys.release(volume.key_id)
     work.change(volume, key_id=keys.share(row.key_id))
     _begin(row, volume, context, is_new=True, hints=hints or {})

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from nova0.controller.volume.tables import VolumeKeyRow
 
+LUKS2_WRAPPED_LENGTH = 96  # A wrapped key has this many hex digits with the LUKS2 tag, and 80 without it.
+
 
 def promise() -> str:
     """The id of a row for a new key. The conductor fills it, since only that has the key-encryption key."""
@@ -24,6 +26,13 @@ def fill(key_id: str, wrapped: str) -> None:
 def wrapped(key_id: str) -> str:
     """Empty while it is only promised."""
     return str(VolumeKeyRow.known("id", key_id).wrapped)
+
+
+def luks_version(key_id: str | None) -> int | None:
+    """Return the header format of the volumes that have this key."""
+    if key_id is None:
+        return None
+    return 2 if len(wrapped(key_id)) == LUKS2_WRAPPED_LENGTH else 1
 
 
 def some_wrapped() -> list[str]:

@@ -26,6 +26,9 @@ log = logging.getLogger(__name__)
 FILE = "volume.kek"  # below state_path
 COMMAND_S = 10.0
 LEAST = 32  # characters
+LUKS2_TAG = (
+    b"luks2\0\0\0"  # This is wrapped with the key of a LUKS2 volume, so that clones and backups keep the format.
+)
 
 declare(
     [
@@ -45,12 +48,12 @@ class Locked(VolumeError):
     """Members may read it: the reason is in the log."""
 
 
-def new(state_dir: Path, beside: list[str]) -> str:
+def new(state_dir: Path, beside: list[str], luks2: bool = False) -> str:
     """A new key, wrapped by the same secret as one of those `beside` it in the store. Raises Locked."""
     wrapping = _read(state_dir, may_make=not beside)
     if beside and not any(_unwrapped(wrapping, one) for one in beside):
         raise _wrong(state_dir)
-    return keywrap.aes_key_wrap(wrapping, secrets.token_bytes(32)).hex()
+    return keywrap.aes_key_wrap(wrapping, secrets.token_bytes(32) + (LUKS2_TAG if luks2 else b"")).hex()
 
 
 def unwrap(state_dir: Path, wrapped: str) -> VolumeKey:
@@ -63,7 +66,8 @@ def unwrap(state_dir: Path, wrapped: str) -> VolumeKey:
 
 def _unwrapped(wrapping: bytes, wrapped: str) -> VolumeKey | None:
     try:
-        return VolumeKey(secret=keywrap.aes_key_unwrap(wrapping, bytes.fromhex(wrapped)))
+        plain = keywrap.aes_key_unwrap(wrapping, bytes.fromhex(wrapped))
+        return VolumeKey(secret=plain[:32], luks_version=2 if plain[32:] == LUKS2_TAG else 1)
     except (keywrap.InvalidUnwrap, ValueError):
         return None
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from nova0.controller.conductor.operation import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
-from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume import attachments, scheduler, types, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
@@ -23,7 +23,8 @@ class Create(VolumeOperation):
     def schedule(self) -> Done:
         """In the transaction, so that no two are promised the same space."""
         store, is_new = self.context.store, self.wrapped_key() == ""
-        wrapped = wrapping.new(self.context.state_dir, store.read(keys.some_wrapped)) if is_new else ""
+        luks2 = is_new and store.read(lambda: types.luks_version(types.of(self.stored().type_id))) == 2
+        wrapped = wrapping.new(self.context.state_dir, store.read(keys.some_wrapped), luks2) if is_new else ""
 
         def commit() -> None:
             row = self.stored()

@@ -8,6 +8,7 @@ from nova0.config import CONF, declare
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.numbers import whole
+from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
 
@@ -80,12 +81,24 @@ def is_encrypted(row: VolumeTypeRow) -> bool:
     return row.encryption is not None
 
 
+def luks_version(row: VolumeTypeRow) -> int | None:
+    """Return the header format of the type's volumes, or None if they are not encrypted."""
+    if row.encryption is None:
+        return None
+    return 2 if "luks2" in row.encryption["provider"].lower() else 1
+
+
 def refuse_other_encryption(row: VolumeTypeRow, key_id: str | None) -> None:
     """Raises BadRequest unless bytes that were written with that key, or with none, may have this type."""
     if is_encrypted(row) != (key_id is not None):
         raise BadRequest(
             f"Invalid input received: the volume type {row.name} is {'not ' * bool(key_id)}encrypted, unlike these "
             "bytes, and nova0 does not convert them: attach a new volume beside this one, and copy them in the guest."
+        )
+    if luks_version(row) != keys.luks_version(key_id):
+        raise BadRequest(
+            f"Invalid input received: the volume type {row.name} uses LUKS{luks_version(row)}, and nova0 does not "
+            f"convert a LUKS{keys.luks_version(key_id)} volume."
         )
 
 

@@ -14,7 +14,7 @@ from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image
-from nova0.host.volumes.encryption import luks
+from nova0.host.volumes.encryption import luks, luks2
 from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable, VolumeError
 from nova0.objects.image import ImageRef
@@ -56,6 +56,10 @@ def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | Non
             qemu_img.run(
                 ["convert", "--object", unlock, "-n", "-O", "luks", source, f"json:{json.dumps(clear)}"], check
             )
+        if key.luks_version == 2:
+            os.pwrite(header, offload(luks2.header, key), 0)
+            os.ftruncate(header, LUKS_HEADER_BYTES)
+            qemu_img.run(["convert", "-n", "-f", "raw", "-O", "qcow2", from_header, qemu_img.name(target)], check)
 
 
 def _source(qemu_img: QemuImg, image: Image, volume: Volume) -> tuple[str, int]:

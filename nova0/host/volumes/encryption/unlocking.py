@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import gevent
 
 from nova0 import memfd
-from nova0.host.volumes.encryption import luks
+from nova0.host.volumes.encryption import luks, luks2
 from nova0.host.volumes.storage_daemon import ANSWER_S, StorageDaemon
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import LUKS_HEADER_BYTES, VolumeKey
@@ -37,7 +37,8 @@ class Unlocking:
             return volume
         header, found = self.descriptors
         size = _size(daemon, volume)
-        if size <= LUKS_HEADER_BYTES or _start_of(daemon, volume, found) != luks.fields(self.key):
+        expected = (luks.fields(self.key), luks2.fields(self.key))
+        if size <= LUKS_HEADER_BYTES or _start_of(daemon, volume, found) not in expected:
             raise NotItsHeader(
                 "its volume does not begin with the header of its key, and is left alone: revert it to a snapshot, or "
                 "restore a backup"
