@@ -191,8 +191,6 @@ def test_a_guests_volume_is_not_taken_from_it(compute, me):
     id, cloud = make(me, size=1), compute.cloud
     snapshot = make(me, "snapshot", volume_id=id)
     cloud.store.write(lambda: attachments.complete(attachments.reserve(VolumeRow.known("id", id), id, device="vdb").id))
-    refused = act(me, id, "os-extend", new_size=2)
-    assert refused.status_code == 409 and "server remove volume" in refused.text
     assert act(cloud.admin, id, "os-reset_status", status="available").status_code == 202
     assert act(me, id, "revert", snapshot_id=snapshot).status_code == 409
     assert act(me, id, "os-reimage", image_id=compute.image_id).status_code == 409

@@ -130,7 +130,8 @@ def test_only_who_may_run_its_server_gets_the_key_and_nobody_writes_it_down(worl
         world.machines[second].bus.stub(ConductorAPI).volume_connection(server, seen["attachment_id"])
     assert world.do(server, "os-migrateLive", LIVE | {"host": second})[HOST] == second
     assert given == [(keeper, "create", key), (first, "connect", key), (second, "connect", key)]
-    assert "encrypted" in ask("POST", f"/volumes/{volume}/action", {"os-extend": {"new_size": 2}}, 409)
+    ask("POST", f"/volumes/{volume}/action", {"os-extend": {"new_size": 2}}, 202)
+    assert given[3:] == [(second, "connect", key)]
     assert not places_of(key.secret, world.controller_dir)
     assert not any(one in caplog.text.encode() for one in spellings(key.secret))
     kek = world.controller_dir / wrapping.FILE
@@ -179,3 +180,12 @@ def test_a_volume_has_the_key_that_it_was_formatted_with_wherever_the_controller
         cinder(world, "DELETE", f"/volumes/{volume}")
         world.wait_idle()
     assert at > 3
+
+
+def test_a_luks2_volume_and_its_copies_keep_their_format(world, ask, luks, given):
+    luks2 = new_type(ask)
+    ask("POST", f"/types/{luks2}/encryption", {"encryption": LUKS | {"provider": "luks2"}})
+    volume = world.new_volume(volume_type=luks2)
+    assert (given[0][2].luks_version, ask("GET", f"/volumes/{volume}/encryption")["provider"]) == (2, "luks2")
+    assert key_of(world, world.new_volume(source_volid=volume)) == given[0][2]
+    assert "LUKS2" in ask("POST", f"/volumes/{volume}/action", {"os-retype": {"new_type": luks}}, 400)

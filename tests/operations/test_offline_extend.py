@@ -2,8 +2,16 @@
 
 import pytest
 
+from nova0.host.volumes.fake import FakeVolumeDriver
 from tests.operations.test_boot_from_volume import backed, volumes_of
 from tests.operations.test_volume_migration import act
+
+
+@pytest.fixture(scope="module", autouse=True)
+def pools_do_not_extend_online():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FakeVolumeDriver, "extends_online", False)
+        yield
 
 
 @pytest.mark.parametrize(("off", "on"), [("os-stop", "os-start"), ("shelve", "unshelve")])
@@ -11,7 +19,11 @@ def test_a_root_volume_grows_while_its_server_is_off_and_cannot_start(world, off
     server = backed(world)
     [root] = volumes_of(world, server)
     refused = act(world, root, "os-extend", new_size=9)
-    assert refused.status_code == 409 and f"stop server {server}" in refused.text
+    assert (
+        refused.status_code == 409
+        and f"stop server {server}" in refused.text
+        and "server remove volume" in refused.text
+    )
     world.do(server, off)
     with world.held("extend") as reached:
         assert act(world, root, "os-extend", new_size=9).status_code == 202

@@ -2,28 +2,13 @@
 
 from __future__ import annotations
 
-from functools import partial
-
-import pytest
-from msgspec.structs import replace
-
-from nova0.controller.volume.tables import VolumeRow
-from nova0.host.volumes.fake import FakeVolumeDriver
+from nova0.controller.volume.servers import growth
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
 from tests.operations.test_server_volumes import apart, attach, cinder
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _pools_extend_online():
-    pool = FakeVolumeDriver.pool
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(FakeVolumeDriver, "extends_online", True)
-        patch.setattr(FakeVolumeDriver, "pool", lambda driver: replace(pool(driver), extends_online=True))
-        yield
 
 
 def extend(world, volume, size_gb):
@@ -70,16 +55,15 @@ def test_a_guest_that_migrates_meanwhile_is_notified_where_it_arrives(world):
     assert (world.rested(server)[HOST] != source, reported_gb(world, server)) == (True, [2])
 
 
-def test_a_failure_is_reported_and_an_encrypted_volume_is_refused(world, option):
+def test_a_failure_is_reported_and_a_host_of_an_older_release_is_refused(world, option, monkeypatch):
     volume, _, server, _ = apart(world)
     option("fail", {"extend_volume": "*"}, "fake")
     extend(world, volume, 2)
     assert (world.rested(server)["status"], world.volume(volume)["size"]) == ("ACTIVE", 2)
     assert events(world, server)[0][2] == "Error" and "after a hard reboot" in messages(world, volume)
-    world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=volume))
+    monkeypatch.setattr(growth, "SERVICE_VERSION", 999)
     refused = extend(world, volume, 3)
-    world.store.write(partial(VolumeRow.change, {"id": volume}, key_id=None))
-    assert refused.status_code == 409 and "encrypted: stop server" in refused.text
+    assert refused.status_code == 409 and "needs an upgrade of nova0 to extend it online: stop server" in refused.text
 
 
 def test_a_silent_host_owes_it_and_the_volume_grows_no_more_before(world):

@@ -12,7 +12,7 @@ from nova0.objects.metadata import openstack_meta_data
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE, OPTIONS
 from tests.operations.client import HOST
-from tests.operations.world import HOSTS
+from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
 
 
@@ -305,3 +305,11 @@ def test_what_clients_note_in_the_block_storage_api_holds_a_volume_and_opens_not
     assert [one["device"] for one in world.volume(volume)["attachments"]] == ["/dev/vdc"]
     steps = ("os-begin_detaching", "os-roll_detaching", "os-detach")
     assert [act(name) for name in steps] == ["detaching", "in-use", "available"]
+
+
+def test_a_call_that_copies_a_volume_has_no_30_minute_deadline(world, monkeypatch):
+    bus, deadlines = world.machines[CONTROLLER].bus, []
+    stub = bus.stub
+    monkeypatch.setattr(bus, "stub", lambda *a, **k: deadlines.append(k.get("timeout_s") or 0) or stub(*a, **k))
+    world.new_volume()
+    assert max(deadlines) > 1800

@@ -41,6 +41,8 @@ if [ "$NOVA0_FRESH_BOOT" = 1 ]; then
     nova0 volume create data 1
     nova0 volume attach data demo
     retry in_guest "[ -b /dev/vdb ] && echo on-volume | dd of=/dev/vdb conv=fsync"
+    nova0 volume extend data 2
+    retry in_guest "grep -x 4194304 /sys/block/vdb/size"
     nova0 snapshot demo copy
     nova0 screenshot demo /tmp/screen.png
     nova0 log demo | grep login:

@@ -10,7 +10,9 @@ from tests.operations.cases import LIVE
 from tests.operations.client import HOST
 from tests.vm.hosts import run
 from tests.vm.test_operations import real  # noqa: F401 - a fixture
+from tests.vm.test_server_volumes import extend_and_use
 from tests.vm.test_volume_moves import POOL, cinder
+from tests.vm.writer import disk_of
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
@@ -99,6 +101,15 @@ def test_volumes_with_bitmaps_grow_while_their_server_is_stopped(cloud):
     cloud.do(cloud.server, "os-start")
     assert cloud.ssh("cat /sys/block/vd[cd]/size").split() == [str(2048 * MIB // 512)] * 2
     assert cloud.ssh(SUMS) == sums
+
+
+@pytest.mark.full
+def test_a_backup_after_an_online_extend_has_the_new_blocks(cloud, tmp_path):
+    back_up(cloud)
+    extend_and_use(cloud, "plain", 3, "vdc")
+    back_up(cloud)
+    cloud.nova0("export", "one", str(tmp_path / "saved"), "--disk", "vdc", "--from", str(cloud.backups))
+    run("qemu-img", "compare", "-U", str(tmp_path / "saved"), str(disk_of(cloud, cloud.plain)))
 
 
 @pytest.mark.full

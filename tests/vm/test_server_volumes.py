@@ -53,6 +53,32 @@ def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it
     assert cloud.ssh(SUM) == after != before
 
 
+def extend_and_use(cloud, volume, size_gb, disk="vdb", server="one"):
+    """Extend an attached volume, and check that its running guest can use the new last sector."""
+    cloud.nova0("volume", "extend", volume, str(size_gb))
+    cloud.wait_idle()
+    assert cloud.sql("SELECT * FROM volume_message") == []
+    sectors = size_gb << 21
+    wait_until(lambda: cloud.ssh(f"cat /sys/block/{disk}/size", server) == str(sectors), "the guest sees the size")
+    write = f"echo last | dd of=/dev/{disk} seek={sectors - 1} conv=fsync 2> /dev/null"
+    read = f"dd if=/dev/{disk} skip={sectors - 1} iflag=direct 2> /dev/null | head -c 4"
+    assert cloud.ssh(f"{write}; {read}", server) == "last"
+
+
+def test_a_volume_grows_under_an_idle_guest_and_under_one_that_writes(cloud):
+    if cloud.volume(cloud.data)["status"] == "available":
+        cloud.nova0("volume", "attach", "data", "one")
+    before = written(cloud)
+    extend_and_use(cloud, "data", 2)
+    assert cloud.ssh(SUM) == before
+    writing = writer.Writer(cloud, cloud.server, "grown")
+    extend_and_use(cloud, "data", 3)
+    writing.goes_on()
+    writing.end()
+    writing.found_in(writer.disk_of(cloud, cloud.data))
+    assert cloud.show(cloud.server)["status"] == "ACTIVE"
+
+
 @pytest.mark.full
 def test_no_acknowledged_write_is_lost_in_ten_kills(cloud):
     if cloud.volume(cloud.data)["status"] == "available":

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from gevent import monkey
 
+from nova0 import native
 from nova0.native import Aside
 
 T = TypeVar("T")
@@ -32,6 +33,12 @@ def call(function: Callable[..., T], path: Path, *args: Any, **named: Any) -> T:
     """Return `function(path, ...)`. It runs in a separate thread if the path is remote."""
     bound = partial(function, path, *args, **named)
     return offload(bound) if is_remote(path) else bound()
+
+
+def slow_call(function: Callable[..., T], path: Path, *args: Any, **named: Any) -> T:
+    """Return `function(path, ...)` from a thread. A remote path does not occupy the threads for local files."""
+    bound = partial(function, path, *args, **named)
+    return offload(bound) if is_remote(path) else native.offload(bound)
 
 
 def exists(path: Path) -> bool:

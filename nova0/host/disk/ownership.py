@@ -114,7 +114,7 @@ def close_socket(path: Path) -> bool:
 @contextlib.contextmanager
 def opened(path: Path, flags: int, at: int | None = None) -> Iterator[int]:
     """A descriptor for reading, of what is no link. `at`: that of the folder it is in. Raises OSError."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | flags, FILE, dir_fd=at)
+    descriptor = file_server.call(os.open, path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | flags, FILE, dir_fd=at)
     try:
         yield descriptor
     finally:

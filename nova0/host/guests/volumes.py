@@ -71,7 +71,7 @@ class Volumes:
         """Before a start that needs no permission: a hypervisor that was started again has lost its keys. With `renew`
         those that it has are asked for, too, and will do where no answer comes. Raises as `connect`."""
         held = self._driver.volumes().with_keys(record.uuid) if record.direct else set()
-        connected = self.connectors.connected() if record.instance.volumes else ()
+        connected = set(self.connectors.connected()) - self.connectors.outdated if record.instance.volumes else ()
         for volume in record.instance.volumes:
             if volume.attachment_id in connected or (volume.attachment_id in held and not renew):
                 continue

@@ -126,12 +126,26 @@ def extend(guests: Guests, uuid: str, attachment_id: str, size_gb: int) -> None:
     with guests.locks.hold(checked_uuid(uuid)):
         record, found = guests.records.get(uuid), guests.driver.find(uuid)
         its = [one for one in record.instance.volumes if one.attachment_id == attachment_id] if record else []
-        if not its or found is None or found.power_state in OFF:
+        if record is None or not its or found is None:
+            return
+        if found.power_state in (*OFF, PowerState.SUSPENDED):
+            guests.volumes.connectors.disconnect(attachment_id)  # The next start connects at the new size.
+        elif attachment_id not in record.direct:
+            guests.volumes.connectors.outdated.add(attachment_id)
+            try:
+                guests.volumes.connect(record, its)
+            except (Unreachable, CallTimeout, OutcomeUnknown) as error:
+                raise ControllerUnavailable(f"{guests.host}: no connection was given ({error.message})") from error
+        if found.power_state in OFF:
             return
         if found.power_state == PowerState.SUSPENDED or its[0].read_only:
             why = "has it read-only" if its[0].read_only else "is suspended"
             raise NotSupported(f"{guests.host}: guest {uuid} {why}, and can't be told of a volume's size: reboot it")
         guests.driver.volumes().grow(uuid, attachment_id, size_gb * 1024**3)
+        # QEMU pauses a guest that uses the volume while its connector restarts, and repeats the requests on resume.
+        if (found := guests.driver.find(uuid)) and found.disk_error and not found.no_space:
+            guests.lease.check(uuid)
+            guests.driver.unpause(uuid)
 
 
 def freeze(guests: Guests, uuid: str, generation: int) -> bool:

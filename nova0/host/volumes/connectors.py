@@ -34,6 +34,7 @@ LOG = logging.getLogger(__name__)
 SOCKETS, FOLDER = "images/_nbd", "volume-connectors"
 MOST_SOCKET_PATH = 107
 FOUND_ANSWERS_S = 2.0
+DRAIN_S = 10.0  # An outdated connector gets this long to finish its requests.
 
 declare(
     [
@@ -58,6 +59,7 @@ class Connectors:
         self._pretended: set[str] = set()
         self._daemons: dict[str, StorageDaemon] = {}
         self.unreachable: set[str] = set()  # The attachments whose connector has no connection to the volume's host.
+        self.outdated: set[str] = set()  # The volume has grown, so the next `connect` replaces these connectors.
         self._reconnecting: dict[str, _socket.socket] = {}
         self._locks, self._used = Locks(), Event()
         self._watch = storage_daemon.Watch()
@@ -90,12 +92,13 @@ class Connectors:
         with self._errors(attachment_id), self._locks.hold(attachment_id):
             if isinstance(connection.target, FakeTarget):
                 self._pretended.add(attachment_id)
+                self.outdated.discard(attachment_id)
                 return None
             path = self.socket(attachment_id)
             if len(os.fsencode(path)) > MOST_SOCKET_PATH:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")
             digest = "c" + hashlib.sha256(msgspec.json.encode(connection)).hexdigest()[:24]
-            if digest not in self._serves(attachment_id):
+            if attachment_id in self.outdated or digest not in self._serves(attachment_id):
                 self.disconnect(attachment_id)
                 try:
                     self._start(attachment_id, connection, digest)
@@ -112,8 +115,9 @@ class Connectors:
             self._end_outage(attachment_id)
             if attachment_id in self._daemons:
                 self.socket(attachment_id).unlink(missing_ok=True)
-                self._daemons[attachment_id].stop()
+                self._daemons[attachment_id].stop(DRAIN_S if attachment_id in self.outdated else 0)
                 del self._daemons[attachment_id]
+            self.outdated.discard(attachment_id)
 
     def connected(self) -> list[str]:
         """The ids of the attachments whose connectors run."""

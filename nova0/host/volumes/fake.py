@@ -25,6 +25,7 @@ class _Pretended(msgspec.Struct):
 
 class FakeVolumeDriver(VolumeDriver):
     name = "fake"
+    extends_online = True
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
@@ -47,7 +48,13 @@ class FakeVolumeDriver(VolumeDriver):
                 self.volumes[volume_id] = _Pretended(0)
 
     def pool(self) -> Pool:
-        return Pool(backend=self.backend, driver=self.name, total_gb=self._total_gb, free_gb=self._free_gb())
+        return Pool(
+            backend=self.backend,
+            driver=self.name,
+            total_gb=self._total_gb,
+            free_gb=self._free_gb(),
+            extends_online=self.extends_online,
+        )
 
     def create(self, volume: Volume, content: Source | Image | None, check: Check) -> None:
         if volume.id in self.volumes:

@@ -20,7 +20,6 @@ from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, usage, volumes, work
 from nova0.controller.volume.migration import targets
-from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.types import qos
@@ -69,9 +68,8 @@ def extend(request: Request, volume_id: str) -> None:
                 "Invalid input received: New size for extend must be greater than current size. "
                 f"(current: {row.size_gb}, extended: {size_gb})."
             )
-        offline = bool(attachments.of_volume(row.id)) and (row.key_id is not None or not _extends_online(row))
-        if offline:
-            growth.refuse_while_open(row)
+        if offline := growth.why_not_online(row):
+            growth.refuse_while_open(row, offline)
         growth.refuse_until_notified(row)
         work.refuse_while_copied(row)
         types.check_size(types.of(row.type_id), size_gb)
@@ -79,14 +77,9 @@ def extend(request: Request, volume_id: str) -> None:
         quotas.check(row.project_id, types.of(row.type_id), gigabytes=size_gb - before, size_gb=size_gb)
         usage.close(row)
         work.change(row, status="extending", size_gb=size_gb)  # so that quota and pool count it from now on
-        work.begin("volume.resize", row, request.context, size_before=before, offline=offline)
+        work.begin("volume.resize", row, request.context, size_before=before, offline=bool(offline))
 
     _on(request, volume_id, change)
-
-
-def _extends_online(row: VolumeRow) -> bool:
-    known = pools.everything(lambda _: True)
-    return any(one.pool.extends_online for one in known if (one.host, one.pool.backend) == (row.host, row.backend))
 
 
 @action(action="revert", since="3.40", body=_REVERT)

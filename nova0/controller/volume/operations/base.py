@@ -35,7 +35,7 @@ declare(
 LOOK_S = 1.0  # how often a silent host is looked for
 ASK_S = 8.0  # how long one that is not known to be down is asked in one go
 COPY_S = 86_400.0  # for a call that copies a whole volume, as long as its host says that it is at work
-COPIES = ("make_copy", "offer_copy", "take_copy")
+COPIES = ("create", "revert", "reimage", "make_copy", "offer_copy", "take_copy")
 
 
 class VolumeOperation(Operation):

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import debts
 from nova0.controller.volume import attachments
 from nova0.controller.volume.migration.targets import RESTS
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 
+SERVICE_VERSION = 5  # From this version on, a host restarts a connector whose volume has grown.
 KIND = "extend_volume"  # of the server's operation, and the name of the call to its host
 
 
@@ -22,13 +24,28 @@ def tell_guests(volume: VolumeRow, grew_by: OperationRow) -> None:
         instance_actions.begin(KIND, str(one.server_id), context, data)
 
 
-def refuse_while_open(volume: VolumeRow) -> None:
+def why_not_online(volume: VolumeRow) -> str | None:
+    """Return why the attached volume cannot grow under a running guest, or None if it can or is not attached."""
+    if not attachments.of_volume(volume.id):
+        return None
+    known = pools.everything(lambda _: True)
+    pool = next((one.pool for one in known if (one.host, one.pool.backend) == (volume.host, volume.backend)), None)
+    if pool is None or not pool.extends_online:
+        return "its pool cannot extend it online"
+    has_connector = volume.key_id is not None or pool.driver != "rbd"
+    servers = (InstanceRow.one("uuid", one.server_id) for one in _of_guests(volume))
+    hosts = HostRow.select().where(HostRow.host.in_([one.host for one in servers if one and one.host]))
+    if has_connector and hosts.where(HostRow.service_version < SERVICE_VERSION).exists():
+        return "its server's host needs an upgrade of nova0 to extend it online"
+    return None
+
+
+def refuse_while_open(volume: VolumeRow, why: str) -> None:
     """Raise Conflict unless every server of the volume is stopped or shelved, and has no operation."""
     for one in attachments.of_volume(volume.id):
         server = InstanceRow.one("uuid", one.server_id) if attachments.is_a_guests(one) else None
         is_busy = OperationRow.where(f"subject = ? AND state IN {UNFINISHED}", one.server_id)
         if server is None or server.vm_state not in RESTS or is_busy:
-            why = "is encrypted" if volume.key_id else "its pool cannot extend it online"
             stop = f"stop server {one.server_id}, or " if server else ""
             raise Conflict(
                 f"Volume {volume.id} is in use, and {why}: {stop}detach it (openstack server remove volume "

@@ -17,14 +17,15 @@ from pathlib import Path
 
 from nova0 import atomic_file
 from nova0.drivers.findings import OK, WARNING, Finding, Look
-from nova0.host.disk import copies, overlay
+from nova0.host.disk import copies, file_server, overlay
 from nova0.host.disk.copies import QemuImg
+from nova0.host.disk.file_server import slow_call
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.file import capture
+from nova0.host.volumes.file.pool_path import PoolPath, Probe
 from nova0.host.volumes.file.serving import NODE, Serving
 from nova0.host.volumes.storage_daemon import Refused, Running
-from nova0.native import offload
 from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError, VolumeNotFound
 from nova0.objects.host import Trouble
@@ -40,12 +41,16 @@ SNAPSHOT_S = 600.0
 
 class FileVolumeDriver(VolumeDriver):
     name = "file"
+    extends_online = True
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
         if argument and not os.path.isabs(argument):
             raise ValueError(f"{argument!r} is no absolute path: write {backend}:file:/FOLDER")
-        self.folder = _folder(backend, argument, machine.state_dir)
+        self.folder: Path = PoolPath(_folder(backend, argument, machine.state_dir))
+        self._probe = Probe(self.folder)
+        if argument:
+            file_server.register(self.folder)
         self._servings: dict[str, Serving] = {}
 
     @classmethod
@@ -70,7 +75,7 @@ class FileVolumeDriver(VolumeDriver):
         for program, package in PROGRAMS.items():
             if shutil.which(program) is None:
                 raise VolumeError(f"there is no {program}: {install_hint(package)}")
-        if self.argument and not os.path.isdir(self.argument):
+        if self.argument and self._probe.usage() is None and not file_server.offload(os.path.isdir, self.argument):
             raise VolumeError(f"{self.argument} is no folder: make or mount it")
         if not volume_ids:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -90,9 +95,10 @@ class FileVolumeDriver(VolumeDriver):
             serving.close()
 
     def pool(self) -> Pool:
-        self._refuse_missing()
-        total, _, free = offload(shutil.disk_usage, self.folder)
-        return Pool(backend=self.backend, driver=self.name, total_gb=total // GIB, free_gb=free // GIB)
+        total, free = self._usage()
+        return Pool(
+            backend=self.backend, driver=self.name, total_gb=total // GIB, free_gb=free // GIB, extends_online=True
+        )
 
     def create(self, volume: Volume, content: Source | Image | None, check: Check) -> None:
         if self._disk(volume.id).exists():
@@ -112,7 +118,7 @@ class FileVolumeDriver(VolumeDriver):
                 if int(holder.suffixes[0][1:]) > volume.size_bytes:
                     raise VolumeError("its snapshot is larger: make it at least as large")
                 self._convert(holder, content.snapshot_id, "qcow2", new, check)
-        offload(atomic_file.sync_folder, self.folder)
+        slow_call(atomic_file.sync_folder, self.folder)
 
     def delete(self, volume_id: str) -> None:
         self._refuse_missing()
@@ -121,8 +127,8 @@ class FileVolumeDriver(VolumeDriver):
         serving.close()
         del self._servings[volume_id]
         with contextlib.suppress(FileNotFoundError):
-            offload(shutil.rmtree, self.folder / volume_id)
-        offload(atomic_file.sync_folder, self.folder)
+            slow_call(shutil.rmtree, self.folder / volume_id)
+        slow_call(atomic_file.sync_folder, self.folder)
 
     def extend(self, volume: Volume) -> None:
         with self._offline(volume.id) as disk:
@@ -137,16 +143,16 @@ class FileVolumeDriver(VolumeDriver):
             self._refuse_full(disk)
         self._drop(volume_id, disk, snapshot_id)  # one that was cut short before it got its name
         self._internal(volume_id, disk, snapshot_id, make=True)
-        os.link(disk, disk.with_name(f"{snapshot_id}.{copies.header_size(disk)}.snapshot"))
-        offload(atomic_file.sync_folder, disk.parent)
+        file_server.call(os.link, disk, disk.with_name(f"{snapshot_id}.{copies.header_size(disk)}.snapshot"))
+        slow_call(atomic_file.sync_folder, disk.parent)
 
     def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
         holders = self._holders(volume_id, snapshot_id)
         for holder in holders or [self._disk(volume_id)]:
             self._drop(volume_id, holder, snapshot_id)
         for holder in holders:
-            offload(holder.unlink)
-        offload(atomic_file.sync_folder, self.folder / volume_id)
+            slow_call(Path.unlink, holder)
+        slow_call(atomic_file.sync_folder, self.folder / volume_id)
 
     def revert(self, volume: Volume, snapshot_id: str, check: Check) -> None:
         holder = self._holder(volume.id, snapshot_id)
@@ -179,7 +185,7 @@ class FileVolumeDriver(VolumeDriver):
                 qemu_img.run(["commit", "-q", "-d", "-t", "writeback", both], check)
                 qemu_img.run(["compare", "-q", wanted, _named(qemu_img, disk)], check)
             finally:
-                offload(differences.unlink, missing_ok=True)
+                slow_call(Path.unlink, differences, missing_ok=True)
 
     def copy_out(
         self, volume_id: str, disk_format: CopyFormat, target: Path, check: Check, snapshot_id: str | None = None
@@ -192,10 +198,10 @@ class FileVolumeDriver(VolumeDriver):
                     ["resize", "-q", "--shrink", _named(qemu_img, target, disk_format), holder.suffixes[0][1:]]
                 )
             return
-        self.tidy(volume_id)
+        self._tidy(volume_id)
         try:
             (self.folder / volume_id / BEGUN).touch(0o600)
-            offload(atomic_file.sync_folder, self.folder / volume_id)
+            slow_call(atomic_file.sync_folder, self.folder / volume_id)
             self.snapshot(volume_id, MOMENT)
             self._convert(self._disk(volume_id), MOMENT, disk_format, target, check)
         finally:
@@ -212,13 +218,18 @@ class FileVolumeDriver(VolumeDriver):
         return incremental
 
     def tidy(self, volume_id: str) -> None:
+        if self.argument:
+            self._usage()  # The host's periodic work must not wait for a hung pool.
+        self._tidy(volume_id)
+
+    def _tidy(self, volume_id: str) -> None:
         if (marker := self.folder / volume_id / CAPTURING).exists():
             capture.cancel(self._serving(volume_id))
             marker.unlink()
         if (self.folder / volume_id / BEGUN).exists() or self._holders(volume_id, MOMENT):
             self._forget_moment(volume_id)
         if (new := self._disk(volume_id).with_name("new.qcow2")).exists():
-            offload(new.unlink)
+            slow_call(Path.unlink, new)
 
     def _forget_moment(self, volume_id: str) -> None:
         self.delete_snapshot(volume_id, MOMENT)
@@ -254,12 +265,18 @@ class FileVolumeDriver(VolumeDriver):
 
     def _refuse_full(self, disk: Path) -> None:
         """After a snapshot a write takes new room also where it took none before, and a guest is paused without."""
-        needed, free = min(disk.stat().st_blocks * 512, GIB), offload(shutil.disk_usage, self.folder)[2]
+        needed, free = min(disk.stat().st_blocks * 512, GIB), slow_call(shutil.disk_usage, self.folder)[2]
         if free < needed:
             raise NoSpace(
                 f"pool {self.backend} has {free >> 20} MiB free, and a snapshot needs {-(-needed // 2**20)} for what "
                 "is written after it: free space there"
             )
+
+    def _usage(self) -> tuple[int, int]:
+        """Return the pool's total and free bytes. Raises VolumeError if it is missing or does not respond."""
+        if (usage := self._probe.usage()) is None:
+            raise VolumeError(f"{self.folder} is not there: mount it")
+        return usage
 
     def _refuse_missing(self) -> None:
         if not self.folder.is_dir():
@@ -267,10 +284,8 @@ class FileVolumeDriver(VolumeDriver):
 
     @contextlib.contextmanager
     def _offline(self, volume_id: str) -> Iterator[Path]:
-        """Of a volume without exports: the daemon of a close that was cut short is ended first."""
-        serving = self._serving(volume_id)
-        with serving.lock:
-            serving.set(self.exports(volume_id))
+        """Yield the volume's file while no daemon has it open. QEMU cannot resize an image that it exports."""
+        with self._serving(volume_id).stopped():
             with contextlib.suppress(FileNotFoundError), self._qemu_img() as qemu_img:
                 # QEMU reverts no image that has a bitmap, and resizes none whose bitmap is inconsistent.
                 copies.remove_bitmaps(qemu_img, self._disk(volume_id))
@@ -285,9 +300,9 @@ class FileVolumeDriver(VolumeDriver):
         try:
             yield new
             self._resize(new, volume)
-            offload(atomic_file.move, new, self._disk(volume.id))
+            slow_call(atomic_file.move, new, self._disk(volume.id))
         finally:
-            offload(new.unlink, missing_ok=True)
+            slow_call(Path.unlink, new, missing_ok=True)
 
     def _from_image(self, image: Image, volume: Volume, new: Path, check: Check) -> None:
         disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)

@@ -27,7 +27,7 @@ from oslo_config import cfg, types
 from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.crashpoints import crash_point
-from nova0.host.disk import ownership
+from nova0.host.disk import file_server, ownership
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.file.restarts import Restarts
@@ -109,6 +109,18 @@ class Serving:
             with self.lock:
                 if self.wanted is None:
                     self.daemon.stop(storage_daemon.ANSWER_S)
+
+    @contextlib.contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Stop the daemon during the block. Connectors hold their guests' requests until it is back."""
+        with self.lock:
+            self._settled = False
+            self.daemon.stop(storage_daemon.ANSWER_S)
+            self._refuse_other_writer()
+            try:
+                yield
+            finally:
+                self._settle()
 
     def upkeep(self) -> None:
         self._watch.look(self.daemon, f"{self._machine.host}: volume {self._id}", self.lock.locked)
@@ -210,14 +222,14 @@ class Serving:
 
     def _block_node(self, disk: int) -> str:
         """Give the open volume file to the daemon's user, and return the value of --blockdev for it."""
-        self._machine.owner.descriptor(disk)
+        file_server.call(lambda _: self._machine.owner.descriptor(disk), self._disk)
         volume = {
             "driver": "qcow2",
             "node-name": NODE,
             "file": {"driver": "file", "filename": f"/proc/self/fd/{disk}", "locking": "on"},
             "backing": None,
             "discard": "unmap",
-            "cache": {"direct": _takes_direct(self._disk)},
+            "cache": {"direct": file_server.call(_takes_direct, self._disk)},
         }
         return json.dumps(volume)
 
@@ -225,7 +237,8 @@ class Serving:
         """The kernel's word that nothing is left, should there be a daemon that we do not know."""
         with contextlib.suppress(FileNotFoundError), ownership.opened(self._disk, 0) as disk:
             asked = struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, WRITERS_BYTE, 1, 0)
-            if struct.unpack(_LOCK, fcntl.fcntl(disk, fcntl.F_OFD_GETLK, asked))[0] != fcntl.F_UNLCK:
+            held = file_server.call(lambda _: fcntl.fcntl(disk, fcntl.F_OFD_GETLK, asked), self._disk)
+            if struct.unpack(_LOCK, held)[0] != fcntl.F_UNLCK:
                 raise VolumeError(f"another program has it open for writing: end that (fuser -v {self._disk})")
 
     def _listen_anywhere(self) -> int:

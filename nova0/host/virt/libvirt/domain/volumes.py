@@ -13,7 +13,7 @@ from typing import Any
 import gevent
 
 from nova0.host.virt.libvirt import guest_xml, libvirt, platform_xml
-from nova0.host.virt.libvirt.domain import backup, guest_agent
+from nova0.host.virt.libvirt.domain import backup, guest_agent, nbd_disks
 from nova0.host.virt.libvirt.migration.block_copy import BlockCopies
 from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
@@ -22,6 +22,7 @@ from nova0.system_packages import install_hint
 
 LET_GO_S = 30.0  # for a guest to let go of a disk. It is asked again and again: one that boots misses the first time
 LOOK_S = 0.5
+RECONNECT_TIMEOUT_S, RECONNECT_POLL_S = 10.0, 0.05
 
 
 @dataclass
@@ -94,14 +95,25 @@ class DomainVolumes(GuestVolumes):
         self.call(f"dropping the key of attachment {attachment_id}", work)
 
     def grow(self, uuid: str, attachment_id: str, size_bytes: int) -> None:
-        def work(domain: Any) -> None:
-            if domain.isActive() and (disk := _of(domain, live=True).get(attachment_id)) is not None:
-                name = disk.findall("target")[0].get("dev")
+        deadline = time.monotonic() + RECONNECT_TIMEOUT_S
+
+        def try_resize(domain: Any) -> bool:
+            if not domain.isActive() or (disk := _of(domain, live=True).get(attachment_id)) is None:
+                return True
+            name = disk.findall("target")[0].get("dev")
+            try:
                 if domain.blockInfo(name)[0] <= size_bytes:  # QEMU would cut the image down to a smaller one
                     domain.blockResize(name, size_bytes, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
+            except libvirt.libvirtError:
+                if disk.find("source[@protocol='nbd']") is None or time.monotonic() > deadline:
+                    raise
+                nbd_disks.request_reconnect(domain, disk)
+                return False
+            return True
 
         with self.slow:
-            self.on_guest("telling a volume's size to", uuid, work)
+            while not self.on_guest("resizing a volume of", uuid, try_resize):
+                gevent.sleep(RECONNECT_POLL_S)
 
     def freeze(self, uuid: str) -> bool:
         with self.slow:

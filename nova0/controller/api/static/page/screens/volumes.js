@@ -63,7 +63,7 @@ function buttonsOf(one, own, backups) {
       ],
       run: ({ name, incremental }) => volume.post("/backups", { backup: { name, volume_id: one.id, force: true, incremental: Boolean(incremental) } }),
     }),
-    rests && title(t("Extend"), { fields: [sizeField(one.size + 1, one.size + 1)], run: ({ size }) => act(one, "os-extend", { new_size: Number(size) }) }),
+    (rests || one.status === "in-use") && title(t("Extend"), { fields: [sizeField(one.size + 1, one.size + 1)], run: ({ size }) => act(one, "os-extend", { new_size: Number(size) }) }),
     !one.attachments.length && title(t("Delete"), {
       text: t("What is on {name} is lost.", { name: nameOf(one) }),
       danger: true,
