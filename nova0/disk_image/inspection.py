@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import threading
 
 from nova0.disk_image import layout
 from nova0.disk_image.layout import BadFormat
 
 MOST_S = 180.0  # of the clock; its own bound of processor time comes first unless the machine is very busy
+MAX_CONCURRENT = 4  # Each inspection is a process that a crafted image can drive to its memory limit.
+_slots = threading.BoundedSemaphore(MAX_CONCURRENT)
 
 
 def inspect(file: int, declared: str) -> int | None:
@@ -18,7 +21,10 @@ def inspect(file: int, declared: str) -> int | None:
     alone = () if declared in layout.INSPECTED else ("-S",)  # without installed packages it starts in half the time
     command = [sys.executable, "-E", "-P", *alone, layout.__file__, declared]
     try:
-        done = subprocess.run(command, stdin=file, capture_output=True, env={}, cwd="/", timeout=MOST_S, check=False)
+        with _slots:
+            done = subprocess.run(
+                command, stdin=file, capture_output=True, env={}, cwd="/", timeout=MOST_S, check=False
+            )
     except subprocess.TimeoutExpired:
         raise BadFormat(f"the image could not be looked through within {MOST_S:.0f} s") from None
     if done.returncode < 0:

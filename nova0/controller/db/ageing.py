@@ -163,7 +163,17 @@ def _images(cutoff: float) -> Any:
     for column in (InstanceRow.image_id, InstanceRow.kernel_id, InstanceRow.ramdisk_id):
         used = InstanceRow.select(column).where(InstanceRow.deleted_at.is_null(), column.is_null(False))
         found = found.where(ImageRow.id.not_in(used))
-    return found
+    return found.where(ImageRow.id.not_in(_rescue_and_cd_images())) if found.exists() else found
+
+
+def _rescue_and_cd_images() -> set[str]:
+    """Return the IDs of the images that servers use for rescue or as a CD. No column repeats these."""
+    ids = set()
+    for row in InstanceRow.where("deleted_at IS NULL AND (spec LIKE ? OR spec LIKE ?)", '%"rescue":{%', '%"cdrom":{%'):
+        for user in (row.shown_spec.rescue, row.shown_spec.cdrom):
+            if user and user.image:
+                ids |= {part.id for part in (user.image, user.image.kernel, user.image.ramdisk) if part}
+    return ids
 
 
 def _overtaken() -> Any:

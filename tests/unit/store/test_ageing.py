@@ -6,6 +6,7 @@ import gc
 import sqlite3
 import time
 from pathlib import Path
+from uuid import uuid4
 
 import gevent
 import pytest
@@ -27,9 +28,12 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.transfer import archive
 from nova0.controller.image import catalogue, storage
+from nova0.controller.operations.staged import new_disk_id
 from nova0.controller.upkeep import DAY_S, Upkeep
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import Cdrom, Rescue
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState
 from tests import stores
@@ -306,3 +310,17 @@ def test_the_id_of_a_deleted_image_stays_taken_while_a_server_is_made_of_it(stor
     store.write(fill)
     aged(store)
     assert store.read(lambda: sorted(row.id for row in ImageRow.select())) == ["kernel", "root"]
+
+
+def test_the_ids_of_rescue_and_cd_images_stay_taken_too(store):
+    rescue, cd = (ImageRef(id=str(uuid4()), name="i", size=1, sha512="0" * 128, disk_format="iso") for _ in range(2))
+
+    def fill():
+        for id in (rescue.id, cd.id, "unused"):
+            an_image(id, 100)
+        a_server("rescued", spec=ServerSpec(flavor=SPEC.flavor, rescue=Rescue(image=rescue, disk=new_disk_id())))
+        a_server("with a CD", spec=ServerSpec(flavor=SPEC.flavor, cdrom=Cdrom(image=cd)))
+
+    store.write(fill)
+    aged(store)
+    assert store.read(lambda: {row.id for row in ImageRow.select()}) == {rescue.id, cd.id}
