@@ -62,6 +62,8 @@ def run(args: argparse.Namespace) -> int:
             raise launching.interrupted(cloud, args.name) from None
         finally:
             progress.end()
+        if args.user_data and (failure := launching.user_data_failure(cloud, server_id)):
+            print(f"warning: {failure}: see `nova0 log {servers.typed(args.name)}`", file=sys.stderr)
     addresses = servers.addresses(server)
     if args.json:
         stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import base64
 import random
+import re
 import secrets
 import time
 from collections.abc import Collection, Sequence
@@ -26,6 +27,7 @@ STAGE_OF_TASK = {
     "networking": "network",
     "spawning": "booting",
 }
+USER_DATA_WAIT_S = 2.0
 LOGIN_PROMPT = "login:"
 FAKE_DISTRO = "nova0-fake"
 DISTRIBUTION_BYTES = 32 << 20  # A larger image is assumed to be a distribution, which needs memory and free disk space.
@@ -196,6 +198,22 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
             f"`nova0 log {servers.typed(server['name'])}`, say more; it is left as it is"
         )
     return server
+
+
+def user_data_failure(cloud: Cloud, server_id: str) -> str | None:
+    """Return how a ready guest's user data script failed, if its console shows that within USER_DATA_WAIT_S."""
+    deadline = time.monotonic() + USER_DATA_WAIT_S
+    while True:
+        console = servers.console(cloud, server_id)
+        if ended := re.search(r"user data ended: (\d{1,3})\s", console):
+            return None if ended[1] == "0" else f"the user data script exited with status {ended[1]}"
+        if "user data is not a #! script" in console:
+            return "the tiny image runs user data only if it starts with #!"
+        if re.search(r"Failed to run module scripts[-_]user", console):
+            return "cloud-init reports that the user data script failed"
+        if time.monotonic() > deadline or servers.is_pretended(cloud, server_id):
+            return None
+        time.sleep(servers.POLL_S)
 
 
 def is_ready(console: str) -> bool:
