@@ -60,6 +60,17 @@ def from_debian(name: str, *pins: str) -> Path:
     return _once(name, pins, install)
 
 
+def from_conda_forge(name: str, *pins: str) -> Path:
+    """Install conda-forge packages with micromamba, and return their prefix."""
+
+    def install(folder: Path) -> None:
+        if shutil.which("micromamba") is None:
+            sys.exit(f"conformance: {name} comes from conda-forge, so it needs micromamba on the PATH")
+        _run("micromamba", "create", "--yes", "--prefix", str(folder / "env"), "--channel", "conda-forge", *pins)
+
+    return _once(name, pins, install) / "env"
+
+
 def _once(name: str, pins: tuple[str, ...], install: Callable[[Path], None]) -> Path:
     folder, wanted = FOLDER / name, "\n".join(pins)
     mark = folder / "mark"

@@ -125,6 +125,8 @@ def test_staged_bytes_are_imported_and_a_task_tells_of_it(cloud):
     assert "json" not in answer.headers["Content-Type"], "there is no body"
     assert task["request_id"] == answer.headers["x-openstack-request-id"]
     assert (shown["status"], shown["stores"], shown["virtual_size"]) == ("active", "file", 1 << 30)
+    terraform = {"User-Agent": "HashiCorp Terraform/1.11.5 Terraform Plugin SDK/1.13.0 gophercloud/2.0.0"}
+    assert "stores" not in cloud.demo.get(f"{V2}/images/{shown['id']}", headers=terraform).json()
     assert shown["os_hash_value"] == hashlib.sha512(data).hexdigest()
     assert demo.get(f"{V2}/images/{image['id']}/file").content == data
     wait_until(lambda: left_on_disk(cloud, image) == [image["id"]], "only its bytes are left")

@@ -71,7 +71,12 @@ def index(request: Request) -> dict[str, Any]:
 
 @route("GET", "/images/<image_id>", needs="reader")
 def show(request: Request, image_id: str) -> dict[str, Any]:
-    return request.store.read(lambda: views.view(views.get(request, image_id)))
+    shown = request.store.read(lambda: views.view(views.get(request, image_id)))
+    # Terraform providers from before 2021 take `stores` for a user's property and try to delete it at every run.
+    # They expect a Glance without multi-store support, which omits it. Other clients have always got it from nova0.
+    if shown.get("stores") == "file" and "Terraform Plugin SDK/1." in (request.header("User-Agent") or ""):
+        del shown["stores"]
+    return shown
 
 
 @route("DELETE", "/images/<image_id>", needs="member", success=204)

@@ -1,0 +1,51 @@
+"""OpenTofu 1.11.5 with the OpenStack provider 1.31.0 applies, changes, imports and destroys a configuration"""
+
+import json
+import shutil
+from collections.abc import Iterator
+
+import installs
+from results import DATA, FAILED, PASSED
+from two_hosts import TwoHosts
+
+from suites import Choice
+
+JOURNEY = True
+IMPORTED = (
+    "openstack_networking_network_v2.lab",
+    "openstack_networking_router_v2.lab",
+    "openstack_networking_secgroup_v2.ssh",
+    "openstack_networking_floatingip_v2.web",
+)
+
+
+def steps(cloud: TwoHosts, choice: Choice) -> Iterator[tuple[str, dict[str, tuple[str, str]]]]:
+    prefix = installs.from_conda_forge("opentofu", "opentofu=1.11.5", "terraform-provider-openstack=1.31.0")
+    plugins = next(prefix.glob("**/hashicorp/openstack")).parents[2]
+    source = next(plugins.glob("*/hashicorp/openstack")).relative_to(plugins)
+    providers = {"terraform": {"required_providers": {"openstack": {"source": str(source)}}}}
+    (cloud.folder / "providers.tf.json").write_text(json.dumps(providers))
+    (cloud.folder / "disk.raw").write_bytes(bytes(4096))
+    shutil.copy(DATA / "journeys/opentofu.tf", cloud.folder)
+    environment = {"OS_CLOUD": "devstack", "TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
+    outcomes = {}
+
+    def check(name: str, expected: str, *arguments: str) -> None:
+        output = cloud.run(prefix / "bin/tofu", *arguments, environment=environment)
+        outcomes[name] = PASSED if expected in output else FAILED, output.strip()[-1500:]
+
+    check("init", "successfully initialized", "init", f"-plugin-dir={plugins}")
+    check("apply", "Apply complete!", "apply", "-auto-approve")
+    check("the plan is empty", "No changes.", "plan")
+    environment["TF_VAR_revision"] = "2"
+    check("change in place", "0 added, 4 changed, 0 destroyed", "apply", "-auto-approve")
+    check("the plan is empty after the change", "No changes.", "plan")
+    state = json.loads((cloud.folder / "terraform.tfstate").read_text())
+    for resource in state["resources"]:
+        if (address := f"{resource['type']}.{resource['name']}") in IMPORTED:
+            check(f"forget {address}", "Successfully removed", "state", "rm", address)
+            resource_id = resource["instances"][0]["attributes"]["id"]
+            check(f"import {address}", "Import successful!", "import", address, resource_id)
+    check("the plan is empty after the imports", "No changes.", "plan")
+    check("destroy", "Destroy complete!", "destroy", "-auto-approve")
+    yield "opentofu", outcomes

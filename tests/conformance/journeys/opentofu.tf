@@ -1,0 +1,81 @@
+# A higher revision changes the network, the image, the server and the attached volume in place.
+variable "revision" { default = 1 }
+
+data "openstack_networking_network_v2" "public" { name = "public" }
+
+resource "openstack_networking_network_v2" "lab" {
+  name        = "lab"
+  description = "revision ${var.revision}"
+}
+
+resource "openstack_networking_subnet_v2" "lab" {
+  network_id = openstack_networking_network_v2.lab.id
+  cidr       = "10.40.0.0/24"
+}
+
+resource "openstack_networking_router_v2" "lab" {
+  name                = "lab"
+  external_network_id = data.openstack_networking_network_v2.public.id
+}
+
+resource "openstack_networking_port_v2" "gateway" {
+  network_id = openstack_networking_network_v2.lab.id
+  fixed_ip {
+    subnet_id  = openstack_networking_subnet_v2.lab.id
+    ip_address = "10.40.0.1"
+  }
+}
+
+resource "openstack_networking_router_interface_v2" "lab" {
+  router_id = openstack_networking_router_v2.lab.id
+  port_id   = openstack_networking_port_v2.gateway.id
+}
+
+resource "openstack_networking_secgroup_v2" "ssh" { name = "ssh" }
+
+resource "openstack_networking_secgroup_rule_v2" "ssh" {
+  security_group_id = openstack_networking_secgroup_v2.ssh.id
+  direction         = "ingress"
+  ethertype         = "IPv4"
+  protocol          = "tcp"
+  port_range_min    = 22
+  port_range_max    = 22
+}
+
+resource "openstack_images_image_v2" "blank" {
+  name             = "blank"
+  local_file_path  = "disk.raw"
+  container_format = "bare"
+  disk_format      = "raw"
+  properties       = { revision = var.revision }
+}
+
+resource "openstack_compute_keypair_v2" "web" { name = "web" }
+
+resource "openstack_compute_instance_v2" "web" {
+  name            = "web"
+  image_id        = openstack_images_image_v2.blank.id
+  flavor_name     = "m1.tiny"
+  key_pair        = openstack_compute_keypair_v2.web.name
+  security_groups = [openstack_networking_secgroup_v2.ssh.name]
+  metadata        = { revision = var.revision }
+  network { uuid = openstack_networking_subnet_v2.lab.network_id }
+}
+
+resource "openstack_networking_floatingip_v2" "web" { pool = "public" }
+
+resource "openstack_compute_floatingip_associate_v2" "web" {
+  floating_ip = openstack_networking_floatingip_v2.web.address
+  instance_id = openstack_compute_instance_v2.web.id
+  depends_on  = [openstack_networking_router_interface_v2.lab]
+}
+
+resource "openstack_blockstorage_volume_v3" "data" {
+  size                 = var.revision
+  enable_online_resize = true
+}
+
+resource "openstack_compute_volume_attach_v2" "data" {
+  instance_id = openstack_compute_instance_v2.web.id
+  volume_id   = openstack_blockstorage_volume_v3.data.id
+}
