@@ -205,7 +205,7 @@ def user_data_failure(cloud: Cloud, server_id: str) -> str | None:
     deadline = time.monotonic() + USER_DATA_WAIT_S
     while True:
         console = servers.console(cloud, server_id)
-        if ended := re.search(r"user data ended: (\d{1,3})\s", console):
+        if ended := re.search(r"user data ended: ([0-9]{1,3})\s", console):
             return None if ended[1] == "0" else f"the user data script exited with status {ended[1]}"
         if "user data is not a #! script" in console:
             return "the tiny image runs user data only if it starts with #!"

@@ -57,9 +57,9 @@ def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | Non
                 ["convert", "--object", unlock, "-n", "-O", "luks", source, f"json:{json.dumps(clear)}"], check
             )
         if key.luks_version == 2:
-            os.pwrite(header, offload(luks2.header, key), 0)
-            os.ftruncate(header, LUKS_HEADER_BYTES)
-            qemu_img.run(["convert", "-n", "-f", "raw", "-O", "qcow2", from_header, qemu_img.name(target)], check)
+            with memfd.holding(offload(luks2.header, key)) as header2:
+                source = qemu_img.passed(header2)
+                qemu_img.run(["convert", "-n", "-f", "raw", "-O", "qcow2", source, qemu_img.name(target)], check)
 
 
 def _source(qemu_img: QemuImg, image: Image, volume: Volume) -> tuple[str, int]:
