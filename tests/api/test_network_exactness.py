@@ -117,18 +117,16 @@ def test_a_gateway_gets_its_address_with_the_first_subnet_that_has_one_for_it(cl
         return [one["ip_address"] for one in shown["external_fixed_ips"]]
 
     outside = make_network(cloud.admin, **{"router:external": True})
-    six = make_subnet(cloud.admin, outside, "2001:db8::/64", ip_version=6)
     network, subnet = make_inside(cloud.demo, "203.0.113.0/25")
     router, in_the_way = make_router(cloud.demo, outside), make_router(cloud.demo, outside, subnet)
     assert addresses(router) == []
-    gateway = {"network_id": outside["id"], "external_fixed_ips": [{"subnet_id": six["id"]}]}
-    refused(cloud.admin.post(V2 + "/routers", {"router": {"external_gateway_info": gateway}}), 400, "nova0 has no")
+    make_subnet(cloud.admin, outside, "2001:db8::/64", ip_version=6)
     make_subnet(cloud.admin, outside, "203.0.113.0/24")
-    assert (addresses(router), addresses(in_the_way)) == (["203.0.113.2"], [])
+    assert (addresses(router), addresses(in_the_way)) == (["203.0.113.2", "2001:db8::2"], ["2001:db8::3"])
     body = {"floatingip": {"floating_network_id": outside["id"], "port_id": make_port(cloud.demo, network)["id"]}}
     refused_as(cloud.demo.post(V2 + "/floatingips", body), 404, "ExternalGatewayForFloatingIPNotFound")
     make_subnet(cloud.admin, outside, "192.0.2.0/24")
-    assert (addresses(router), addresses(in_the_way)) == (["203.0.113.2"], ["192.0.2.2"])
+    assert (addresses(router), addresses(in_the_way)) == (["203.0.113.2", "2001:db8::2"], ["192.0.2.2", "2001:db8::3"])
 
 
 def test_a_routers_interface_takes_a_floating_ip_and_its_gateway_one_address(cloud):

@@ -26,7 +26,8 @@ _ROUTERS = (
     'SELECT "router"."id", "ip_address" FROM "router_interface" JOIN "router" ON "router"."id" = "router_id" '
     'JOIN "fixed_address" ON "fixed_address"."port_id" = "router_interface"."port_id" '
     'WHERE "network_id" = ? AND "subnet_id" = ? AND "external_network_id" = ? '
-    'AND EXISTS (SELECT 1 FROM "fixed_address" "own" WHERE "own"."port_id" = "gateway_port_id") '
+    'AND EXISTS (SELECT 1 FROM "fixed_address" "own" JOIN "subnet" "outer" ON "outer"."id" = "own"."subnet_id" '
+    'WHERE "own"."port_id" = "gateway_port_id" AND "outer"."ip_version" = 4) '
     'ORDER BY "created_at", "router"."id"'
 )
 _OF_SERVER = (

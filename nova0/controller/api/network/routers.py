@@ -70,7 +70,8 @@ def view(row: RouterRow) -> dict[str, Any]:
     """Inside a store closure."""
     gateway = None
     if row.gateway_port_id:
-        fixed = [{"subnet_id": one.subnet_id, "ip_address": one.ip} for one in own_ports.held_by(row.gateway_port_id)]
+        held = sorted(own_ports.held_by(row.gateway_port_id), key=lambda one: one.interface.version)
+        fixed = [{"subnet_id": one.subnet_id, "ip_address": one.ip} for one in held]
         gateway = {"network_id": row.external_network_id, "enable_snat": row.enable_snat, "external_fixed_ips": fixed}
     return listing.common(row) | {
         "admin_state_up": row.admin_state_up,
@@ -153,7 +154,7 @@ def _set_gateway(request: Request, row: RouterRow, info: dict[str, Any], livenes
         raise errors.BadRequest("external_gateway_info: it needs a network_id.", "InvalidInput")
     network = networks.get(request, info["network_id"])
     external.check_open(network, request.context, "router")
-    fixed = [one for one in info.get("external_fixed_ips") or () if one]
+    fixed = [] if info.get("external_fixed_ips") in (None, [{}]) else info["external_fixed_ips"]
     snat = v.truth(info.get("enable_snat", True))
     stays = row.external_network_id == network.id
     if not request.context.is_admin:  # others may repeat what is
