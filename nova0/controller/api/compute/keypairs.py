@@ -20,7 +20,7 @@ _NAME_2_92 = {**v.TITLE, "pattern": r"[a-zA-Z0-9 @._-]*"}
 _KEY = {"type": "string", "maxLength": 16384}
 _FIELDS: dict[str, Any] = {"name": _NAME, "public_key": _KEY}
 _TYPED = _FIELDS | {"type": {"type": "string", "enum": ["ssh", "x509"]}}
-_OWNED = _TYPED | {"user_id": v.NAME}
+_OWNED = _TYPED | {"user_id": v.NAME | {"minLength": 0}}
 _CREATE = {
     "2.1": v.wrapped("keypair", _FIELDS, ["name"]),
     "2.2": v.wrapped("keypair", _TYPED, ["name"]),

@@ -27,7 +27,7 @@ _RULE = {
     "ip_protocol": v.or_null(v.TEXT),
     "from_port": _PORT,
     "to_port": _PORT,
-    "cidr": {"anyOf": [v.CIDR, {"type": "null"}]},
+    "cidr": {"anyOf": [v.CIDR, {"enum": ["", None]}]},
     "group_id": v.or_null(v.TEXT),
 }
 

@@ -8,7 +8,7 @@ from nova0.controller.api import validation as v
 
 DESCRIPTION = {"type": ["string", "null"], "maxLength": 255, "pattern": v.WRITTEN}
 HOSTNAME = {"type": "string", "minLength": 2, "maxLength": 63, "pattern": r"[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9]"}
-FQDN = {"type": "string", "minLength": 2, "maxLength": 255, "pattern": r"[a-zA-Z0-9][a-zA-Z0-9.-]*[a-zA-Z0-9]"}
+FQDN = {"type": "string", "minLength": 1, "maxLength": 255, "pattern": r"[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?"}
 KEY = {"type": "string", "minLength": 1, "maxLength": 255, "pattern": r"[a-zA-Z0-9_:. -]+"}
 METADATA = v.mapping(v.TEXT, KEY, most=1024)  # a project's quota says more
 TAG = {"type": "string", "minLength": 1, "maxLength": 60, "pattern": r"[^,/\x00-\x1f\x7f]*"}
