@@ -79,7 +79,7 @@ def missing(what: str, *there_is: Any) -> dict[str, Any]:
 
 def truth(value: Any) -> bool:
     """A BOOLEAN value as bool."""
-    return value if isinstance(value, bool) else str(value).lower() in ("true", "1", "on", "yes")
+    return value if isinstance(value, bool) else str(value).lower() in ("true", "1", "on", "yes", "t", "y")
 
 
 @FORMATS.checks("uuid", ValueError)

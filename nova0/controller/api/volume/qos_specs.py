@@ -14,7 +14,7 @@ from nova0.controller.volume.type_tables import VolumeQosRow, VolumeTypeRow
 from nova0.controller.volume.types import qos
 
 _CONSUMER = {"consumer": {"enum": ["front-end", "back-end", "both"]}}
-_VALUE = {"type": ["string", "integer"], "maxLength": 255, "minimum": 0, "maximum": 2**63 - 1}
+_VALUE = {"type": ["string", "integer", "null"], "maxLength": 255, "minimum": 0, "maximum": 2**63 - 1}
 _SPECS = v.mapping(_VALUE) | {"properties": _CONSUMER}
 _NAMED = _SPECS | {"properties": _CONSUMER | {"name": v.NAME | {"pattern": v.VISIBLE}}, "required": ["name"]}
 _KEYS = v.obj({"keys": {"type": "array", "maxItems": v.MOST_PROPERTIES, "items": v.KEY}}, ["keys"])
@@ -36,7 +36,7 @@ def show(request: Request, qos_id: str) -> dict[str, Any]:
 
 @route("POST", "/qos-specs", needs="admin", body=v.obj({"qos_specs": _NAMED}, ["qos_specs"]))
 def create(request: Request) -> dict[str, Any]:
-    specs = {key: str(value) for key, value in request.body["qos_specs"].items()}
+    specs = _sent_specs(request)
     name, consumer = specs.pop("name").strip(), specs.pop("consumer", "back-end")
 
     def closure() -> VolumeQosRow:
@@ -51,7 +51,7 @@ def create(request: Request) -> dict[str, Any]:
 def set_keys(request: Request, qos_id: str) -> dict[str, Any]:
     def closure() -> None:
         row = _get(qos_id)
-        row.specs = row.specs | {key: str(value) for key, value in request.body["qos_specs"].items()}
+        row.specs = row.specs | _sent_specs(request)
         row.consumer = row.specs.pop("consumer", row.consumer)
         if len(row.specs) > v.MOST_PROPERTIES:
             raise BadRequest(f"QoS specs have at most {v.MOST_PROPERTIES} keys.")
@@ -113,6 +113,11 @@ def disassociate(request: Request, qos_id: str) -> None:
 @route("GET", "/qos-specs/<qos_id>/disassociate_all", needs="admin", success=202)
 def disassociate_all(request: Request, qos_id: str) -> None:
     request.store.write(lambda: VolumeTypeRow.change({"qos_id": _get(qos_id).id}, qos_id=None))
+
+
+def _sent_specs(request: Request) -> dict[str, str]:
+    """Return the request's specs as strings. A null value becomes the empty string."""
+    return {key: "" if value is None else str(value) for key, value in request.body["qos_specs"].items()}
 
 
 def _get(qos_id: str) -> VolumeQosRow:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from nova0.controller.api import validation as v
@@ -17,14 +17,14 @@ from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeType
 
 PUBLIC = "os-volume-type-access:is_public"
 _NAME = v.NAME | {"pattern": v.VISIBLE}
-_SPECS = v.mapping(v.TEXT, v.KEY | {"pattern": r"[a-zA-Z0-9_:. /-]+"})
+_SPECS = v.mapping(v.or_null(v.TEXT), v.KEY | {"pattern": r"[a-zA-Z0-9_:. /-]+"})
 _FIELDS = {"name": _NAME, "description": v.or_null(v.TEXT), "is_public": v.BOOLEAN}
 _CREATE = v.wrapped("volume_type", _FIELDS | {PUBLIC: v.BOOLEAN, "extra_specs": v.or_null(_SPECS)}, ["name"])
 _UPDATE = v.wrapped(
     "volume_type", _FIELDS | {"name": v.or_null(_NAME), "is_public": {"enum": [*v.BOOLEAN["enum"], None]}}
 )
 _PROJECT = v.obj({"project": v.NAME}, ["project"])
-_QUERY = small_lists.QUERY | {"is_public": v.TEXT, "name": v.TEXT, "extra_specs": v.LONG_TEXT}
+_QUERY = small_lists.QUERY | {"is_public": v.TEXT, "name": v.TEXT, "description": v.TEXT, "extra_specs": v.LONG_TEXT}
 
 
 @route("GET", "/types", query=_QUERY)
@@ -40,6 +40,7 @@ def index(request: Request) -> dict[str, Any]:
     specs = _wanted_specs(request)
     rows = [row for row in rows if specs.items() <= _specs(request, row).items()]
     rows = [row for row in rows if request.query.get("name") in (None, row.name)]
+    rows = [row for row in rows if request.query.get("description") in (None, row.description)]
     page, links = small_lists.page(request, "volume_type", rows, ("id", "name", "is_public", "description"))
     return {"volume_types": [_view(request, row) for row in page]} | links
 
@@ -214,7 +215,8 @@ def _set(row: VolumeTypeRow, wanted: dict[str, str]) -> None:
     row.extra_specs = _checked(wanted)
 
 
-def _checked(wanted: dict[str, str]) -> dict[str, str]:
+def _checked(given: Mapping[str, str | None]) -> dict[str, str]:
+    wanted = {key: value or "" for key, value in given.items()}
     if len(wanted) > v.MOST_PROPERTIES:
         raise BadRequest(f"A volume type has at most {v.MOST_PROPERTIES} extra specs.")
     if wanted.get("multiattach", "<is> False").lower().split() not in (["<is>", "true"], ["<is>", "false"]):
