@@ -24,10 +24,11 @@ from nova0.controller.identity.tokens import AccountExpired, Identity, TokenInva
 LOG = logging.getLogger(__name__)
 
 _TEXT = {"type": "string", "minLength": 1, "maxLength": 4096}
-_REF = v.obj({"id": _TEXT, "name": _TEXT}, extra=True)
+_ID_OR_NAME = {"id": v.LONG_TEXT, "name": v.LONG_TEXT}  # An empty value counts as not given.
+_REF = v.obj(_ID_OR_NAME, extra=True)
 _PASSWORD = {"type": "string", "maxLength": JSON_MOST_BYTES}  # too long a one is a wrong one, and looks like it
-_USER = v.obj({"id": _TEXT, "name": _TEXT, "password": _PASSWORD, "domain": _REF}, extra=True)
-_WITH_PASSCODE = v.obj({"id": _TEXT, "name": _TEXT, "passcode": _TEXT, "domain": _REF}, ["passcode"], extra=True)
+_USER = v.obj(_ID_OR_NAME | {"password": _PASSWORD, "domain": _REF}, extra=True)
+_WITH_PASSCODE = v.obj(_ID_OR_NAME | {"passcode": _TEXT, "domain": _REF}, ["passcode"], extra=True)
 _UNBUILT = ["external", "kerberos", "mapped", "oauth1", "openid", "saml2"]
 _RECEIPT = "Openstack-Auth-Receipt"
 _AUTH = v.obj(
@@ -47,7 +48,7 @@ _AUTH = v.obj(
                         "totp": v.obj({"user": _WITH_PASSCODE}, ["user"], extra=True),
                         "token": v.obj({"id": _TEXT}, ["id"], extra=True),
                         "application_credential": v.obj(
-                            {"id": _TEXT, "name": _TEXT, "secret": _TEXT, "user": _USER}, ["secret"], extra=True
+                            _ID_OR_NAME | {"secret": _TEXT, "user": _USER}, ["secret"], extra=True
                         ),
                     },
                     ["methods"],
@@ -57,9 +58,7 @@ _AUTH = v.obj(
                     "anyOf": [
                         {"const": "unscoped"},
                         v.obj({"unscoped": v.obj({}, extra=True)}, ["unscoped"]),
-                        v.obj(
-                            {"project": v.obj({"id": _TEXT, "name": _TEXT, "domain": _REF}, extra=True)}, ["project"]
-                        ),
+                        v.obj({"project": v.obj(_ID_OR_NAME | {"domain": _REF}, extra=True)}, ["project"]),
                         v.obj({TRUST: v.obj({"id": _TEXT}, ["id"], extra=True)}, [TRUST]),
                         v.obj({"domain": _REF}, ["domain"]),
                         v.obj({"system": v.obj({"all": {"const": True}}, ["all"])}, ["system"]),

@@ -34,7 +34,11 @@ _FIELDS: dict[str, dict[str, Any]] = {
         "region": v.or_null(_REGION_ID),  # the older word, which also makes it
         "enabled": _SWITCH,
     },
-    "region": {"id": _REGION_ID, "description": DESCRIPTION, "parent_region_id": REFERENCE},
+    "region": {
+        "id": {"anyOf": [_REGION_ID, {"enum": ["", None]}]},
+        "description": DESCRIPTION,
+        "parent_region_id": REFERENCE,
+    },
 }
 
 
@@ -199,6 +203,7 @@ def _check_region(request: Request, row: RegionRow) -> None:
 def create_region(request: Request, id: str = "") -> dict[str, Any]:
     id = id or request.body["region"].get("id") or uuid.uuid4().hex
     v.check(_REGION_ID, id)
+    request.body["region"]["id"] = request.body["region"].get("id") or id
     return _write(request, "region", id, _check_region, new=True)
 
 

@@ -32,7 +32,7 @@ _FIELDS = {
 }
 _CREATE = v.wrapped("credential", _FIELDS, ["user_id", "type", "blob"], extra=True)
 _UPDATE = v.wrapped("credential", _FIELDS, extra=True)
-_TEXTS = v.mapping(v.LONG_TEXT)
+_TEXTS = v.or_null(v.mapping(v.LONG_TEXT))
 _SIGNED = {"access": v.NAME, "signature": v.NAME}
 _REQUEST = {
     "host": v.TEXT,
@@ -40,7 +40,7 @@ _REQUEST = {
     "path": v.LONG_TEXT,
     "params": _TEXTS,
     "headers": _TEXTS,
-    "body_hash": v.TEXT,
+    "body_hash": v.or_null(v.TEXT),
 }
 _EC2_TOKEN = v.wrapped("credentials", _SIGNED | _REQUEST, list(_SIGNED), extra=True)
 _S3_TOKEN = v.wrapped("credentials", _SIGNED | {"token": v.LONG_TEXT}, [*_SIGNED, "token"], extra=True)
@@ -225,7 +225,8 @@ def _signed_in(request: Request, is_signed_with: Callable[[str], bool]) -> tuple
 @route("POST", "/ec2tokens", needs="service", body=_EC2_TOKEN)
 def ec2_token(request: Request) -> Answer:
     """For a service that was sent a signed request. For nobody else: a signature that was seen would be a log-in."""
-    signed = msgspec.convert(request.body["credentials"], signatures.Signed)
+    given = {key: value for key, value in request.body["credentials"].items() if value is not None}
+    signed = msgspec.convert(given, signatures.Signed)
     text, shown = _signed_in(request, lambda secret: signatures.is_ec2(signed, secret))
     return Answer(shown, headers={"X-Subject-Token": text})
 

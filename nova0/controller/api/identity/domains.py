@@ -25,7 +25,8 @@ _FIELDS = {
     "options": attributes.IMMUTABLE,
     "tags": TAGS,
 }
-_CREATE = v.wrapped("domain", _FIELDS, ["name"], extra=True)
+_ID = {"type": ["string", "null"], "maxLength": 32, "pattern": "[0-9a-f]{32}"}
+_CREATE = v.wrapped("domain", _FIELDS | {"explicit_domain_id": _ID}, ["name"], extra=True)
 _UPDATE = v.wrapped("domain", _FIELDS, extra=True)
 
 
@@ -70,7 +71,8 @@ def show(request: Request, domain_id: str) -> dict[str, Any]:
 
 @route("POST", "/domains", needs="admin", success=201, body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
-    return {"domain": view(request, request.store.write(lambda: make(request.body["domain"])))}
+    id = request.body["domain"].pop("explicit_domain_id", None)
+    return {"domain": view(request, request.store.write(lambda: make(request.body["domain"], id)))}
 
 
 @route("PATCH", "/domains/<domain_id>", needs="admin", body=_UPDATE)
@@ -83,9 +85,11 @@ def delete(request: Request, domain_id: str) -> None:
     request.store.write(lambda: remove(get(domain_id)))
 
 
-def make(wanted: dict[str, Any]) -> DomainRow:
+def make(wanted: dict[str, Any], id: str | None = None) -> DomainRow:
     """This and the next two: in a transaction. The API of projects does them, too."""
-    return _saved(DomainRow(id=uuid.uuid4().hex), wanted, new=True)
+    if id and (DomainRow.one("id", id) or ProjectRow.one("id", id)):
+        raise errors.Conflict(f"explicit_domain_id: a domain or project already has the ID {id}. Choose another ID.")
+    return _saved(DomainRow(id=id or uuid.uuid4().hex), wanted, new=True)
 
 
 def change(row: DomainRow, wanted: dict[str, Any]) -> DomainRow:
@@ -119,7 +123,8 @@ def remove_project(row: ProjectRow) -> None:
 
 def _saved(row: DomainRow, wanted: dict[str, Any], new: bool) -> DomainRow:
     for key in ("name", "description", "enabled", "tags"):
-        if wanted.get(key) is not None:
+        if key in wanted:
             setattr(row, key, wanted[key])
+    row.description = row.description or ""
     attributes.take(row, "domain", wanted, _FIELDS)
     return saved(row, "domain", row.name, new=new)

@@ -82,7 +82,7 @@ def delete(request: Request, group_id: str) -> None:
     request.store.write(lambda: removal.group(_changed(request, "delete_group", group_id).id))
 
 
-@route("GET", "/groups/<group_id>/users", needs="reader", query=filters("name", "domain_id", "enabled"))
+@route("GET", "/groups/<group_id>/users", needs="reader", query=filters(*users.FILTERS))
 def list_members(request: Request, group_id: str) -> dict[str, Any]:
     request.store.read(lambda: access.reached(request, "list_users_in_group", GroupRow, group_id))
     within = access.listed_domain(request, "list_users_in_group")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from operator import eq, ge, gt, le, lt, ne
 from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
@@ -27,6 +28,7 @@ _COMPARE: dict[str, Callable[[str, str], bool]] = {
     "endswith": lambda have, want: have.endswith(want),
     "iendswith": lambda have, want: have.lower().endswith(want.lower()),
 }
+_COMPARE_TIMES = {"lt": lt, "lte": le, "gt": gt, "gte": ge, "eq": eq, "neq": ne}
 
 
 def filters(*names: str) -> dict[str, Any]:
@@ -73,8 +75,21 @@ def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, An
     for key in set(request.query) - paging.QUERY.keys():
         name, _, op = key.partition("__")
         want = request.query.get(key) or ""
-        views = [one for one in views if _matches(one.get(name), want, _COMPARE[op])]
+        if key == "password_expires_at":
+            views = _filter_by_time(views, key, want)
+        else:
+            views = [one for one in views if _matches(one.get(name), want, _COMPARE[op])]
     return views
+
+
+def _filter_by_time(views: list[dict[str, Any]], key: str, condition: str) -> list[dict[str, Any]]:
+    """Return the views whose `key` meets `[operator:]time`, to the second. Raise BadRequest if that is malformed."""
+    op, _, rest = condition.partition(":")
+    try:
+        wanted = int(seconds_of(rest if op in _COMPARE_TIMES else condition))
+    except ValueError:
+        raise BadRequest(f"The filter {key} is not valid. Use a form such as lt:2030-01-31T12:00:00Z.") from None
+    return [one for one in views if one[key] and _COMPARE_TIMES.get(op, eq)(int(seconds_of(one[key])), wanted)]
 
 
 def _matches(have: Any, want: str, compare: Callable[[str, str], bool]) -> bool:

@@ -213,8 +213,9 @@ def _of_a_domain(wanted: dict[str, Any]) -> dict[str, Any]:
 def _saved(request: Request, row: ProjectRow, wanted: dict[str, Any], new: bool) -> ProjectRow:
     access.may_set_expiry(request, "project", row, wanted)
     for key in ("name", "description", "enabled", "tags"):
-        if wanted.get(key) is not None:
+        if key in wanted:
             setattr(row, key, wanted[key])
+    row.description = row.description or ""
     attributes.take(row, "project", wanted, _FIELDS)
     return saved(row, "project", row.name, new=new)
 

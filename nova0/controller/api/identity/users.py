@@ -25,6 +25,8 @@ from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.identity import login, passwords, removal
 from nova0.controller.identity.tokens import void_all
 
+FILTERS = ("name", "domain_id", "enabled", "password_expires_at")
+_FEDERATION_FILTERS = ("idp_id", "protocol_id", "unique_id")  # nova0 has no federated users for these to match.
 _SWITCH = {"type": ["boolean", "null"]}
 _METHODS = {"type": "array", "maxItems": 16, "items": v.NAME | {"maxLength": 64}}
 _OPTIONS = v.obj(
@@ -46,7 +48,7 @@ _FIELDS = {
     "email": {"type": ["string", "null"], "maxLength": 255},
     "enabled": {"type": "boolean"},
     "default_project_id": REFERENCE,
-    "password": {"oneOf": [_PASSWORD, {"type": "null"}]},
+    "password": {"oneOf": [_PASSWORD, {"enum": ["", None]}]},
     "options": _OPTIONS,
     "password_expires_at": v.or_null(v.TEXT),
 }
@@ -88,14 +90,14 @@ def _seen(request: Request, user_id: str) -> UserRow:
 def _changed(request: Request, action: str, user_id: str) -> UserRow:
     """Inside a store closure: one that the caller may change."""
     row = access.reached(request, action, UserRow, user_id, "manager")
-    sets_password = bool(request.body and request.body["user"].get("password"))
+    sets_password = bool(request.body and "password" in request.body["user"])
     access.may_change_actor(request, action, user_id, by_trusts=sets_password)
     if sets_password and user_id == request.context.user_id and not request.context.is_admin:
         access.refuse(action, " Your own password is changed with the old one: POST /users/{user_id}/password.")
     return row
 
 
-@route("GET", "/users", needs="reader", query=filters("name", "domain_id", "enabled", "default_project_id"))
+@route("GET", "/users", needs="reader", query=filters(*FILTERS, "default_project_id", *_FEDERATION_FILTERS))
 def index(request: Request) -> dict[str, Any]:
     """A project's manager finds one of its domain whose name it knows."""
     domain, asks_for_one = request.who.project_domain, request.query.get("name") and not request.context.is_admin
@@ -136,7 +138,7 @@ def update(request: Request, user_id: str) -> dict[str, Any]:
         row = _changed(request, "update_user", user_id)
         if wanted.get("domain_id", row.domain_id) != row.domain_id:
             raise errors.BadRequest("domain_id of a user can't be changed.")
-        if hashed or wanted.get("enabled") is False:
+        if "password" in wanted or wanted.get("enabled") is False:
             void_all(row)
         if hashed or wanted.get("enabled"):
             row.failed_log_ins = 0
@@ -166,7 +168,7 @@ def _saved(request: Request, row: UserRow, wanted: dict[str, Any], hashed: str |
         if key in wanted:
             setattr(row, key, wanted[key])
     attributes.take(row, "user", wanted, _FIELDS)
-    if hashed:
+    if hashed or ("password" in wanted and not new):  # An empty or null password removes the current one.
         passwords.give(row, hashed, by_itself=False)
     return saved(row, "user", row.name, new=new)
 
