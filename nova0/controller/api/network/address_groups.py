@@ -29,7 +29,7 @@ RESOURCE = Resource(
 )
 MOST_ADDRESSES = 500  # of a group: they are read and compared for every view that has one of its rules
 _ADDRESSES = {"type": "array", "items": v.CIDR, "maxItems": MOST_ADDRESSES}
-_CREATE = v.obj(listing.DESCRIBED | listing.OWNED | {"addresses": _ADDRESSES})
+_CREATE = v.obj(listing.DESCRIBED | listing.OWNED | {"addresses": v.or_null(_ADDRESSES)})
 _UPDATE = v.obj(listing.DESCRIBED)
 _SOME = v.obj({"addresses": _ADDRESSES}, ["addresses"])
 
@@ -64,7 +64,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
 @route("POST", "/address-groups", needs="member", success=201, takes=listing.body("address_group", _CREATE))
 def create(request: Request) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "address_group", _CREATE)
-    project_id, ranges = listing.owner(request, item), sorted(_ranges(item.get("addresses", [])))
+    project_id, ranges = listing.owner(request, item), sorted(_ranges(item.get("addresses") or []))
 
     def closure() -> dict[str, Any]:
         limits.check(RESOURCE, project_id)

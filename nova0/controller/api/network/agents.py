@@ -8,7 +8,6 @@ import uuid
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network.resources import Resource
@@ -64,18 +63,8 @@ def _agents(request: Request) -> list[dict[str, Any]]:
 @route("GET", "/agents", needs="reader", query=_QUERY, query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     """All for admins, none for others: as with everything here, what one may not see is not there."""
-    query = request.query
     found = _agents(request) if request.context.is_admin else []  # the mesh knows them, not SQL
-    for key, way in reversed(paging.sort_keys(query, [("id", "asc")], list(found[0]) if found else None)):
-        found.sort(key=lambda one, key=key: str(one[key] or ""), reverse=way == "desc")  # type: ignore[misc]
-    for key in set(query) - set(listing.CONTROLS):
-        found = [one for one in found if key.startswith("not-") or listing.matches(one.get(key), query.all(key))]
-    limit, reverse = paging.network_window(query)
-    line = paging.after_marker(
-        found[::-1] if reverse else found, query.get("marker"), lambda one: one["id"], missing=404
-    )
-    page, more = paging.cut(line, limit)
-    return paging.network_page(request, "agents", {one["id"]: listing.only_fields(request, one) for one in page}, more)
+    return listing.page_in_memory(request, "agents", sorted(found, key=lambda one: one["id"]))
 
 
 @route("GET", "/agents/<id>", needs="reader", query=listing.FIELDS)

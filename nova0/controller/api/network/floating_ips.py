@@ -176,8 +176,8 @@ def _describe(request: Request, *views: dict[str, Any]) -> None:
         request.services.guests.update_metadata(server)
 
 
-@route("GET", "/floatingip_pools", needs="reader", query=listing.FIELDS)
-@route("GET", "/floatingip-pools", needs="reader", query=listing.FIELDS)
+@route("GET", "/floatingip_pools", needs="reader", query=listing.PAGED)
+@route("GET", "/floatingip-pools", needs="reader", query=listing.PAGED)
 def pools(request: Request) -> dict[str, Any]:
     """The IPv4 subnets of the external networks that the caller may use."""
     among = external.open_to(request.context).select(NetworkRow.id).order_by()
@@ -187,4 +187,4 @@ def pools(request: Request) -> dict[str, Any]:
         | dict.fromkeys(listing.OWNED, row.project_id)
         for row in request.store.read(lambda: list(selected.order_by(SubnetRow.created_at, SubnetRow.id)))
     ]
-    return {"floatingip_pools": [listing.only_fields(request, one) for one in found]}
+    return listing.page_in_memory(request, "floatingip_pools", found, id="subnet_id")

@@ -36,6 +36,7 @@ def query(*filters: str) -> dict[str, Any]:
 
 
 FIELDS = {"fields": TEXT}  # the query of a route that shows one
+PAGED = dict.fromkeys(CONTROLS, TEXT)  # The query of a paged list, without its filters.
 
 
 def body(name: str, schema: dict[str, Any], plural: str | None = None) -> dict[str, Any]:
@@ -225,6 +226,24 @@ def among(request: Request, views: list[View]) -> list[View]:
     asked = {key: request.query.all(key) for key in request.query if key not in CONTROLS}
     found = (one for one in views if all(matches(one.get(key), values) for key, values in asked.items()))
     return [only_fields(request, one) for one in found]
+
+
+def page_in_memory(request: Request, name: str, views: list[View], *, id: str = "id") -> View:
+    """Filter, sort and page a short list that does not come from one table. `id` names the marker's attribute."""
+    query = request.query
+    default = [(id, "asc")] if "sort_dir" in query else []  # Without a sort parameter, keep the given order.
+    for key, way in reversed(paging.sort_keys(query, default, list(views[0]) if views else None)):
+        views = sorted(views, key=partial(_sort_value, key), reverse=way == "desc")
+    for key in set(query) - set(CONTROLS):
+        views = [one for one in views if key.startswith("not-") or matches(one.get(key), query.all(key))]
+    limit, reverse = paging.network_window(query)
+    rest = paging.after_marker(views[::-1] if reverse else views, query.get("marker"), lambda one: one[id], missing=404)
+    shown, more = paging.cut(rest, limit)
+    return paging.network_page(request, name, {one[id]: only_fields(request, one) for one in shown}, more)
+
+
+def _sort_value(key: str, view: View) -> int | str:
+    return view[key] if isinstance(view[key], int) else str(view[key] or "")
 
 
 def whether(condition: Any) -> Callable[[list[str]], Any]:

@@ -56,17 +56,19 @@ _CREATE = v.obj(
         "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
         "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": making.LAST_VNI},
         "pvlan": v.missing("private VLANs", False),
+        "qinq": v.missing("networks that carry VLANs of their guests", False),
         "segments": v.missing("networks of several segments", []),
         "vlan_qinq": v.missing("networks that carry VLANs of their guests", False),
         "vlan_transparent": v.missing("networks that carry VLANs of their guests", False),
     }
 )
-_UPDATE = v.obj(_CHANGEABLE)
+_UPDATE = v.obj(_CHANGEABLE | {key: one for key, one in _CREATE["properties"].items() if key.startswith("provider:")})
 _FILTERS = {
     **listing.columns(NetworkRow, "admin_state_up", "is_default", "mtu", "port_security_enabled"),
     **listing.columns(NetworkRow, "dns_domain", "qos_policy_id"),
     **dict.fromkeys(("provider:network_type", "provider:physical_network", "provider:segmentation_id")),
     **dict.fromkeys(("ipv4_address_scope", "ipv6_address_scope")),
+    **dict.fromkeys(("pvlan", "qinq", "vlan_transparent"), False),
     "status": peewee.Case(None, [(NetworkRow.admin_state_up, "ACTIVE")], "DOWN"),
     "router:external": NetworkRow.external,
 }
@@ -213,6 +215,9 @@ def update(request: Request, id: str) -> dict[str, Any]:
         row = listing.own(request, get(request, id), "Network")
         if_match.check(request, row)
         _only_admin(request, item)
+        for key, current in zip(_OF_ADMINS, segments.shown(row), strict=True):
+            if item.get(key) not in (None, current):
+                raise errors.BadRequest(f"Cannot update read-only attribute {key}", "HTTPBadRequest")
         values = _values(item)
         if row.shared and values.get("shared") is False:
             sharing.revoke(row, sharing.EVERYBODY, "InvalidSharedSetting")

@@ -75,11 +75,11 @@ def _changing(request: Request, id: str, change: Callable[[], dict[str, Any]]) -
     "GET",
     "/ports/<id>/bindings",
     needs="admin",
-    query=listing.FIELDS | dict.fromkeys(_FILTERS, listing.TEXT),
+    query=listing.PAGED | dict.fromkeys(_FILTERS, listing.TEXT),
     query_strict="2.1",
 )
 def index(request: Request, id: str) -> dict[str, Any]:
-    return {"bindings": listing.among(request, request.store.read(lambda: _views(request, id)))}
+    return listing.page_in_memory(request, "bindings", request.store.read(lambda: _views(request, id)), id="host")
 
 
 @route("GET", "/ports/<id>/bindings/<host>", needs="admin", query=listing.FIELDS)

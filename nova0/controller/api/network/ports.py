@@ -50,7 +50,7 @@ _CHANGEABLE = {
     "fixed_ips": {"type": "array", "items": _FIXED, "maxItems": _MOST_ADDRESSES},
     "device_id": _PLAIN,
     "device_owner": _PLAIN,
-    "mac_address": v.MAC,
+    "mac_address": v.or_null(v.MAC),  # Null generates a new address.
     "binding:host_id": v.or_null(_PLAIN),
     "binding:vnic_type": v.missing("ports on cards of their hosts", "normal"),
     "binding:profile": {**v.obj({}, extra=True), "type": ["object", "null"]},
@@ -235,7 +235,7 @@ def _create(request: Request, network: NetworkRow, item: dict[str, Any], known: 
     values: dict[str, Any] = {
         key: item[key] for key in ("name", "description", "device_id", "device_owner") if key in item
     }
-    if "mac_address" in item:
+    if item.get("mac_address"):
         values["mac_address"] = port_checks.free_mac(network.id, item["mac_address"])
     row = making.port(
         network,
@@ -277,6 +277,8 @@ def update(request: Request, id: str) -> dict[str, Any]:
     def closure() -> tuple[list[str], list[dict[str, Any]]]:
         row = listing.own(request, _get(request, id), "Port")
         if_match.check(request, row)
+        if item.get("mac_address", "") is None:
+            item["mac_address"] = making.new_mac(row.network_id)
         own_ports.check_update(row, item)
         vpns.check_update(row, item)
         before = list(row.security_groups)

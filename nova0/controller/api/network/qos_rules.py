@@ -54,11 +54,9 @@ def _write(request: Request, policy_id: str, change: Callable[[list[Rule]], None
     return rules
 
 
-@route("GET", _RULES, needs="reader", query=listing.FIELDS | dict.fromkeys(_FILTERS, listing.TEXT))
+@route("GET", _RULES, needs="reader", query=listing.PAGED | dict.fromkeys(_FILTERS, listing.TEXT))
 def index(request: Request, policy_id: str) -> dict[str, Any]:
-    asked = {name: request.query.all(name) for name in _FILTERS if request.query.all(name)}
-    found = [one for one in _read(request, policy_id) if all(listing.matches(one[key], asked[key]) for key in asked)]
-    return {"bandwidth_limit_rules": [listing.only_fields(request, one) for one in found]}
+    return listing.page_in_memory(request, "bandwidth_limit_rules", _read(request, policy_id))
 
 
 @route("GET", f"{_RULES}/<id>", needs="reader", query=listing.FIELDS)

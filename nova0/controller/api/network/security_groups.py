@@ -28,11 +28,11 @@ RESOURCE = Resource(
     },
 )
 _FIELDS = {
-    "name": v.NAME,
+    "name": listing.DESCRIBED["name"],
     "description": listing.DESCRIBED["description"],
     "stateful": TRUTH,
 }
-_CREATE = v.obj(_FIELDS | listing.OWNED, ["name"])
+_CREATE = v.obj(_FIELDS | listing.OWNED)
 _UPDATE = v.obj(_FIELDS)
 
 
@@ -106,7 +106,7 @@ def create(request: Request) -> dict[str, Any]:
 
 def _create(request: Request, item: dict[str, Any]) -> SecurityGroupRow:
     project_id = listing.owner(request, item)
-    if item["name"] == groups.DEFAULT:
+    if item.setdefault("name", "") == groups.DEFAULT:
         raise errors.Conflict("Default security group already exists.", "SecurityGroupDefaultAlreadyExists")
     groups.default_group(project_id)
     limits.check(RESOURCE, project_id)
