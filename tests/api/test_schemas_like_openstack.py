@@ -1,0 +1,158 @@
+"""Verify that values which the original services accept are accepted here and have the same effect."""
+
+import uuid
+
+import pytest
+from identity_requests import V3, ask_token, by_password, give, logged_in, make, member, roles_of
+from network_requests import V2, host_view, make_external, make_inside, make_network, make_port, refused
+from served import PASSWORD
+from volume_requests import V
+from volume_requests import make as make_volume
+
+from nova0.controller.db.identity_tables import UserRow
+
+DOMAIN_ID = "d" * 32
+
+
+def result(answer):
+    """Return the resource or the list in a successful response."""
+    assert answer.ok, answer.text
+    return next(iter(answer.json().values()))
+
+
+@pytest.mark.parametrize(
+    ("path", "kind", "sent", "shown"),
+    [
+        ("/v2.1/os-keypairs", "keypair", {"name": "key", "user_id": ""}, {}),
+        (f"{V}/types", "volume_type", {"name": "null", "extra_specs": {"a:b": None}}, {"extra_specs": {"a:b": ""}}),
+        (f"{V}/qos-specs", "qos_specs", {"name": "null", "key": None, "zero": 0}, {"specs": {"key": "", "zero": "0"}}),
+        (f"{V3}/regions", "region", {"id": None}, {}),
+        (f"{V3}/regions", "region", {"id": ""}, {}),
+        (f"{V3}/users", "user", {"name": "no-password", "password": ""}, {}),
+        (f"{V3}/domains", "domain", {"name": "explicit", "explicit_domain_id": DOMAIN_ID}, {"id": DOMAIN_ID}),
+        (f"{V2}/address-groups", "address_group", {"addresses": None}, {"addresses": []}),
+        (f"{V2}/security-groups", "security_group", {}, {"name": ""}),
+        (f"{V2}/security-groups", "security_group", {"name": ""}, {"name": ""}),
+        (f"{V2}/networks", "network", {"qinq": False}, {}),
+    ],
+)
+def test_create(cloud, path, kind, sent, shown):
+    assert shown.items() <= result(cloud.admin.post(path, {kind: sent}, version="2.10")).items()
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *(f"{V3}/users?{name}=other" for name in ("idp_id", "protocol_id", "unique_id")),
+        *(f"{V2}/networks?{name}=true" for name in ("vlan_transparent", "qinq", "pvlan")),
+        f"{V}/types?description=other",
+    ],
+)
+def test_a_filter_that_matches_nothing(cloud, path):
+    assert result(cloud.admin.get(path)) == []
+
+
+def test_a_server_with_a_one_letter_host_name_and_an_unnamed_security_group(compute):
+    http = compute.cloud.demo
+    group = result(http.post(f"{V2}/security-groups", {"security_group": {}}))
+    port = make_port(http, make_inside(http, "10.31.0.0/24")[0], security_groups=[group["id"]])
+    server = compute.boot("short", version="2.94", hostname="a", networks=[{"port": port["id"]}])
+    assert compute.told(server).hostname == "a"
+
+
+def test_an_empty_cidr_in_a_compute_rule_means_any_address(cloud):
+    group = result(cloud.demo.post(f"{V2}/security-groups", {"security_group": {"name": "open"}}))
+    rule = {"parent_group_id": group["id"], "ip_protocol": "tcp", "from_port": 22, "to_port": 22, "cidr": ""}
+    answer = cloud.demo.post("/v2.1/os-security-group-rules", {"security_group_rule": rule})
+    assert result(answer)["ip_range"] == {"cidr": "0.0.0.0/0"}
+
+
+def test_one_letter_booleans_of_block_storage(compute):
+    http, version = compute.cloud.demo, {"OpenStack-API-Version": "volume 3.66"}  # This version refuses force=false.
+    volume = make_volume(http, size=1)
+    for force, status in (("n", 400), ("y", 202)):
+        answer = http.post(f"{V}/snapshots", {"snapshot": {"volume_id": volume, "force": force}}, headers=version)
+        assert answer.status_code == status, answer.text
+
+
+def test_a_login_with_empty_ids_uses_the_names(cloud):
+    demo = {"id": "", "name": "demo", "domain": {"id": "default", "name": ""}}
+    proof = {"password": {"user": demo | {"password": PASSWORD}}}
+    assert result(ask_token(cloud, proof, {"project": demo}))["project"]["id"] == cloud.demo.project_id
+    assert ask_token(cloud, proof, {"project": {"id": ""}}).status_code in (400, 401)
+
+
+def test_null_parts_of_an_ec2_request_reach_the_credential_check(cloud):
+    signed = {"access": "a", "signature": "s", "headers": None, "params": None, "body_hash": None}
+    assert cloud.admin.post(f"{V3}/ec2tokens", {"credentials": signed}).status_code == 401
+
+
+@pytest.mark.parametrize("empty", [None, ""])
+def test_an_empty_password_removes_the_password(cloud, empty):
+    user = member(cloud)
+    path, body = f"{V3}/users/{user.user_id}", {"user": {"password": empty}}
+    give(cloud, "domains/default", f"users/{user.user_id}", "manager")
+    assert logged_in(cloud, user.user_id, domain="default").patch(path, body).status_code == 403
+    assert cloud.admin.patch(path, body).ok and roles_of(user) is None
+    for password in (PASSWORD, ""):
+        assert ask_token(cloud, by_password(user.user_id, password)).status_code == 401
+
+
+@pytest.mark.parametrize("kind", ["project", "domain"])
+def test_a_null_description_clears_the_description(cloud, kind):
+    path = f"{V3}/{kind}s/{make(cloud.admin, kind, description='old')}"
+    assert result(cloud.admin.patch(path, {kind: {"enabled": True}}))["description"] == "old"
+    assert result(cloud.admin.patch(path, {kind: {"description": None}}))["description"] == ""
+
+
+def test_an_explicit_domain_id_must_be_valid_and_unused(cloud):
+    for id, status in ((make(cloud.admin, "project"), 409), (make(cloud.admin, "domain"), 409), ("a/b", 400)):
+        answer = cloud.admin.post(f"{V3}/domains", {"domain": {"name": uuid.uuid4().hex, "explicit_domain_id": id}})
+        assert answer.status_code == status and "explicit_domain_id" in answer.text
+
+
+def test_users_are_filtered_by_password_expiry(cloud):
+    user, group = make(cloud.admin, "user"), make(cloud.admin, "group")
+    cloud.admin.put(f"{V3}/groups/{group}/users/{user}")
+    cloud.store.write(lambda: UserRow.change({"id": user}, password_expires_at=60.5))
+    for path in (f"{V3}/users", f"{V3}/groups/{group}/users"):
+        for prefix, expected in (("", [user]), ("lte:", [user]), ("lt:", []), ("neq:", [])):
+            found = result(cloud.admin.get(f"{path}?password_expires_at={prefix}1970-01-01T00:01:00Z"))
+            assert [one["id"] for one in found] == expected
+        assert cloud.admin.get(f"{path}?password_expires_at=lt:soon").status_code == 400
+
+
+def test_a_null_mac_address_generates_one(cloud):
+    port = make_port(cloud.demo, make_inside(cloud.demo, "10.32.0.0/24")[0], mac_address=None)
+    path, body = f"{V2}/ports/{port['id']}", {"port": {"mac_address": None}}
+    assert result(cloud.demo.put(path, body))["mac_address"] not in (None, port["mac_address"])
+    host_view(cloud, port)
+    refused(cloud.demo.put(path, body), 409, "mac_address")
+
+
+def test_a_network_update_may_repeat_the_provider_attributes(cloud):
+    path = f"{V2}/networks/{make_network(cloud.demo)['id']}"
+    same = {key: value for key, value in result(cloud.admin.get(path)).items() if key.startswith("provider:")}
+    assert result(cloud.admin.put(path, {"network": same | {"name": "new"}}))["name"] == "new"
+    refused(cloud.admin.put(path, {"network": {"provider:network_type": "flat"}}), 400, "provider:network_type")
+    refused(cloud.demo.put(path, {"network": same}), 403, "provider:")
+
+
+def test_qos_rules_are_sorted_and_paged(cloud):
+    policy = result(cloud.admin.post(f"{V2}/qos/policies", {"policy": {"name": "paged"}}))
+    path = f"{V2}/qos/policies/{policy['id']}/bandwidth_limit_rules"
+    for direction, rate in (("ingress", 1000), ("egress", 200)):
+        cloud.admin.post(path, {"bandwidth_limit_rule": {"direction": direction, "max_kbps": rate}})
+    path += "?limit=1&sort_key=max_kbps&sort_dir=asc"
+    [first] = result(cloud.admin.get(path))
+    [second] = result(cloud.admin.get(f"{path}&marker={first['id']}"))
+    assert (first["max_kbps"], second["max_kbps"]) == (200, 1000)
+
+
+def test_port_bindings_and_floating_ip_pools_are_paged(cloud):
+    port = make_port(cloud.demo, make_inside(cloud.demo, "10.33.0.0/24")[0])
+    host_view(cloud, port)
+    make_external(cloud.admin, "192.0.2.0/24")
+    for path, key in ((f"ports/{port['id']}/bindings", "host"), ("floatingip_pools", "subnet_id")):
+        [first] = result(cloud.admin.get(f"{V2}/{path}?limit=1"))
+        assert first not in result(cloud.admin.get(f"{V2}/{path}?limit=1&marker={first[key]}"))
