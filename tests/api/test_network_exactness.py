@@ -50,12 +50,7 @@ def test_bad_input_gets_neutrons_error_and_changes_nothing(cloud):
         ("POST subnets", six | {"gateway_ip": "10.2.0.1"}, 400, "InvalidInput"),
         ("POST subnets", six | {"ip_version": 4}, 400, "InvalidInput"),
         ("POST subnets", four | {"ipv6_ra_mode": "slaac"}, 400, "InvalidInput"),
-        (
-            f"PUT subnets/{subnet['id']}",
-            {"name": "x", "gateway_ip": "10.1.0.9"},
-            409,
-            "GatewayConflictWithAllocationPools",
-        ),
+        (f"PUT subnets/{subnet['id']}", {"name": "x", "gateway_ip": "10.1.0.9"}, 409, "GatewayIpInUse"),
         ("POST ports", [on, on | {"fixed_ips": taken}], 409, "IpAddressAlreadyAllocated"),
         (f"PUT ports/{other['id']}", {"name": "x", "fixed_ips": taken}, 409, "IpAddressAlreadyAllocated"),
         ("POST ports", on | {"fixed_ips": [taken[0] | {"ip_address": "fd00::9"}]}, 400, "InvalidIpForSubnet"),

@@ -3,8 +3,8 @@
 import uuid
 
 import pytest
-from identity_requests import V3, ask_token, by_password, give, logged_in, make, member, roles_of
-from network_requests import V2, host_view, make_external, make_inside, make_network, make_port, refused
+from identity_requests import V3, ask_token, by_password, make, member
+from network_requests import V2, host_view, make_external, make_inside, make_network, make_port, make_subnet, refused
 from served import PASSWORD
 from volume_requests import V
 from volume_requests import make as make_volume
@@ -34,6 +34,7 @@ def result(answer):
         (f"{V2}/security-groups", "security_group", {}, {"name": ""}),
         (f"{V2}/security-groups", "security_group", {"name": ""}, {"name": ""}),
         (f"{V2}/networks", "network", {"qinq": False}, {}),
+        (f"{V2}/routers", "router", {"enable_default_route_bfd": False, "enable_default_route_ecmp": False}, {}),
     ],
 )
 def test_create(cloud, path, kind, sent, shown):
@@ -87,15 +88,27 @@ def test_null_parts_of_an_ec2_request_reach_the_credential_check(cloud):
     assert cloud.admin.post(f"{V3}/ec2tokens", {"credentials": signed}).status_code == 401
 
 
-@pytest.mark.parametrize("empty", [None, ""])
-def test_an_empty_password_removes_the_password(cloud, empty):
+@pytest.mark.parametrize(
+    ("sent", "status"), [({"password": None}, 200), ({"password": ""}, 400), ({"federated": [{"idp_id": "a"}]}, 400)]
+)
+def test_a_user_update_does_not_remove_the_password(cloud, sent, status):
     user = member(cloud)
-    path, body = f"{V3}/users/{user.user_id}", {"user": {"password": empty}}
-    give(cloud, "domains/default", f"users/{user.user_id}", "manager")
-    assert logged_in(cloud, user.user_id, domain="default").patch(path, body).status_code == 403
-    assert cloud.admin.patch(path, body).ok and roles_of(user) is None
-    for password in (PASSWORD, ""):
-        assert ask_token(cloud, by_password(user.user_id, password)).status_code == 401
+    assert cloud.admin.patch(f"{V3}/users/{user.user_id}", {"user": sent}).status_code == status
+    assert ask_token(cloud, by_password(user.user_id, PASSWORD)).ok
+
+
+def test_a_subnet_from_a_pool_may_have_a_null_cidr(cloud):
+    pool = result(cloud.demo.post(f"{V2}/subnetpools", {"subnetpool": {"name": "p", "prefixes": ["10.34.0.0/16"]}}))
+    subnet = make_subnet(cloud.demo, make_network(cloud.demo), None, subnetpool_id=pool["id"], prefixlen=24)
+    assert subnet["cidr"] == "10.34.0.0/24"
+
+
+def test_an_encryption_update_may_leave_the_provider_empty(cloud):
+    kind = result(cloud.admin.post(f"{V}/types", {"volume_type": {"name": "secret"}}))
+    path = f"{V}/types/{kind['id']}/encryption"
+    assert cloud.admin.post(path, {"encryption": {"provider": "luks", "control_location": "front-end"}}).ok
+    assert cloud.admin.put(f"{path}/provider", {"encryption": {"provider": "", "key_size": "256"}}).ok
+    assert {"provider": "luks", "key_size": 256}.items() <= cloud.admin.get(path).json().items()
 
 
 @pytest.mark.parametrize("kind", ["project", "domain"])

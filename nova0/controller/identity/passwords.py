@@ -115,7 +115,7 @@ def may_choose(user: UserRow, password: str) -> None:
                 raise BadRequest(f"user.password: The new password cannot be identical to one of the last {count}.")
 
 
-def give(user: UserRow, hashed: str | None, *, by_itself: bool) -> None:
+def give(user: UserRow, hashed: str, *, by_itself: bool) -> None:
     """Set it, with its age, on a row that the caller saves."""
     rules, now = CONF.security_compliance, time.time()
     before = [one for one in (user.password_hash, *user.password_history) if one]

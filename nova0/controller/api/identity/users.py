@@ -50,6 +50,7 @@ _FIELDS = {
     "default_project_id": REFERENCE,
     "password": {"oneOf": [_PASSWORD, {"enum": ["", None]}]},
     "options": _OPTIONS,
+    "federated": v.missing("federated users", []),
     "password_expires_at": v.or_null(v.TEXT),
 }
 _CREATE = v.wrapped("user", _FIELDS, ["name"], extra=True)
@@ -90,7 +91,7 @@ def _seen(request: Request, user_id: str) -> UserRow:
 def _changed(request: Request, action: str, user_id: str) -> UserRow:
     """Inside a store closure: one that the caller may change."""
     row = access.reached(request, action, UserRow, user_id, "manager")
-    sets_password = bool(request.body and "password" in request.body["user"])
+    sets_password = bool(request.body and request.body["user"].get("password"))
     access.may_change_actor(request, action, user_id, by_trusts=sets_password)
     if sets_password and user_id == request.context.user_id and not request.context.is_admin:
         access.refuse(action, " Your own password is changed with the old one: POST /users/{user_id}/password.")
@@ -138,7 +139,9 @@ def update(request: Request, user_id: str) -> dict[str, Any]:
         row = _changed(request, "update_user", user_id)
         if wanted.get("domain_id", row.domain_id) != row.domain_id:
             raise errors.BadRequest("domain_id of a user can't be changed.")
-        if "password" in wanted or wanted.get("enabled") is False:
+        if wanted.get("password") == "":
+            raise errors.BadRequest("password: it cannot be empty. Disable the user instead.")
+        if hashed or wanted.get("enabled") is False:
             void_all(row)
         if hashed or wanted.get("enabled"):
             row.failed_log_ins = 0
@@ -168,7 +171,7 @@ def _saved(request: Request, row: UserRow, wanted: dict[str, Any], hashed: str |
         if key in wanted:
             setattr(row, key, wanted[key])
     attributes.take(row, "user", wanted, _FIELDS)
-    if hashed or ("password" in wanted and not new):  # An empty or null password removes the current one.
+    if hashed:
         passwords.give(row, hashed, by_itself=False)
     return saved(row, "user", row.name, new=new)
 

@@ -49,6 +49,8 @@ _CHANGEABLE = {
     "distributed": v.missing("routers that run on one host alone", True),
     "ha": v.missing("routers that no other host takes over", True),
     "enable_ndp_proxy": v.missing("proxies for IPv6 neighbours", False),
+    "enable_default_route_bfd": v.missing("BFD for default routes", False),
+    "enable_default_route_ecmp": v.missing("ECMP default routes", False),
 }
 _CREATE = v.obj(
     _CHANGEABLE

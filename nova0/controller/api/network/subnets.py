@@ -46,7 +46,7 @@ _CREATE = v.obj(
     | listing.OWNED
     | {
         "network_id": v.UUID,
-        "cidr": v.CIDR,
+        "cidr": {"anyOf": [v.CIDR, {"type": "null"}]},
         "ip_version": {"type": "integer", "enum": [4, 6]},
         **dict.fromkeys(_MODES, _MODE),
         "prefixlen": {"type": ["integer", "null"], "minimum": 8, "maximum": 126},
@@ -197,9 +197,9 @@ def _check_modes(row: SubnetRow) -> None:
 
 def _range(request: Request, item: dict[str, Any], project_id: str) -> tuple[Range, str | None]:
     """And the id of the pool that it is cut from. ApiError 400, 404, 409."""
-    if "cidr" in item and item.get("prefixlen"):
+    if item.get("cidr") and item.get("prefixlen"):
         raise errors.BadRequest("cidr and prefixlen must not be supplied together.", "InvalidInput")
-    cidr = addresses.range_for_guests("cidr", item["cidr"]) if "cidr" in item else None
+    cidr = addresses.range_for_guests("cidr", item["cidr"]) if item.get("cidr") else None
     pool = subnet_pools.get(request, item["subnetpool_id"]) if item.get("subnetpool_id") else None
     version = item.get("ip_version", 4)
     if item.get("use_default_subnetpool") and (pool or not (pool := subnet_pools.default(request, version))):

@@ -19,13 +19,17 @@ CIPHER, KEY_BITS = "aes-xts-plain64", 512  # what every volume gets: a type's `k
 _LUKS = ("luks", "LuksEncryptor", "os_brick.encryptors.luks.LuksEncryptor", "nova.volume.encryptors.luks.LuksEncryptor")
 _LUKS2 = ("luks2", "Luks2Encryptor", "os_brick.encryptors.luks.Luks2Encryptor")
 LUKS2_SERVICE_VERSION = 5
-_FIELDS = {
+_SIZES = (128, 256, KEY_BITS)
+_FIELDS: dict[str, dict[str, Any]] = {
     "provider": {"enum": [*_LUKS, *_LUKS2], "missing": "other providers of encryption than luks and luks2"},
     "cipher": v.missing(f"other ciphers than {CIPHER}", CIPHER, ""),
-    "key_size": v.missing(f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", 128, 256, KEY_BITS, 0),
+    "key_size": v.missing(
+        f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", *_SIZES, *map(str, _SIZES), 0
+    ),
     "control_location": {"enum": ["front-end"], "missing": "encryption by the back-end"},
 }
 _CREATE = v.wrapped("encryption", _FIELDS, ["provider", "control_location"])
+_UPDATE = v.wrapped("encryption", _FIELDS | {"provider": _FIELDS["provider"] | {"enum": [*_LUKS, *_LUKS2, ""]}})
 
 
 @route("GET", "/types/<type_id>/encryption", needs="admin")
@@ -56,7 +60,7 @@ def create(request: Request, type_id: str) -> dict[str, Any]:
     return {"encryption": _view(_change(request, type_id, changed))}
 
 
-@route("PUT", "/types/<type_id>/encryption/<key>", needs="admin", body=v.wrapped("encryption", _FIELDS))
+@route("PUT", "/types/<type_id>/encryption/<key>", needs="admin", body=_UPDATE)
 def update(request: Request, type_id: str, key: str) -> dict[str, Any]:
     """A type has one, whatever `key` names: clients write `provider` there."""
     _change(request, type_id, lambda row: {**_of(row), **_wanted(request), "updated_at": now()})
@@ -90,8 +94,9 @@ def item_of_volume(request: Request, volume_id: str, key: str) -> dict[str, Any]
 
 def _wanted(request: Request) -> dict[str, Any]:
     """Return the requested settings, with defaults for the zero values that Go clients send for unset fields."""
-    defaults = {("cipher", ""): CIPHER, ("key_size", 0): KEY_BITS}
-    return {name: defaults.get((name, value), value) for name, value in request.body["encryption"].items()}
+    defaults = {("cipher", ""): CIPHER, ("key_size", 0): KEY_BITS, **{("key_size", str(size)): size for size in _SIZES}}
+    sent = [item for item in request.body["encryption"].items() if item != ("provider", "")]
+    return {name: defaults.get((name, value), value) for name, value in sent}
 
 
 def _change(request: Request, type_id: str, changed: Callable[[VolumeTypeRow], dict[str, Any] | None]) -> VolumeTypeRow:
