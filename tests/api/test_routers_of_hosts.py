@@ -224,3 +224,14 @@ def test_the_hosts_on_an_ipv6_only_external_network_are_the_candidates(cloud, la
     hosts, view = lab.candidates(make_router(cloud.demo, outside))
     assert (hosts, view.gateway.on_link) == ("b", True)
     assert view.gateway.ipv6.host_addresses == ("2001:db8:1::a", "2001:db8:2::b")
+
+
+def test_an_address_on_a_shared_network_is_not_freed_while_its_host_is_unreachable(cloud, lab):
+    network = make_network(cloud.admin, shared=True)
+    make_subnet(cloud.admin, network, "10.99.0.0/24")
+    port = make_port(cloud.demo, network)
+    lab.guest(port, "a")
+    other = [{"ip_address": "10.99.0.9"}]
+    for status, fixed, expected in (("down", other, 409), ("down", port["fixed_ips"], 200), ("up", other, 200)):
+        lab.host("a", status=status)
+        assert cloud.demo.put(f"{V2}/ports/{port['id']}", {"port": {"fixed_ips": fixed}}).status_code == expected

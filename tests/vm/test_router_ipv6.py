@@ -9,7 +9,7 @@ from nova0.objects.network import Subnet6
 from nova0.objects.network.routers import Ipv6Gateway
 from tests.vm.hosts import run
 from tests.vm.networks import PING6, tcp
-from tests.vm.talk import seen_as, serves
+from tests.vm.talk import received, seen_as, serves
 from tests.vm.test_ports import is_ready
 from tests.vm.test_routers import EXTERNAL, WORLD, lab, three_hosts, way_out  # noqa: F401
 
@@ -96,6 +96,17 @@ def test_a_router_without_a_next_hop_follows_router_advertisements(lab, request)
     network = lab.network(124, six="slaac")
     lab.router(network, gateway=way_out(lab.hosts[0], ipv6=replace(GATEWAY, nexthop=None)))
     wait_for_source(lab, lab.boot(network, lab.hosts[1], 5), ADDRESS)
+
+
+def test_a_scan_through_a_router_does_not_fill_the_neighbour_table(lab):
+    lab1, one, two = lab.hosts[0], lab.network(125), lab.network(126)
+    router = lab.router(one, two)
+    scanner, server = lab.boot(one, lab1, 5), lab.boot(two, lab1, 5, tcp(80))
+    serves(server, 80)
+    lab.each(lambda driver: driver.tend())
+    received(scanner, [f"{two.first}.{last}" for last in range(10, 250)], 9)
+    assert seen_as(scanner, server.port.ip, 80)
+    assert 100 < lab1.within(router, "ip", "-4", "neigh").count(two.first) < 150
 
 
 def test_a_guest_with_the_gateway_address_gets_the_traffic_of_its_subnet(lab):

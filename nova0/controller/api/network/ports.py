@@ -15,7 +15,7 @@ from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
-from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow, RbacPolicyRow
 from nova0.controller.db.sql.pages import FALSE, all_of, any_of
 from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision, sharing
@@ -273,6 +273,7 @@ def _take_extras(request: Request, network: NetworkRow, row: PortRow, item: dict
 @route("PUT", "/ports/<id>", needs="member", takes=listing.body("port", _UPDATE))
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "port", _UPDATE, fixed=_CREATE)
+    keeps_addresses = "fixed_ips" in item and _must_keep_addresses(request, id)
 
     def closure() -> tuple[list[str], list[dict[str, Any]]]:
         row = listing.own(request, _get(request, id), "Port")
@@ -285,7 +286,11 @@ def update(request: Request, id: str) -> dict[str, Any]:
         port_checks.only_admin(request, item)
         port_checks.not_under_a_guest(row, item)
         port_checks.not_a_servers(item, row)
+        kept = {one.ip_address for one in _fixed(id)} if keeps_addresses else set()
         _update(request, row, item)
+        if kept and not kept <= {one.ip_address for one in _fixed(id)}:
+            message = f"fixed_ips: the host of port {id} is unreachable and may still use its addresses. Retry later."
+            raise errors.Conflict(message, "PortInUse")
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()
         floating.check_targets(id)
@@ -296,6 +301,17 @@ def update(request: Request, id: str) -> dict[str, Any]:
     if _IN_METADATA & item.keys() and changed["device_owner"].startswith("compute:"):
         request.services.guests.update_metadata(changed["device_id"])
     return {"port": changed}
+
+
+def _must_keep_addresses(request: Request, id: str) -> bool:
+    """Return whether another project could get a freed address of the port before the port's host stops using it."""
+
+    def host_if_shared() -> str | None:
+        is_shared = RbacPolicyRow.where("object_id = ? LIMIT 1", _get(request, id).network_id)
+        return bindings.hosts_of([id]).get(id) if is_shared else None
+
+    host = request.store.read(host_if_shared)
+    return host is not None and not request.services.hosts.status_of(host).alive
 
 
 def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:

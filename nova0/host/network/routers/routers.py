@@ -13,7 +13,7 @@ import msgspec
 from nova0 import atomic_file
 from nova0.host.network import gateway, links
 from nova0.host.network.dnsmasq import Dhcp, Place
-from nova0.host.network.firewall import namespaces, nft
+from nova0.host.network.firewall import namespaces, neighbour_limits, nft
 from nova0.host.network.namespace import settle
 from nova0.host.network.routers import devices, ipv6
 from nova0.host.network.routers.devices import Devices, Lan, Placed
@@ -172,6 +172,10 @@ class Routers:
                 if not _same(placed, router.built) and (again or router.view.id not in self.broken):
                     self._build(router, placed)
                     self.broken.pop(router.view.id, None)
+                elif again and router.built and _revisions(placed) != _revisions(router.built):
+                    router.built = None  # Only ports have changed, but a failure here needs a complete rebuild.
+                    self._translate(router, placed, self._namespaces.held[router.view.id].path)
+                    router.built = placed
             except (NetworkError, OSError) as error:
                 why = f"router {router.view.name or router.view.id}: {error}"
                 if self.broken.get(router.view.id) != why:
@@ -274,6 +278,7 @@ class Routers:
 
     def _translate(self, router: _Router, placed: Placed, inside: str) -> None:
         wanted = namespaces.of_router(placed.view, placed.pair.inside if placed.pair else None, self._protect_hosts)
+        wanted["inet"].add(neighbour_limits.table(placed.view, (network for _, network in placed.legs)))
         known, router.rules, name = router.rules, {}, nft.NAMESPACE_TABLE
         nft.load(self.host, nft.changes(name, known, wanted) if known else nft.whole(name, wanted), inside)
         if self._namespaces.events[placed.view.id].rules() <= 1:
@@ -305,6 +310,10 @@ class Routers:
 
     def _keeper(self, router_id: str) -> Dhcp:
         return Dhcp(self.host, self._gateways.directory / router_id)
+
+
+def _revisions(placed: Placed) -> list[int]:
+    return [network.revision for _, network in placed.legs]
 
 
 def _same_devices(one: Placed, other: Placed) -> bool:
