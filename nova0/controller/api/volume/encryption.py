@@ -94,7 +94,8 @@ def item_of_volume(request: Request, volume_id: str, key: str) -> dict[str, Any]
 
 def _wanted(request: Request) -> dict[str, Any]:
     """Return the requested settings, with defaults for the zero values that Go clients send for unset fields."""
-    defaults = {("cipher", ""): CIPHER, ("key_size", 0): KEY_BITS, **{("key_size", str(size)): size for size in _SIZES}}
+    defaults: dict[tuple[str, object], object] = {("cipher", ""): CIPHER, ("key_size", 0): KEY_BITS}
+    defaults |= {("key_size", str(size)): size for size in _SIZES}
     sent = [item for item in request.body["encryption"].items() if item != ("provider", "")]
     return {name: defaults.get((name, value), value) for name, value in sent}
 
