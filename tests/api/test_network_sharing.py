@@ -31,7 +31,7 @@ def test_a_network_is_shared_with_one_project_until_that_has_left_it(cloud, comp
     refused(share(friend, network, cloud.stranger.project_id), 403, "another project")
     refused(share(cloud.demo, network, "*"), 403, "target_tenant")
     refused(cloud.demo.put(policy, {"rbac_policy": {"target_tenant": "*"}}), 403, "target_tenant")
-    refused(share(cloud.demo, network, "x", object_type="qos_policy"), 400, "object_type")
+    refused(share(cloud.demo, network, "x", object_type="address_scope"), 400, "object_type")
     server = compute.boot("guest", friend, networks=[{"uuid": network["id"]}])
     refused(cloud.demo.delete(policy), 409, "ports must go first")
     refused(cloud.demo.put(policy, {"rbac_policy": {"target_tenant": "other"}}), 409, "ports must go first")
