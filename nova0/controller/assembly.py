@@ -204,6 +204,7 @@ class Guests:
 
     def __init__(self, controller: Controller) -> None:
         self._controller = controller
+        self._changed_again: dict[str, bool] = {}  # It has an entry for each server whose metadata is being sent.
         self._consoles = ConsoleStreams()
 
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes:
@@ -238,7 +239,7 @@ class Guests:
 
         def send() -> None:
             for uuid in instance_uuids:
-                self._describe(uuid)
+                self._describe_in_order(uuid)
 
         gevent.spawn(send)
 
@@ -254,6 +255,18 @@ class Guests:
 
     def networks_changed(self, network_ids: list[str]) -> None:
         self._controller.networks.changed(network_ids)
+
+    def _describe_in_order(self, uuid: str) -> None:
+        """Send one update of a server at a time, because an older update could otherwise reach the host last."""
+        is_sending, self._changed_again[uuid] = uuid in self._changed_again, True
+        if is_sending:
+            return
+        try:
+            while self._changed_again[uuid]:
+                self._changed_again[uuid] = False
+                self._describe(uuid)
+        finally:
+            del self._changed_again[uuid]
 
     def _describe(self, uuid: str) -> None:
         controller = self._controller

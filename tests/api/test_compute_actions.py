@@ -4,6 +4,7 @@ import gevent
 import pytest
 from compute_cloud import FAILS
 from compute_oracle import check
+from gevent.event import Event
 
 from nova0.controller.api.microversion import MAXIMUM
 from nova0.controller.conductor import instance_actions
@@ -168,6 +169,29 @@ def test_properties_are_merged_replaced_shown_and_deleted(cloud, compute, server
     assert http.post(path, {"metadata": {f"k{n}": "v" for n in range(129)}}).status_code == 403
     assert http.get(path).json()["metadata"] == {"b": "3", "c": "4"}
     wait_until(lambda: compute.told(server).metadata == {"b": "3", "c": "4"})
+
+
+def test_a_delayed_metadata_update_does_not_overwrite_a_later_one(cloud, compute, server, monkeypatch):
+    read, delayed, go, senders = cloud.store.read, Event(), Event(), []
+
+    def delay_the_first_snapshot(closure):
+        result = read(closure)
+        if "Guests._describe" in getattr(closure, "__qualname__", ""):
+            senders.append(gevent.getcurrent())
+            if result[1].metadata == {"n": "1"}:
+                delayed.set()
+                go.wait()
+        return result
+
+    monkeypatch.setattr(cloud.store, "read", delay_the_first_snapshot)
+    for number in "12":
+        assert cloud.demo.put(f"/v2.1/servers/{server}/metadata", {"metadata": {"n": number}}).ok
+        wait_until(delayed.is_set)
+    assert cloud.demo.get(f"/v2.1/servers/{server}/metadata").json()["metadata"] == {"n": "2"}
+    wait_until(lambda: sum(not one.dead for one in set(senders)) == 1)
+    go.set()
+    wait_until(lambda: all(one.dead for one in senders))
+    assert compute.told(server).metadata == {"n": "2"}
 
 
 @pytest.mark.covers("S395")
