@@ -1,5 +1,6 @@
 """The HTTP edge: what every API answers alike, before any resource is reached."""
 
+import os
 import socket
 import threading
 
@@ -207,6 +208,13 @@ def test_a_port_in_use_is_told_with_its_holder_and_a_remedy(cloud):
     port = int(cloud.url.rpartition(":")[2])
     with pytest.raises(PortTaken, match=rf"port {port} .* by .*pid \d+.*osapi_listen_port"):
         serve(lambda environ, start: [], "127.0.0.1", port)
+
+
+def test_the_owner_of_a_port_is_found_while_it_closes_other_files():
+    with open(os.devnull):  # The search lists /proc/PID/fd through this descriptor number, and then closes it.
+        listener = socket.create_server(("127.0.0.1", 0))
+    with listener, pytest.raises(PortTaken, match=rf"pid {os.getpid()}"):
+        serve(lambda environ, start: [], *listener.getsockname())
 
 
 @pytest.mark.covers("S059")

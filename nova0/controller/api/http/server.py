@@ -14,6 +14,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -419,8 +420,9 @@ def _holder(port: int) -> str:
     for process in Path("/proc").glob("[0-9]*"):
         try:
             for link in (process / "fd").iterdir():
-                if os.readlink(link).removeprefix("socket:[").rstrip("]") in inodes:
-                    return f" by {(process / 'comm').read_text().strip()} (pid {process.name})"
+                with suppress(FileNotFoundError):  # The process has closed this descriptor since the listing.
+                    if os.readlink(link).removeprefix("socket:[").rstrip("]") in inodes:
+                        return f" by {(process / 'comm').read_text().strip()} (pid {process.name})"
         except OSError:
             continue
     return ""
