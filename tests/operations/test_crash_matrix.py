@@ -61,7 +61,7 @@ def run(
         world.unfinished,
         timeout_s=world.timeout_s,
     )
-    world.on_point = lambda *point: None
+    world.stop_watching()
     world.heal()
     checker.settle(world)
     state, error = world.outcome(asked)

@@ -144,7 +144,7 @@ def test_a_restore_survives_a_crash_at_any_point(world, repository, step):
         wait_until(lambda: not world.machines[CONTROLLER].engine._pool)
         points, world.on_point = [], on_point
         errors = restore(world, repository, server)
-        world.on_point = lambda *point: None
+        world.stop_watching()
         world.heal()
         assert not any(errors.values()) and world.show(server)["status"] == "ACTIVE", (at, errors)
         checker.settle(world)

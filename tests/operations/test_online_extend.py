@@ -92,7 +92,7 @@ def test_no_crash_leaves_a_guest_at_the_old_size(world):
         world.on_point, size_gb = on_point, next(sizes)
         assert extend(world, volume, size_gb).status_code == 202
         world.wait_idle()
-        world.on_point = lambda *point: None
+        world.stop_watching()
         world.heal()
         checker.settle(world)
         assert (world.volume(volume)["status"], reported_gb(world, server)) == ("in-use", [size_gb]), kill

@@ -69,7 +69,7 @@ def test_it_ends_well_whenever_a_machine_is_killed(world, what, victim):
             wanted = {"restore": {"volume_id": volume} if what == "restore" else {}}
             target = world.request("POST", f"{V}/backups/{first}/restore", wanted).json()["restore"]["volume_id"]
         wait_until(lambda target=target: world.volume(target)["status"] not in ("backing-up", "restoring-backup"))
-        world.on_point = lambda *point: None
+        world.stop_watching()
         world.heal()
         statuses = {one["status"] for kind in ("volumes", "backups") for one in listed(world, kind)}
         assert statuses == {"available"}, (at, points)

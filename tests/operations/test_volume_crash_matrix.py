@@ -60,7 +60,7 @@ def run(world, name, at=None, controller=True, returns=True):
     request_id = ask(world, method, path.format(**ids), body).headers["X-OpenStack-Request-Id"]
     waits = "SELECT 1 FROM operation WHERE request_id = ? AND (data LIKE '%silent_since%' OR step = 'await_host')"
     wait_until(lambda: not world.unfinished() or (not returns and world.sql(waits, request_id)), world.unfinished)
-    world.on_point = lambda *point: None
+    world.stop_watching()
     world.heal()
     checker.settle(world)
     assert set(world.sql("SELECT state, error FROM operation WHERE request_id = ?", request_id)) == {("done", None)}

@@ -384,7 +384,7 @@ def _run(world, volume, at=None, controller=True, returns=True):
         world.unfinished,
         timeout_s=world.timeout_s,
     )
-    world.on_point = lambda *point: None
+    world.stop_watching()
     world.heal()
     checker.settle(world)
     moved = one_place(world, volume) != before

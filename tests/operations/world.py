@@ -83,6 +83,7 @@ class World(Client):
         self.machines: dict[str, Any] = {}
         self.crashes = gevent.pool.Group()
         self.services: Any = None
+        self._committing: set[Event] = set()
         self._runs, self._starting = itertools.count(), RLock()
         self._instrument(patch)
         bootstrap(self.store, PASSWORD)
@@ -156,6 +157,11 @@ class World(Client):
     def crash(self, name: str, returns: bool) -> None:
         """Also from a greenlet that dies of it."""
         self.crashes.spawn(lambda: (self.kill(name), returns and self.start(name))).get()
+
+    def stop_watching(self) -> None:
+        """Reset `on_point` after it has seen the commits in progress. A reader can see a commit before its writer."""
+        gevent.wait(list(self._committing))
+        self.on_point = lambda *point: None
 
     def heal(self) -> None:
         """Every fault is over."""
@@ -263,12 +269,17 @@ class World(Client):
     def _commit(self, write: Callable[..., Any], closure: Any) -> Any:
         if CONTROLLER in self.full:
             raise StoreUnavailable("its disk is full", "free space")
-        value = write(closure)
-        if getattr(closure, "func", None) is leases.take:  # only at a scheduler's first choice
+        self._committing.add(reported := Event())
+        try:
+            value = write(closure)
+            if getattr(closure, "func", None) is leases.take:  # only at a scheduler's first choice
+                return value
+            if self._in_conductor() or getattr(closure, "__module__", "").endswith("start_permission"):
+                self.on_point("commit", "", CONTROLLER)
             return value
-        if self._in_conductor() or getattr(closure, "__module__", "").endswith("start_permission"):
-            self.on_point("commit", "", CONTROLLER)
-        return value
+        finally:
+            self._committing.remove(reported)
+            reported.set()
 
     def _within(self, name: str) -> None:
         for host, machine in list(self.machines.items()):
