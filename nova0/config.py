@@ -49,13 +49,13 @@ declare(
             "state_path",
             type=Folder(),
             default=str(state_home()),
-            help="Directory of everything nova0 keeps on this machine.",
+            help="Directory for all nova0 state on this machine.",
         ),
-        cfg.StrOpt("host", help="Name of this machine in the cluster. Default: its host name, short form."),
+        cfg.StrOpt("host", help="Name of this machine in the cluster. Default: the short host name."),
         cfg.StrOpt(
             "my_ip",
-            help="Address other machines reach this one at. Default: that of the default route, else any "
-            "that is not loopback.",
+            help="IP address at which other machines reach this one. Default: the address of the default route's "
+            "interface, or else any non-loopback address.",
         ),
         cfg.FloatOpt(
             "start_timeout_s",
@@ -66,22 +66,20 @@ declare(
         cfg.StrOpt("log_level", default="INFO", help="DEBUG, INFO, WARNING or ERROR."),
         cfg.StrOpt(
             "log_file",
-            help="Log to this file instead of standard error. Each process that `nova0 up` starts has its own: "
+            help="Log to this file instead of standard error. Each process started by `nova0 up` logs to "
             "STATE_PATH/log/NAME.log.",
         ),
-        cfg.IntOpt(
-            "max_logfile_size_mb", default=20, min=1, help="A log file is turned over when it has this many MiB."
-        ),
-        cfg.IntOpt("max_logfile_count", default=4, min=1, help="So many older log files are kept beside it."),
+        cfg.IntOpt("max_logfile_size_mb", default=20, min=1, help="Size in MiB at which a log file is rotated."),
+        cfg.IntOpt("max_logfile_count", default=4, min=1, help="Number of rotated log files to keep."),
         cfg.StrOpt(
             "compute_driver",
             default="auto",
-            help="What makes guests: libvirt (auto), fake, a driver of another package, or package.module:Class.",
+            help="Virt driver: auto (libvirt), libvirt, fake, a plugin's name, or package.module:Class.",
         ),
         cfg.StrOpt(
             "image_mirror",
-            help="Where `nova0 image add debian` and the like fetch from, instead of each distribution's own site: an "
-            "address (http://mirror.lan) with the same files under the same paths, checksums too.",
+            help="Mirror URL (such as http://mirror.lan) that `nova0 image add` uses instead of each distribution's "
+            "site. The mirror must serve the same images and checksum files under the same paths.",
         ),
     ]
 )
@@ -91,7 +89,8 @@ declare(
             "enabled",
             default=True,
             deprecated_opts=[cfg.DeprecatedOpt("vnc_enabled", group="DEFAULT")],
-            help="Screens of servers. Off at the controller, it gives none out; at a host, new guests have none.",
+            help="Enable VNC consoles. If false on the controller, it refuses VNC console requests. If false on a "
+            "host, new guests there have no VNC console.",
         )
     ],
     group="vnc",

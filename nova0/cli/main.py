@@ -41,8 +41,8 @@ def build_parser(found: dict[tuple[str, ...], ModuleType] | None = None) -> Pars
     found = discover() if found is None else found
     parser = Parser(
         prog="nova0",
-        description="A small compute cloud without a broker. `nova0 up` starts one here; `nova0 COMMAND --help` "
-        "explains each command with an example.",
+        description="A small OpenStack-compatible cloud without a message broker. Run `nova0 up` to start one on "
+        "this machine, or `nova0 COMMAND --help` for details and examples.",
         epilog=COMPLETION,
     )
     parser.add_argument("--version", action="version", version=f"nova0 {__version__}")
@@ -72,7 +72,7 @@ def _add(under: argparse._SubParsersAction, name: str, module: ModuleType) -> ar
     )
     _everywhere(parser, default=argparse.SUPPRESS)
     if getattr(module, "JSON", False):
-        parser.add_argument("--json", action="store_true", help="print JSON for programs instead of a table")
+        parser.add_argument("--json", action="store_true", help="print JSON instead of a table")
     module.configure(parser)
     parser.set_defaults(module=module, parser=parser)
     return parser
@@ -80,13 +80,16 @@ def _add(under: argparse._SubParsersAction, name: str, module: ModuleType) -> ar
 
 def _everywhere(parser: argparse.ArgumentParser, default: object) -> None:
     parser.add_argument(
-        "--config-file", metavar="FILE", default=default, help="read this configuration file instead of the usual ones"
+        "--config-file",
+        metavar="FILE",
+        default=default,
+        help="read this configuration file instead of the default files",
     )
     parser.add_argument(
         "--debug",
         action="store_true",
         default=False if default is None else default,
-        help="show where an error came from",
+        help="show a traceback on errors",
     )
 
 

@@ -12,34 +12,34 @@ from nova0.cli import near, terminal
 from nova0.cli.table import wrapped
 
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
-    "Every day": "up launch ps list ssh page expose log start stop restart rm image vpn",
+    "Basic commands": "up launch ps list ssh page expose log start stop restart rm image volume vpn",
     "Consoles": "console vnc screenshot",
-    "Changing servers": "resize rebuild rescue unrescue cdrom snapshot shelve unshelve backup-plan expire import "
+    "Server management": "resize rebuild rescue unrescue cdrom snapshot shelve unshelve backup-plan expire import "
     "export",
-    "Moving servers": "migrate drain undrain fence evacuate-host",
-    "Machines": "token join client agents doctor down leave destroy enable evict guests store backup restore "
-    "status upgrade-check",
+    "Migration and evacuation": "migrate drain undrain fence evacuate-host",
+    "Cluster management": "token join client agents doctor down leave destroy enable evict guests store backup "
+    "restore status upgrade-check",
     "Teaching": "class trace",
-    "Looking closer": "watch top ping net schedule metrics config manage version completion",
-    "Agents and keys": "call cast agent mesh node operator tunnel",
+    "Monitoring and configuration": "watch top ping net schedule metrics usage config manage version completion",
+    "RPC, agents and keys": "call cast agent mesh node operator tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
-    "agent": "An agent in the foreground",
-    "class": "Users and projects from a list",
-    "config": "Options",
-    "db": "Rows of the store",
-    "image": "Images",
-    "manage": "The store itself, also with the API stopped",
-    "mesh": "Links and signing keys",
-    "net": "Why a packet passes or is dropped",
-    "node": "This machine's key",
-    "operator": "People who may act on every host",
-    "schedule": "Why servers go where they go",
-    "store": "The controller's store",
-    "volume": "Disks that outlive a server",
+    "agent": "Run an agent in the foreground",
+    "class": "Manage the users and projects of a class",
+    "config": "Inspect the configuration",
+    "db": "Maintain the database",
+    "image": "Manage images",
+    "manage": "Administer the database directly, even with the API stopped",
+    "mesh": "Inspect connections between nodes and rotate signing keys",
+    "net": "Diagnose network connectivity",
+    "node": "Manage this machine's key",
+    "operator": "Manage operator keys, which grant access to every host",
+    "schedule": "Analyze scheduling decisions",
+    "store": "Reconcile or copy the controller's database",
+    "volume": "Manage volumes",
 }
 COMPLETION = (
-    'Names complete in your shell after `eval "$(nova0 completion bash)"` in ~/.bashrc; for zsh and fish see '
+    'To enable shell completion, add `eval "$(nova0 completion bash)"` to ~/.bashrc. For zsh and fish, see '
     "`nova0 completion --help`."
 )
 

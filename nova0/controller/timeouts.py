@@ -29,11 +29,14 @@ declare(
             "reboot_timeout",
             default=0,
             min=0,
-            help="Seconds until a soft reboot becomes a hard one. 0: when the host gives up, after 120.",
+            help="Seconds until a soft reboot becomes a hard reboot. 0: use the host's timeout of 120 seconds.",
         ),
         cfg.IntOpt("rescue_timeout", default=0, min=0, help="Seconds until a rescued server is unrescued. 0: never."),
         cfg.IntOpt(
-            "resize_confirm_window", default=0, min=0, help="Seconds until a resize is confirmed by itself. 0: never."
+            "resize_confirm_window",
+            default=0,
+            min=0,
+            help="Seconds until a resize is confirmed automatically. 0: never.",
         ),
     ]
 )

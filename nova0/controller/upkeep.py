@@ -34,8 +34,9 @@ declare(
             "deleted_rows_days",
             default=90,
             min=0,
-            help="Days after which rows of deleted servers (with their actions and faults), images and flavors leave "
-            "the store; what usage reports and hosts that were away need stays. 0: never. See `nova0 manage db purge`.",
+            help="Days after which deleted servers (with their actions and faults), images and flavors are purged from "
+            "the database. Data needed by usage reports and by hosts that were offline is kept. 0: never. See "
+            "`nova0 manage db purge`.",
         )
     ]
 )

@@ -30,13 +30,13 @@ declare(
         cfg.ListOpt(
             "own_ports",
             default=[],
-            help="APIs that also get a port of their own, which the catalog names then: identity (5000), image (9292), "
-            "network (9696), placement (8778), volume (8776), or NAME:PORT.",
+            help="APIs to also serve on a dedicated port, which the service catalog then lists: identity (5000), image "
+            "(9292), network (9696), placement (8778), volume (8776), or NAME:PORT.",
         ),
         cfg.ListOpt(
             "enabled_ssl_apis",
-            help="Those of own_ports that speak HTTPS there; the others HTTP. Default: all, where there is a "
-            "tls_cert_file. The common port always does then.",
+            help="APIs in own_ports that use HTTPS on their dedicated port; the others use HTTP. Default: all, if "
+            "tls_cert_file is set. With tls_cert_file, the shared API port always uses HTTPS.",
         ),
     ],
     group="api",

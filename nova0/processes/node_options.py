@@ -14,27 +14,31 @@ from nova0.config import CONF
 
 config.declare(
     [
-        cfg.StrOpt("osapi_listen", default="127.0.0.1", help="Address the API listens on; others need --public."),
+        cfg.StrOpt(
+            "osapi_listen",
+            default="127.0.0.1",
+            help="Address that the API listens on. For remote access, use `nova0 up --public`.",
+        ),
         cfg.PortOpt("osapi_listen_port", default=8774, help="Port of the API."),
-        cfg.StrOpt("public_url", help="How clients reach the API, when not http(s)://LISTEN:PORT."),
+        cfg.StrOpt("public_url", help="Public URL of the API, if different from http(s)://LISTEN:PORT."),
         cfg.IntOpt(
             "connections_per_address",
             default=256,
             min=1,
-            help="Connections one address may have to the API (an IPv6 network of 64 bits counts as one). Beyond it "
-            "the idle one that has waited longest is closed. Behind a reverse proxy all clients have the proxy's "
-            "address: set it to 2000, the bound of all connections together.",
+            help="Maximum API connections per client address (an IPv6 /64 counts as one address). Above the limit, the "
+            "longest-idle connection is closed. Behind a reverse proxy, all clients share one address, so set this to "
+            "2000, the overall connection limit.",
         ),
         cfg.IntOpt(
             "api_workers",
             default=0,
             min=0,
             max=64,
-            help="Processes of their own that answer the API, each with its log (api-N.log); one for each core that "
-            "the API may use. 0: the controller's process answers it.",
+            help="Number of API worker processes, each with its own log (api-N.log). Use one per CPU core available to "
+            "the API. 0: the controller process serves the API.",
         ),
-        cfg.StrOpt("tls_cert_file", help="Certificate chain (PEM); with it the API speaks HTTPS only."),
-        cfg.StrOpt("tls_key_file", help="Its key (PEM, 0600)."),
+        cfg.StrOpt("tls_cert_file", help="TLS certificate chain (PEM). If set, the API uses HTTPS only."),
+        cfg.StrOpt("tls_key_file", help="Private key for tls_cert_file (PEM, mode 0600)."),
     ],
     group="api",
 )
@@ -43,20 +47,26 @@ config.declare(
         cfg.StrOpt(
             "listen",
             default="0.0.0.0",  # noqa: S104
-            help="Address the mesh binds to; unknown keys reach only its door. Where peers get an IPv6 address "
-            "the default is ::, which is both.",
+            help="Address that the mesh binds to. Peers with unknown keys can reach only the join port. If the "
+            "advertised address is IPv6, the default is :: (IPv4 and IPv6).",
         ),
-        cfg.StrOpt("advertise", default="", help="Address that is sent to peers. Default: my_ip, or its default."),
-        cfg.IntOpt("door_port", default=0, help="Port of the controller's door; 0: 7740, or any if taken."),
-        cfg.ListOpt("join", default=[], help="HOST[:PORT] of doors to try besides the peers remembered."),
-        cfg.BoolOpt("mdns", default=True, help="Find peers by mDNS. Off: --join and remembered peers only."),
+        cfg.StrOpt("advertise", default="", help="Address advertised to peers. Default: my_ip, or its default."),
+        cfg.IntOpt(
+            "door_port",
+            default=0,
+            help="Port on which the controller accepts join requests. 0: use 7740, or any free port if 7740 is in use.",
+        ),
+        cfg.ListOpt("join", default=[], help="Join addresses (HOST[:PORT]) to try in addition to known peers."),
+        cfg.BoolOpt(
+            "mdns", default=True, help="Discover peers by mDNS. If false, only --join and known peers are used."
+        ),
         cfg.StrOpt(
             "metrics_listen",
             default="",
-            help="HOST:PORT (or PORT on loopback) where Prometheus may GET /metrics of the host's process, the "
-            "controller's on the next port. Not protected: who reaches it reads it. Default: none.",
+            help="HOST:PORT (or PORT on loopback) on which the host process serves /metrics for Prometheus. The "
+            "controller uses the next port. There is no authentication. Default: disabled.",
         ),
-        cfg.ListOpt("interfaces", default=[], help="Addresses or interface names mDNS speaks on; default all."),
+        cfg.ListOpt("interfaces", default=[], help="Addresses or interface names to use for mDNS. Default: all."),
     ],
     group="mesh",
 )

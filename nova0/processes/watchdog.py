@@ -31,9 +31,9 @@ declare(
             "watchdog_s",
             default=30.0,
             min=0,
-            help="Seconds of its own running time (not while stopped, suspended or without a processor) that the loop "
-            "of the controller's or host's process may be blocked; then the supervisor writes the stack of each of "
-            "its threads into its log, ends it and starts it again. 0: never.",
+            help="Seconds that the event loop of the controller or host process may be blocked. After that, the "
+            "supervisor writes all thread stacks to the process's log and restarts it. Time spent stopped, suspended "
+            "or waiting for a CPU does not count. 0: disabled.",
         )
     ]
 )

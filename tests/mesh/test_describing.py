@@ -98,7 +98,7 @@ def test_every_declared_method_is_on_the_page_with_its_patience_and_callers():
         for name, method in surface.methods().items():
             part = page.partition(f"\n### {surface.topic}.{name}\n")[2].partition("\n### ")[0]
             row = described(surface.topic, method)
-            assert f"`{row['signature']}`" in part and f"for: {', '.join(method.allow)}" in part
+            assert f"`{row['signature']}`" in part and f"allowed callers: {', '.join(method.allow)}" in part
             assert method.kind == "cast" or f"{method.timeout.total_s:g} s, " in part
             assert all(f"| {argument} | " in part for argument in method.arguments)
             count += 1

@@ -1,8 +1,8 @@
-"""Run an agent in the foreground: one of this machine's two processes, or a file of your own.
+"""Run the controller, the host process or a custom agent in the foreground.
 
-`controller` (store, conductor, API) and `host` (what this machine runs) are what `nova0 up` starts and
-watches; a file names a class with a `Surface`, which then answers on the mesh for as long as it runs.
-Ends cleanly on SIGTERM and Ctrl-C.
+`controller` (database, conductor, API) and `host` (this machine's agents) are the two processes that `nova0 up` starts
+and supervises. A Python file must define a class with a `Surface` (an RPC interface), which is served on the mesh while
+the command runs. SIGTERM and Ctrl-C shut it down cleanly.
 
 Example:
     $ nova0 agent run controller --config-file /etc/nova0/nova0.conf

@@ -1,6 +1,7 @@
-"""Show who is in the cluster, as this machine sees it.
+"""List the nodes of the cluster, as seen from this machine.
 
-Works on any member, also while the controller is down. `nova0 agents describe` shows what can be asked.
+A node is a nova0 process, named HOST/PROCESS. The command works on any cluster member, even while the controller is
+down. `nova0 agents describe` lists the RPC methods.
 
 Example:
     $ nova0 agents
@@ -10,8 +11,8 @@ Example:
         stopped, says lab1
     (no room for ROLES, VERSION: `| cat` shows all)
 
-A node that offers a topic its certificate does not let it answer is named in DETAIL with the remedy; nobody asks it
-there.
+If a node offers an RPC topic that its certificate does not allow, the DETAIL column shows the problem and the fix.
+The node receives no calls for that topic.
 """
 
 import argparse

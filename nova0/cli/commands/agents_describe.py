@@ -1,4 +1,4 @@
-"""Show what each agent can be asked: methods, arguments with types and units, who may call, how long it may take.
+"""Show each agent's RPC methods, with argument types and units, allowed callers and timeouts.
 
 Example:
     $ nova0 agents describe conductor
@@ -19,7 +19,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "topic",
         nargs="?",
         metavar="AGENT",
-        help="only this agent: a topic, or TOPIC@HOST or HOST/PROCESS of one that runs",
+        help="show only this agent: a topic, or TOPIC@HOST or HOST/PROCESS of a running agent",
     )
 
 

@@ -1,4 +1,4 @@
-"""Show the periodic tasks of every node: how often each runs, when it last did, how long that took, what came of it.
+"""List each node's periodic tasks, with their interval and the time, duration and result of the last run.
 
 Example:
     $ nova0 agents tasks lab1/controller
@@ -12,7 +12,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", nargs="?", metavar="NODE", help="a node or a host; default: all that are up")
+    parser.add_argument("node", nargs="?", metavar="NODE", help="node or host name (default: all nodes that are up)")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,11 +1,11 @@
 """Back up the controller, or with --all the whole cloud, while it runs.
 
-Without options, the command writes the store, the keys and the images into one tar file, and says what it leaves out.
-It replaces an earlier backup of that name, but no other file.
+Without options, the command writes the database, the keys and the images into one tar file, and reports what is not
+included. It replaces an earlier backup of that name, but no other file.
 
 With --all, it adds a backup to a directory, including the disks of all servers and volumes. Later backups read only
-changed blocks. The exit status is 1 if anything could not be saved. Every backup contains the cloud's keys and
-passwords, so keep it secret (docs/backup.md).
+changed blocks. The exit code is 1 if anything could not be saved. Every backup contains the cloud's keys and passwords,
+so keep it secret (docs/backup.md).
 
 Example:
     $ sudo nova0 backup --all /srv/backups --prune 7
@@ -19,12 +19,14 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="PATH", help="a tar file, or a directory with the next four options")
+    parser.add_argument(
+        "file", metavar="PATH", help="a tar file, or a directory when used with --all, --verify, --prune or --list"
+    )
     parser.add_argument("--all", action="store_true", help="also save the disks of all servers and volumes")
     parser.add_argument("--verify", action="store_true", help="check the data of all backups in the directory")
     parser.add_argument("--prune", metavar="N", type=int, help="delete all but the newest N backups")
     parser.add_argument("--list", action="store_true", help="list the backups in the directory")
-    parser.add_argument("--no-images", action="store_true", help="leave the bytes of images out")
+    parser.add_argument("--no-images", action="store_true", help="exclude image data")
 
 
 def run(args: argparse.Namespace) -> int:

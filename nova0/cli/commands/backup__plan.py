@@ -1,7 +1,7 @@
-"""List which servers and volumes are backed up regularly, and how their last backup went.
+"""List scheduled backups of servers and volumes, with their last result.
 
-Those of servers are images (`nova0 image list`): `nova0 rebuild SERVER IMAGE` puts one back. Those of volumes are in
-`nova0 volume list --snapshots` or `nova0 volume backups`.
+Server backups are images: list them with `nova0 image list` and restore one with `nova0 rebuild SERVER IMAGE`. For
+volumes, see `nova0 volume list --snapshots` or `nova0 volume backups`.
 
 Example:
     $ nova0 backup-plan

@@ -1,7 +1,7 @@
-"""Have a server, all servers with a tag, or a volume backed up daily or weekly.
+"""Schedule daily or weekly backups of a server, a volume or all servers with a tag.
 
-Of a volume, and of each volume of a server whose root is one, a snapshot is taken. That is lost with the volume's host;
-with --backups it gets a backup instead.
+By default, the plan takes snapshots of a volume, or of every volume of a volume-backed server. A snapshot is lost if
+the volume's host is lost. Use --backups to create volume backups instead.
 
 Example:
     $ nova0 backup-plan add web1
@@ -19,12 +19,14 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     which = parser.add_mutually_exclusive_group(required=True)
-    which.add_argument("server", nargs="?", metavar="SERVER", help="name or id")
-    which.add_argument("--tag", metavar="TAG", help="all servers that have it, now or later")
-    which.add_argument("--volume", metavar="VOLUME", help="name or id")
-    parser.add_argument("--backups", action="store_true", help="of volumes make backups instead of snapshots")
-    parser.add_argument("--weekly", action="store_true", help="instead of daily")
-    parser.add_argument("--keep", type=number.whole(1), default=7, metavar="N", help="backups of each (default 7)")
+    which.add_argument("server", nargs="?", metavar="SERVER", help="server name or ID")
+    which.add_argument("--tag", metavar="TAG", help="back up all servers with this tag, including servers tagged later")
+    which.add_argument("--volume", metavar="VOLUME", help="volume name or ID")
+    parser.add_argument("--backups", action="store_true", help="create volume backups instead of volume snapshots")
+    parser.add_argument("--weekly", action="store_true", help="run weekly instead of daily")
+    parser.add_argument(
+        "--keep", type=number.whole(1), default=7, metavar="N", help="backups to keep per server or volume (default: 7)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""End a backup plan; the backups that it made stay.
+"""Delete a backup plan. Its existing backups are kept.
 
 Example:
     $ nova0 backup-plan rm 3f2a9c1e
@@ -9,7 +9,7 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("plan", metavar="PLAN", help="as `nova0 backup-plan` shows it")
+    parser.add_argument("plan", metavar="PLAN", help="plan ID, as shown by `nova0 backup-plan`")
 
 
 def run(args: argparse.Namespace) -> int:

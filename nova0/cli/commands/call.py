@@ -1,8 +1,8 @@
-"""Call a method of an agent and print its answer.
+"""Call an agent's RPC method and print the result.
 
-Values are JSON where they parse as such, else text. Who may call what is checked by the agent: from a
-host's own command line you are a member, on your own machine also `self`. With an operator's key (`nova0
-operator create`) you are an operator on any host: --as-operator takes ~/.config/nova0/operator.key.
+Values are parsed as JSON if possible, and otherwise passed as strings. The agent checks the caller's role. A call from
+a host's command line has the role `member`, plus `self` if the agent runs on the same machine. An operator key
+(`nova0 operator create`) grants the role `operator` on every host.
 
 Example:
     $ nova0 call compute@lab1 inspect uuid=0d1c...
@@ -18,19 +18,21 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("agent", metavar="AGENT", help="TOPIC@HOST, HOST/PROCESS, or TOPIC for the least loaded one")
-    parser.add_argument("method", metavar="METHOD", help="see `nova0 agents describe`")
-    parser.add_argument("arguments", nargs="*", metavar="key=value", help="its arguments")
+    parser.add_argument("agent", metavar="AGENT", help="TOPIC@HOST, HOST/PROCESS, or TOPIC for the least loaded agent")
+    parser.add_argument("method", metavar="METHOD", help="method name (see `nova0 agents describe`)")
+    parser.add_argument("arguments", nargs="*", metavar="key=value", help="method arguments")
     parser.add_argument(
         "--traceparent",
         metavar="T",
         default=os.environ.get("TRACEPARENT"),
         help="continue this trace (W3C Trace Context: 00-TRACE-SPAN-FLAGS); default: $TRACEPARENT",
     )
-    parser.add_argument("--as-operator", action="store_true", help="with the key in ~/.config/nova0/operator.key")
-    parser.add_argument("--key", metavar="FILE", help="with the operator's key in this file")
     parser.add_argument(
-        "--timeout", type=number.real(0.1), default=60.0, metavar="S", help="wait at most this long (default 60)"
+        "--as-operator", action="store_true", help="use the operator key in ~/.config/nova0/operator.key"
+    )
+    parser.add_argument("--key", metavar="FILE", help="use the operator key in this file")
+    parser.add_argument(
+        "--timeout", type=number.real(0.1), default=60.0, metavar="S", help="timeout in seconds (default: 60)"
     )
 
 

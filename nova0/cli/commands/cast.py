@@ -1,4 +1,4 @@
-"""Tell something to every agent of a topic, or to one host's. Nobody answers (a cast).
+"""Send a one-way message to a topic's agents, on all hosts or on one.
 
 Example:
     $ nova0 cast user/greeter hello name=lab1
@@ -10,9 +10,9 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("agent", metavar="AGENT", help="TOPIC (everyone) or TOPIC@HOST")
-    parser.add_argument("method", metavar="METHOD", help="see `nova0 agents describe`")
-    parser.add_argument("arguments", nargs="*", metavar="key=value", help="its arguments")
+    parser.add_argument("agent", metavar="AGENT", help="TOPIC (all hosts) or TOPIC@HOST")
+    parser.add_argument("method", metavar="METHOD", help="method name (see `nova0 agents describe`)")
+    parser.add_argument("arguments", nargs="*", metavar="key=value", help="method arguments")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""Show a server's CD drive, insert or eject an ISO image, or say what it boots from first.
+"""Show a server's CD drive, insert or eject an ISO image, or set the boot order.
 
-The CD changes at once; the boot order counts from the next start or `nova0 restart --hard`. A server that was not made
-from an ISO gets its drive while it is stopped.
+Inserting and ejecting take effect immediately. The boot order applies from the next start or `nova0 restart --hard`. A
+server that was not created from an ISO must be stopped to have a drive added.
 
 Example:
     $ nova0 cdrom web1 --insert debian-12 --boot cdrom
@@ -20,9 +20,9 @@ JSON = True
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
     medium = parser.add_mutually_exclusive_group()
-    medium.add_argument("--insert", metavar="IMAGE", help="name or id of an ISO image")
-    medium.add_argument("--eject", action="store_true", help="take the CD out")
-    parser.add_argument("--boot", choices=("cdrom", "hd"), help="what is tried first; the other comes second")
+    medium.add_argument("--insert", metavar="IMAGE", help="name or ID of an ISO image to insert")
+    medium.add_argument("--eject", action="store_true", help="eject the CD")
+    parser.add_argument("--boot", choices=("cdrom", "hd"), help="first boot device; the other device is tried second")
 
 
 def run(args: argparse.Namespace) -> int:

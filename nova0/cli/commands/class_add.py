@@ -1,9 +1,12 @@
-"""Make users and projects from a CSV file, with quotas and an expiry time, and files to hand out to each.
+"""Create users and projects from a CSV file, with quotas, an expiry time and login files for each user.
 
-The file's first line names the columns. Only `user` is needed; others are project (default: one for each user),
-role, email, password (default: one is made), expires, and the project's quotas: instances, cores, ram (MiB), networks,
-volumes, gigabytes, images, image_mb. Each project gets a network, and rules that let ssh and ping in. Given again, it
-adds who is new and brings the others up to date, but for their passwords; it removes nobody. docs/teaching.md.
+The first line of the file names the columns. Only `user` is required. Optional columns are project (default: one per
+user), role, email, password (default: generated), expires, and the project quotas instances, cores, ram (MiB),
+networks, volumes, gigabytes, images and image_mb.
+
+Each project gets a network and security group rules that allow SSH and ping. Running the command again adds new users
+and updates existing ones, except for their passwords. It never removes users. See
+docs/teaching.md.
 
 Example:
     $ nova0 class add os101.csv --expires 2027-03-31
@@ -19,15 +22,20 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", type=Path, metavar="FILE", help="the list")
-    parser.add_argument("--name", metavar="CLASS", help="default: the file's")
+    parser.add_argument("file", type=Path, metavar="FILE", help="CSV file that lists the users")
+    parser.add_argument("--name", metavar="CLASS", help="class name (default: taken from the file name)")
     parser.add_argument(
-        "--expires", type=number.expiry, metavar="WHEN", help="where a row says nothing: 90d, 2027-03-31"
+        "--expires",
+        type=number.expiry,
+        metavar="WHEN",
+        help="expiry time for rows that have none, such as 90d or 2027-03-31",
     )
-    parser.add_argument("--out", type=Path, metavar="FOLDER", help="for what is handed out (default: the class's name)")
+    parser.add_argument(
+        "--out", type=Path, metavar="FOLDER", help="directory for the login files (default: the class name)"
+    )
     parser.add_argument("--encoding", metavar="NAME", help="the file's encoding if it is not Unicode, such as gbk")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation on a terminal")
-    parser.add_argument("--dry-run", action="store_true", help="only show how the file is read")
+    parser.add_argument("--dry-run", action="store_true", help="only show how the file is parsed")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,6 +1,7 @@
-"""Give all users and projects of a class another expiry time.
+"""Change the expiry time of all users and projects of a class.
 
-From then on nobody of it logs in, and its servers are stopped. Nothing is deleted: a later time gives it all back.
+When a class expires, its users cannot log in and its servers are stopped. Nothing is deleted, and setting a later time
+restores access.
 
 Example:
     $ nova0 class expire os101 now
@@ -15,7 +16,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="CLASS", help="its name")
+    parser.add_argument("name", metavar="CLASS", help="class name")
     parser.add_argument("when", type=number.expiry, metavar="WHEN", help="90m, 12h, 30d, 2027-03-31, now or never")
 
 

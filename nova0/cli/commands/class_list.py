@@ -1,4 +1,4 @@
-"""Show the users of all classes, or of one: their project, its servers, and when they expire.
+"""List the users of one or all classes, with their project, server count and expiry time.
 
 Example:
     $ nova0 class list
@@ -12,7 +12,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", nargs="?", metavar="CLASS", help="default: all")
+    parser.add_argument("name", nargs="?", metavar="CLASS", help="class name (default: all classes)")
 
 
 def run(args: argparse.Namespace) -> int:

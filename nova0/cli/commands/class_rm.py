@@ -1,6 +1,6 @@
-"""Delete a class for good: users, projects, their servers, volumes, images and networks, locked or protected or not.
+"""Permanently delete a class with its users, projects, servers, volumes, images and networks.
 
-It says what goes, and asks first.
+Locked and protected resources are deleted too. The command shows what it will delete and asks for confirmation.
 
 Example:
     $ nova0 class rm os101
@@ -14,8 +14,8 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="CLASS", help="its name")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("name", metavar="CLASS", help="class name")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""Print the line that lets another machine or user use this cloud, as the user demo.
+"""Print a command that gives another machine or user access as the user demo.
 
-The line holds a password: whoever has it can do what demo can, and nothing of an administrator's. It names the API's
-address, so the API must be on one that others reach (`nova0 up --public ADDR`).
+The printed command contains a password, which grants all of demo's permissions but no administrator rights. It also
+contains the API address, so the API must be reachable by the client (`nova0 up --public ADDR`).
 
 Example:
     $ sudo nova0 client

@@ -1,6 +1,7 @@
-"""Set this machine up as a client of a cloud: an entry in your clouds.yaml, from the line that `nova0 client` printed.
+"""Add a cloud to your clouds.yaml, using the output of `nova0 client`.
 
-Then `nova0 ps`, `openstack --os-cloud nova0 ...` and other clients work here. The machine need not be in the cluster.
+Afterwards, `nova0 ps`, `openstack --os-cloud nova0 ...` and other clients work on this machine. The machine does not
+need to be a cluster member.
 
 Example:
     $ nova0 client add <<< eNpVzr0KwjAUBeB3...
@@ -11,7 +12,9 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--name", default="nova0", metavar="NAME", help="of the entry (default nova0)")
+    parser.add_argument(
+        "--name", default="nova0", metavar="NAME", help="name of the clouds.yaml entry (default: nova0)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,6 +1,7 @@
-"""Print a script that completes commands, options and names of servers, images, flavors, networks and hosts.
+"""Print a shell completion script.
 
-For this shell alone: `eval "$(nova0 completion bash)"`. For good:
+The script completes commands, options and the names of servers, images, flavors, networks and hosts. To enable it in
+the current shell only, run `eval "$(nova0 completion bash)"`. The examples install it permanently.
 
 Example:
     $ nova0 completion bash >> ~/.bashrc
@@ -43,7 +44,7 @@ SHELLS = {"bash": BASH, "zsh": ZSH, "fish": FISH}
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("shell", choices=list(SHELLS), help="the shell to write it for")
+    parser.add_argument("shell", choices=list(SHELLS), help="shell to generate the script for")
 
 
 def run(args: argparse.Namespace) -> int:

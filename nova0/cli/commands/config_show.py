@@ -6,8 +6,8 @@ Example:
     DEFAULT.host           lab1            /etc/nova0/nova0.conf
     DEFAULT.state_path     /var/lib/nova0  default
 
-Environment variables NOVA0_<GROUP>__<OPTION> (DEFAULT left out) win over files. What `nova0 up` stored
-for this machine (port, address, driver) is handed to its processes that way and shown as "nova0 up".
+Environment variables named NOVA0_<GROUP>__<OPTION> (NOVA0_<OPTION> for DEFAULT) override files. Settings that
+`nova0 up` saved (port, address, driver) are passed to its processes as such variables, and shown as "nova0 up".
 """
 
 import argparse

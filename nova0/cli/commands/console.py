@@ -1,9 +1,10 @@
-"""Type into a server's serial console, also where it has no network.
+"""Connect to a server's serial console.
 
-At the beginning of a line `~.` leaves, `~r` types the `stty` line that gives a shell there this terminal's size, and
-`~~` is one tilde. The guest steers this terminal, as it does through ssh. Others may be connected at the same time;
-what came before is in `nova0 log`. While the controller does not answer, a machine of the cluster reaches its own
-guests.
+The server does not need a network. At the start of a line, `~.` disconnects, `~r` sends an `stty` command that sets the
+guest's terminal size to match yours, and `~~` sends one tilde. As with SSH, the guest can send escape sequences to your
+terminal. Several users can be connected at once. `nova0 log` shows earlier output.
+
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 console first
@@ -14,7 +15,7 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="SERVER", help="name or id of the server")
+    parser.add_argument("name", metavar="SERVER", help="server name or ID")
 
 
 def run(args: argparse.Namespace) -> int:

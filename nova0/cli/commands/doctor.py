@@ -1,13 +1,13 @@
-"""Look whether this machine can do its part, and say what to do where it can't.
+"""Check this machine for problems and suggest fixes.
 
-KVM, rights on libvirt, bridges, the firewall, multicast, free ports, disk, memory, clock, packages, keys, a host's
-records of its servers, its pools of volumes, guests that are kept though the cloud does not place them here; on a
-controller also its store, and what hosts said of themselves. Exit code 1 when something keeps servers from running
-here.
+The checks cover KVM, libvirt permissions, bridges, the firewall, multicast, free ports, disk, memory, the clock,
+packages, keys, local server records, volume pools and orphaned guests. On a controller, they also cover the database
+and the health reports of hosts. The exit code is 1 if a problem prevents servers from running on this machine.
 
 The firewall is tested with packets on temporary devices. Nothing else is changed without --fix, which shows persistent
-rules for ufw, firewalld, Docker, iptables or nftables, asks, and applies them (docs/firewalls.md). With --fix, the exit
-code is also 1 if the firewall still blocks something afterwards.
+rules for ufw, firewalld, Docker, iptables or nftables and applies them after confirmation
+(docs/firewalls.md). With --fix, the exit code is also 1 if the firewall still blocks something
+afterwards.
 
 Example:
     $ nova0 doctor
@@ -30,10 +30,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--fake", action="store_true", help="look only at what `nova0 up --fake` needs")
-    parser.add_argument("--host", metavar="HOST", help="have that host look at itself; for an administrator")
+    parser.add_argument("--fake", action="store_true", help="check only what `nova0 up --fake` needs")
+    parser.add_argument("--host", metavar="HOST", help="run the checks on this host (admin only)")
     parser.add_argument("--fix", action="store_true", help="add the firewall rules that nova0 needs on this machine")
-    parser.add_argument("--yes", action="store_true", help="with --fix: do not ask")
+    parser.add_argument("--yes", action="store_true", help="with --fix: do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""Stop nova0 on this machine. Guests and networks stay as they are.
+"""Stop nova0 on this machine. Guests and networks keep running.
 
-`nova0 up` goes on with everything. To take a joined machine out of its cluster: `nova0 leave`. To end the whole cloud,
-on the controller: `nova0 destroy`.
+Use `nova0 up` to resume. To remove a joined machine from its cluster, use `nova0 leave`. To destroy the whole cloud,
+run `nova0 destroy` on the controller.
 
 Example:
     $ sudo nova0 down

@@ -1,8 +1,10 @@
-"""Empty a host for maintenance: nothing new is placed there, and its servers and volumes move to others.
+"""Disable a host for maintenance and move its servers and volumes to other hosts.
 
-Those that run are migrated live, stopped ones cold, shelved ones are offloaded. What could not move is named with the
-reason, and the exit code is 1. Run it again after an interrupt, or when there is room: it goes on with what is left,
-and confirms no migration that it finds. `nova0 undrain` ends it. For an administrator.
+Running servers are live-migrated, stopped servers are cold-migrated, and shelved servers are offloaded. If anything
+cannot be moved, the command prints the reason and exits with code 1. Run it again after an interruption, or when
+capacity is available, to move the rest. It does not confirm migrations that were already awaiting confirmation.
+
+`nova0 undrain` enables the host again. This command requires the admin role.
 
 Example:
     $ nova0 drain lab2
@@ -35,8 +37,10 @@ _FIRST = {  # what only its user can decide
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
-    parser.add_argument("--restart", action="store_true", help="what can't move live is shut down, and boots elsewhere")
+    parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
+    parser.add_argument(
+        "--restart", action="store_true", help="cold-migrate servers that cannot be live-migrated, which restarts them"
+    )
     parser.set_defaults(no_wait=False)
 
 

@@ -1,4 +1,4 @@
-"""Start nova0 at every boot of this machine: writes and enables a systemd unit.
+"""Install and enable a systemd unit that starts nova0 at boot.
 
 Example:
     $ sudo nova0 enable

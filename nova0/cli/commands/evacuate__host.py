@@ -1,7 +1,9 @@
-"""Make the servers of a dead host again on others, with their names and addresses.
+"""Recreate the servers of a failed host on other hosts.
 
-A disk on shared storage is kept. Any other is made again of its image, and what was on it is lost, also if the host
-comes back: if that may be mended, wait instead. Switch it off and `nova0 fence` it first. For an administrator.
+Servers keep their names and addresses, and disks on shared storage are preserved. All other disks are recreated from
+their images and their data is lost, even if the host returns. If the host can be repaired, wait instead.
+
+Power off the host and run `nova0 fence` first. This command requires the admin role.
 
 Example:
     $ nova0 fence lab2
@@ -17,9 +19,11 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
-    parser.add_argument("names", nargs="*", metavar="SERVER", help="only these; default: all of that host")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
+    parser.add_argument(
+        "names", nargs="*", metavar="SERVER", help="servers to evacuate (default: all servers on the host)"
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.set_defaults(no_wait=False)
 
 

@@ -1,12 +1,14 @@
-"""Evict a machine from the cluster for good, or show who was evicted: its key is refused everywhere from then on.
+"""Permanently revoke a machine's cluster key, or list evicted machines.
 
-Every node that can be reached cuts it off within seconds; one that is away does so before it serves it again.
-It needs the authority of a controller's signer (run it there, as root) or an operator's key (`nova0 operator
-create`): with that it works on any member, also while no controller is up. HOST/user-NAME evicts one agent of
-a user only. The machine comes back with a new key: `nova0 token`, then there `nova0 down` and `nova0 join -`.
+Reachable nodes disconnect the machine within seconds. An offline node applies the eviction before it serves that
+machine again. HOST/user-NAME evicts only one user agent. To rejoin with a new key, run `nova0 token` on the controller,
+then `nova0 down` and `nova0 join -` on the machine.
 
-This does not fence: its servers may still run there, and show UNKNOWN. Switch it off, then `nova0 fence HOST`
-settles what waits for it.
+Run the command as root on a controller to use its signing key. With an operator key (`nova0 operator create`), it works
+on any cluster member, even while no controller is up.
+
+Eviction does not fence the machine: its servers show UNKNOWN and may still be running. Power it off, then run
+`nova0 fence HOST` to unblock the operations that wait for it.
 
 Example:
     $ sudo nova0 evict lab2 --reason stolen
@@ -23,12 +25,16 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("host", nargs="?", metavar="HOST", help="as `nova0 agents` shows it, or HOST/user-NAME")
-    parser.add_argument("--list", action="store_true", help="show who was evicted")
-    parser.add_argument("--reason", default="", metavar="TEXT", help="shown everywhere, also to that machine")
-    parser.add_argument("--key", metavar="FILE", help="an operator's key, instead of the controller's signer")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
-    parser.add_argument("--force", action="store_true", help="even the only controller that is up")
+    parser.add_argument(
+        "host", nargs="?", metavar="HOST", help="host name as shown by `nova0 agents`, or HOST/user-NAME"
+    )
+    parser.add_argument("--list", action="store_true", help="list evictions")
+    parser.add_argument(
+        "--reason", default="", metavar="TEXT", help="reason, visible on all machines including the evicted one"
+    )
+    parser.add_argument("--key", metavar="FILE", help="use this operator key instead of the controller's signing key")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--force", action="store_true", help="allow evicting the only running controller")
 
 
 def run(args: argparse.Namespace) -> int:

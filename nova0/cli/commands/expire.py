@@ -1,7 +1,7 @@
-"""Give a server an expiry time: it is stopped then, and deleted an hour later.
+"""Set a server's expiry time.
 
-Until it is deleted it can be given a later time, or `never`, and be started again. One that is locked is not deleted.
-The hour is the controller's option delete_expired_after.
+The server is stopped at that time and deleted an hour later (controller option delete_expired_after). Until it is
+deleted, you can set a later time or `never` and start it again. Locked servers are not deleted.
 
 Example:
     $ nova0 expire web1 12h
@@ -16,7 +16,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", metavar="SERVER", help="name or id")
+    parser.add_argument("server", metavar="SERVER", help="server name or ID")
     parser.add_argument("when", type=number.expiry, metavar="WHEN", help="90m, 12h, 30d, 2027-03-31, now or never")
 
 

@@ -14,15 +14,17 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", metavar="SERVER", help="name or ID")
+    parser.add_argument("server", metavar="SERVER", help="server name or ID")
     parser.add_argument("file", metavar="FILE", nargs="?", help="the new file (default: SERVER.FORMAT)")
     parser.add_argument("--format", choices=("qcow2", "raw"), default="qcow2", help="file format (default: qcow2)")
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--disk", metavar="DEVICE", default="vda", help="the disk to export (default: vda)")
     what.add_argument("--volume", action="store_true", help="SERVER names a volume")
     source = parser.add_mutually_exclusive_group()
-    source.add_argument("--local", action="store_true", help="use this host's records instead of the store")
-    source.add_argument("--from", dest="directory", metavar="DIR", help="read a directory of `nova0 backup --all`")
+    source.add_argument("--local", action="store_true", help="use this host's records instead of the database")
+    source.add_argument(
+        "--from", dest="directory", metavar="DIR", help="read from a directory written by `nova0 backup --all`"
+    )
     parser.add_argument("--backup", metavar="NAME", help="with --from: the backup to read (default: the newest)")
 
 

@@ -1,7 +1,8 @@
-"""Let a TCP port of a host lead to a port of a server; without a port, list those that do.
+"""Forward a host's TCP port to a server, or list forwarded ports.
 
-For clouds without an external network. Whoever reaches that host reaches the server's port. The address stays when the
-server moves, and goes when it is deleted.
+Use this command in clouds without an external network. Anyone who can reach the host can reach the server's port. The
+address stays the same when the server migrates, and is released when the server is deleted. Without a port argument,
+the command lists the forwarded ports.
 
 Example:
     $ nova0 expose web 80:8080
@@ -26,16 +27,18 @@ def _ports(text: str) -> tuple[int, int | None]:
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", nargs="?", metavar="SERVER", help="name or id")
+    parser.add_argument("server", nargs="?", metavar="SERVER", help="server name or ID")
     parser.add_argument(
         "ports",
         nargs="?",
         type=_ports,
         metavar="PORT[:HOSTPORT]",
-        help="the server's, and the host's; default: a free one",
+        help="server port and optional host port (default: a free host port)",
     )
-    parser.add_argument("--host", metavar="HOST", help="that listens, for administrators; default: the controller's")
-    parser.add_argument("--rm", action="store_true", help="end it; without a port, all of that server")
+    parser.add_argument("--host", metavar="HOST", help="host to listen on (admin only; default: the controller's host)")
+    parser.add_argument(
+        "--rm", action="store_true", help="stop forwarding this port, or all of the server's ports if none is given"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,8 +1,10 @@
-"""Say that a host is switched off for good: what waits for its word is settled without it.
+"""Mark a host as powered off, so that operations stop waiting for it.
 
-A server whose host fell silent while it had permission to start it shows ERROR until that host answers, and a deleted
-one keeps its address: the host might still run it. Fencing is your word that it does not. Switch it off first
-(power, or its network port). `--undo` lets it back in; it then removes what was settled elsewhere.
+An unreachable host might still be running its servers. Until it responds, a server that it was permitted to start shows
+ERROR, and a deleted server keeps its IP address. By fencing the host, you confirm that it runs no servers, so power it
+off or disable its network port first.
+
+`--undo` lets the host return. It then removes the guests that were deleted or moved in the meantime.
 
 Example:
     $ nova0 fence lab2
@@ -15,10 +17,12 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
-    parser.add_argument("--undo", action="store_true", help="let it back in")
+    parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
+    parser.add_argument("--undo", action="store_true", help="unfence the host")
     parser.add_argument(
-        "--force", action="store_true", help="although it answers: you know that nobody else can reach it"
+        "--force",
+        action="store_true",
+        help="fence a host that still responds; use only if you know that nothing else can reach it",
     )
 
 

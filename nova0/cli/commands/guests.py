@@ -1,8 +1,9 @@
-"""Show the guests that this machine holds, and those of them that the cloud does not place here any more.
+"""List the guests on this machine, including orphaned guests.
 
-When a host and the cloud compare what they know, guests of deleted or moved servers are removed. If they are
-many at once (option max_unassigned_removals), the host keeps them in doubt: a mistaken or false controller could have
-said so. They go by themselves as the controller deletes each; `nova0 guests release` lets them go on your word.
+A guest is orphaned if its server was deleted or moved. A host normally removes such guests when it reconciles with the
+controller. If there are too many at once (option max_unassigned_removals), it keeps them and marks them "in doubt", in
+case the controller is faulty or compromised. They are removed when the controller deletes them individually, or when
+you run `nova0 guests release`.
 
 Example:
     $ sudo nova0 guests

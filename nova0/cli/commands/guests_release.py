@@ -1,7 +1,7 @@
-"""Let go of the guests that this machine keeps in doubt: they and their disks are removed here.
+"""Delete this machine's orphaned ("in doubt") guests and their disks.
 
-Look first whether the cloud is right: `nova0 guests` here, `nova0 ps --all` on the controller. Those that the
-cloud places here again, or deletes one by one, need nothing.
+First verify that they are orphaned: compare `nova0 guests` on this machine with `nova0 ps --all` on the controller. No
+action is needed for guests that the controller assigns to this host again or deletes individually.
 
 Example:
     $ sudo nova0 guests release
@@ -17,8 +17,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", nargs="*", metavar="SERVER", help="only these (ids); default: all in doubt")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument(
+        "server", nargs="*", metavar="SERVER", help='server IDs (default: all guests marked "in doubt")'
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,9 +1,9 @@
-"""Add an image to the cloud: a distribution's own by its short name, an address, or a file.
+"""Add an image from a distribution's short name, a URL or a file.
 
-Short names (`--list` shows them) stand for the distributions' newest cloud images, fetched from their own sites, or
-from the option image_mirror, and compared with the checksums there. What is packed with gzip or xz is unpacked. The
-cloud hears of an image only when its checksum is right and its bytes are a disk or an ISO that hosts can boot; cut
-short, nothing of it stays.
+A short name (see `--list`) refers to a distribution's latest cloud image. The image is downloaded from the
+distribution's site, or from the image_mirror option, and verified against the checksums published there. gzip and xz
+files are decompressed. The image is created only if its checksum matches and it is a disk or ISO that hosts can boot.
+An interrupted run leaves nothing behind.
 
 Example:
     $ nova0 image add debian/12
@@ -17,13 +17,15 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("source", nargs="?", metavar="NAME|URL|FILE", help="debian, debian/12, an address or a file")
+    parser.add_argument(
+        "source", nargs="?", metavar="NAME|URL|FILE", help="short name (such as debian or debian/12), URL or file"
+    )
     parser.add_argument("--list", action="store_true", help="show the short names")
-    parser.add_argument("--name", metavar="NAME", help="name of the image (default: the short name, or the file's)")
-    parser.add_argument("--sha256", metavar="SUM", help="refuse the file if its checksum is another")
-    parser.add_argument("--user", metavar="USER", help="who logs in to its servers by key (default: root)")
-    parser.add_argument("--public", action="store_true", help="for all projects (administrator)")
-    parser.add_argument("--mirror", metavar="URL", help="fetch from there instead of the distribution's own site")
+    parser.add_argument("--name", metavar="NAME", help="image name (default: the short name or the file name)")
+    parser.add_argument("--sha256", metavar="SUM", help="reject the file unless it has this SHA-256 checksum")
+    parser.add_argument("--user", metavar="USER", help="SSH login user of the image (default: root)")
+    parser.add_argument("--public", action="store_true", help="make the image visible to all projects (admin only)")
+    parser.add_argument("--mirror", metavar="URL", help="download from this mirror instead of the distribution's site")
     parser.add_argument(
         "--arch",
         choices=["x86_64", "amd64", "aarch64", "arm64"],

@@ -1,8 +1,8 @@
-"""Build a guest image from Debian packages, and upload it where a cloud is up here.
+"""Build a guest image from Debian packages, and upload it if a cloud is running on this machine.
 
-`tiny` boots in seconds (kernel, busybox, dropbear); its packages are downloaded and unpacked, not installed, and no
-root is needed. `debian` is a whole Debian with cloud-init, sshd and the login user debian, by key; its disk grows with
-its flavor. It takes some minutes, root, and the package mmdebstrap.
+`tiny` (kernel, busybox, dropbear) boots in seconds. Its packages are downloaded and unpacked, not installed, so the
+build does not need root. `debian` is a full Debian system with cloud-init, sshd and key-based login as the user debian.
+Its disk grows to the flavor's size. Building it takes a few minutes and requires root and the mmdebstrap package.
 
 Both need Debian's package archive. On other systems, or without a network, build `tiny` on a Debian machine with
 `--output`, copy the directory, and add it with `--from`.
@@ -24,10 +24,12 @@ if TYPE_CHECKING:
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", choices=["tiny", "debian"], help="which image")
-    parser.add_argument("--output", metavar="FOLDER", help="write the files there and upload nothing")
+    parser.add_argument("name", choices=["tiny", "debian"], help="image to build")
+    parser.add_argument(
+        "--output", metavar="FOLDER", help="write the files to this directory instead of uploading them"
+    )
     parser.add_argument("--arch", choices=["amd64", "arm64"], help="architecture of tiny (default: this machine's)")
-    parser.add_argument("--from", dest="source", metavar="FOLDER", help="take tiny from there instead of building it")
+    parser.add_argument("--from", dest="source", metavar="FOLDER", help="use a prebuilt tiny image from this directory")
 
 
 def _refuse_over_others(folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""Show the images that servers can be made of.
+"""List the images available for new servers.
 
 Example:
     $ nova0 image list
@@ -13,7 +13,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--all", action="store_true", help="kernels and ramdisks of others too")
+    parser.add_argument("--all", action="store_true", help="include kernel and ramdisk images")
 
 
 def run(args: argparse.Namespace) -> int:

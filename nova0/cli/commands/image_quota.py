@@ -1,7 +1,8 @@
-"""Show how many images a project may have, or set it.
+"""Show or set a project's image quotas.
 
-How many, how large together (MiB), and how many properties each may have, of how many bytes. An administrator sets what
-differs from the configured defaults (quota.image_...): -1 is no limit, "default" takes the project's own word back.
+The quotas limit the number and total size (MiB) of images, and the number and size (bytes) of each image's properties.
+An administrator can override the configured defaults (quota.image_...). Use -1 for no limit, or "default" to remove an
+override.
 
 Example:
     $ OS_CLOUD=nova0-admin nova0 image quota demo --count 500 --size-mb -1
@@ -16,15 +17,15 @@ import argparse
 
 JSON = True
 OPTIONS = {
-    "count": ("image_count_total", "images of the project"),
-    "size_mb": ("image_size_total", "MiB of all of them"),
-    "properties": ("image_property_quota", "properties of one image"),
-    "property_bytes": ("image_property_bytes", "bytes of the properties of one image"),
+    "count": ("image_count_total", "maximum number of images"),
+    "size_mb": ("image_size_total", "maximum total image size in MiB"),
+    "properties": ("image_property_quota", "maximum properties per image"),
+    "property_bytes": ("image_property_bytes", "maximum size of an image's properties in bytes"),
 }
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("project", metavar="PROJECT", help="its name or id")
+    parser.add_argument("project", metavar="PROJECT", help="project name or ID")
     for option, (_, what) in OPTIONS.items():
         parser.add_argument(f"--{option.replace('_', '-')}", metavar="N", help=what)
 

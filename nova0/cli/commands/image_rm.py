@@ -1,4 +1,6 @@
-"""Delete images; servers made of them run on. One name that is not there, or is several images': none is deleted.
+"""Delete images. Servers created from them keep running.
+
+If any name is unknown or ambiguous, nothing is deleted.
 
 Example:
     $ nova0 image rm debian/12
@@ -9,7 +11,7 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", nargs="+", metavar="NAME", help="names or ids")
+    parser.add_argument("name", nargs="+", metavar="NAME", help="image names or IDs")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,8 +1,10 @@
-"""Make a server or a volume of a disk (qcow2, raw), or a server of a libvirt domain that is shut down.
+"""Import a disk file or a stopped libvirt domain.
 
-The disk is copied into an image of the server's name; what you have stays as it is. The guest must get its address by
-DHCP. A domain keeps its firmware, disk bus, NIC model and TPM device, but not its UEFI variables or TPM contents. Its
-other disks become the volumes NAME-2, NAME-3 and so on. A disk file boots with a BIOS from the virtio bus.
+A disk file (qcow2 or raw) becomes a server or a volume, and a domain becomes a server. The disk is copied into an image
+named after the server, and the source is not modified. The guest must get its address by DHCP.
+
+A domain keeps its firmware, disk bus, NIC model and TPM device, but not its UEFI variables or TPM contents. Its other
+disks become the volumes NAME-2, NAME-3 and so on. A disk file boots with a BIOS from the virtio bus.
 
 Example:
     $ nova0 import /var/lib/libvirt/images/wiki.qcow2 wiki
@@ -18,15 +20,15 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("source", metavar="FILE|DOMAIN", help="a disk, or the name of a domain")
-    parser.add_argument("name", metavar="NAME", help="of the server, or the volume")
-    parser.add_argument("--volume", action="store_true", help="make a volume of the disk, and no server")
-    parser.add_argument("--flavor", metavar="FLAVOR", help="default: the smallest that holds it")
-    parser.add_argument("--network", metavar="NETWORK", help="default: private; none for no network")
+    parser.add_argument("source", metavar="FILE|DOMAIN", help="disk file or libvirt domain name")
+    parser.add_argument("name", metavar="NAME", help="name of the new server or volume")
+    parser.add_argument("--volume", action="store_true", help="create a volume instead of a server")
+    parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits)")
+    parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
     parser.add_argument(
-        "--connect", metavar="URI", default="qemu:///system", help="of libvirt (default qemu:///system)"
+        "--connect", metavar="URI", default="qemu:///system", help="libvirt connection URI (default: qemu:///system)"
     )
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

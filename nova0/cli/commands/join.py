@@ -1,8 +1,8 @@
 """Join this machine to a cluster with a token, and start its agents.
 
-The token comes from `nova0 up` or `nova0 token` on the controller, and is read from standard input, or asked for on a
-terminal: what stands on a command line is seen by every user of the machine while it runs. Nothing secret is sent
-before the controller has proved that it is the one the token names.
+Get the token from `nova0 up` or `nova0 token` on the controller. The command reads it from standard input or prompts
+for it, because command-line arguments are visible to all local users. No secret is sent until the controller's identity
+has been verified against the token.
 
 Example:
     $ sudo nova0 join - --daemon <<< lQGsYzc4...
@@ -14,20 +14,20 @@ import argparse
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("token", metavar="-", nargs="?", default="-", help="read the token from standard input")
-    parser.add_argument("--token-file", metavar="FILE", help="read it from this file instead")
+    parser.add_argument("--token-file", metavar="FILE", help="read the token from this file")
     parser.add_argument(
         "--controller",
         action="append",
         default=[],
         metavar="HOST[:PORT]",
-        help="where the controller answers, when not at the address in the token (repeatable)",
+        help="controller address, if different from the address in the token (repeatable)",
     )
-    parser.add_argument("--daemon", action="store_true", help="return when ready and keep running")
+    parser.add_argument("--daemon", action="store_true", help="run in the background, and return when ready")
     parser.add_argument("--host", metavar="NAME", help="name of this machine in the cluster (default: its host name)")
     parser.add_argument(
-        "--driver", metavar="NAME", help="auto (libvirt), fake, another package's, or package.module:Class"
+        "--driver", metavar="NAME", help="virt driver: auto (libvirt), fake, a plugin's name, or package.module:Class"
     )
-    parser.add_argument("--fake", action="store_true", help="pretend servers: needs neither root nor libvirt")
+    parser.add_argument("--fake", action="store_true", help="simulate servers; needs neither root nor libvirt")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,10 +1,12 @@
-"""Make a server and show how it comes up: scheduling, image, network, booting, address, ready.
+"""Create a server and show its progress until it is ready.
 
-Ready means that the guest said so on its console (the tiny image's ready line, others' login prompt). Without IMAGE the
-only one is taken, without NAME a name is invented. The smallest flavor with enough memory and disk for the image, the
-network `private` and the key `nova0` are taken unless you name others. A server of an ISO gets 2 GiB of memory and
-10 GiB of disk where a flavor has that, and is not waited for: its installer is on its screen (`nova0 vnc`). Any other
-image of 32 MiB or more gets at least 512 MiB of memory and a disk to grow into, where a flavor has that.
+The stages are scheduling, image, network, booting, address and ready. A server is ready when its console shows a login
+prompt, or the tiny image's ready line. IMAGE is optional if only one image exists. Without NAME, a name is generated.
+
+The defaults are the network `private`, the key pair `nova0` and the smallest flavor with enough memory and disk for the
+image. If a suitable flavor exists, an ISO gets 2 GiB of memory and 10 GiB of disk, and any other image of 32 MiB or
+more gets at least 512 MiB of memory and spare disk space. The command does not wait for an ISO to boot: use `nova0 vnc`
+to see its installer.
 
 Example:
     $ nova0 launch tiny first
@@ -23,19 +25,26 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("image", nargs="?", metavar="IMAGE", help="name or id of an image (default: the only one)")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: an invented one)")
-    parser.add_argument("--flavor", metavar="FLAVOR", help="default: the smallest that fits the image")
-    parser.add_argument("--network", metavar="NETWORK", help="default: private; none for no network")
-    parser.add_argument("--key", metavar="KEY", help="default: nova0; none for no key")
-    parser.add_argument("--user-data", metavar="FILE", help="handed to the guest")
-    parser.add_argument("--host", metavar="HOST", help="only on this host (administrator)")
-    parser.add_argument("--expires", type=number.expiry, metavar="WHEN", help="stop and delete it then: 2h, 2027-03-31")
-    waiting = parser.add_mutually_exclusive_group()
-    waiting.add_argument("--wait-ready", action="store_true", help="until the guest says it is ready (default)")
-    waiting.add_argument("--no-wait", action="store_true", help="return when the API has taken the request")
     parser.add_argument(
-        "--timeout", type=number.real(0), default=300, metavar="S", help="give up after this long (default 300)"
+        "image", nargs="?", metavar="IMAGE", help="image name or ID (optional if only one image exists)"
+    )
+    parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: generated)")
+    parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
+    parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
+    parser.add_argument("--key", metavar="KEY", help="key pair, or none for no key (default: nova0)")
+    parser.add_argument("--user-data", metavar="FILE", help="user data file to pass to the guest")
+    parser.add_argument("--host", metavar="HOST", help="create the server on this host (admin only)")
+    parser.add_argument(
+        "--expires",
+        type=number.expiry,
+        metavar="WHEN",
+        help="expiry time, such as 2h or 2027-03-31; the server is then stopped and later deleted",
+    )
+    waiting = parser.add_mutually_exclusive_group()
+    waiting.add_argument("--wait-ready", action="store_true", help="wait until the guest is ready (default)")
+    waiting.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
+    parser.add_argument(
+        "--timeout", type=number.real(0), default=300, metavar="S", help="timeout in seconds (default: 300)"
     )
 
 

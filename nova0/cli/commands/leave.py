@@ -1,10 +1,12 @@
-"""Take this joined machine out of its cluster for good: its guests and their disks are removed.
+"""Permanently remove this machine from its cluster, deleting its guests and their disks.
 
-The controller is notified first: servers of this machine show ERROR there, with a fault that says so, and are deleted
-like any other; the machine's key is evicted, and its name is free again. Then guests, links, rules, membership and
-state go, and the unit that nova0 made. Logs and fetched images stay unless --purge, which removes these and the ssh
-key too. Cut short, the same command goes on. The controller's own machine does not leave: `nova0 destroy` ends its
-cloud. A machine that keeps volumes leaves only with --delete-volumes; they show `error` in the cloud then.
+The command first notifies the controller, which revokes the machine's key and frees its name. The machine's servers go
+to ERROR with an explanatory fault, and can be deleted as usual. The command then removes the local guests, network
+devices, firewall rules, membership, state and nova0's systemd unit. Logs, cached images and the SSH key are kept unless
+you use --purge. If the command is interrupted, run it again to resume.
+
+A machine that stores volumes can leave only with --delete-volumes, and those volumes then have the status `error`. The
+controller's machine cannot leave: use `nova0 destroy` instead.
 
 Example:
     $ sudo nova0 leave
@@ -16,14 +18,20 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--yes", action="store_true", help="do not ask")
-    parser.add_argument("--purge", action="store_true", help="everything nova0 made here, logs, images and ssh key too")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument(
+        "--purge",
+        action="store_true",
+        help="remove everything nova0 created here, including logs, images and the SSH key",
+    )
     parser.add_argument(
         "--without-controller",
         action="store_true",
-        help="notify nobody: the controller is gone, or evicted this machine",
+        help="do not notify the controller; use if it no longer exists or has evicted this machine",
     )
-    parser.add_argument("--delete-volumes", action="store_true", help="although it keeps volumes: they are lost")
+    parser.add_argument(
+        "--delete-volumes", action="store_true", help="leave even if this machine stores volumes; their data is lost"
+    )
     parser.add_argument("--quiet", action="store_true", help="print nothing when there was nothing to do")
 
 

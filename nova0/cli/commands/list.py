@@ -1,4 +1,4 @@
-"""The same as `nova0 ps`.
+"""Alias for `nova0 ps`.
 
 Example:
     $ nova0 list

@@ -1,8 +1,9 @@
-"""Show what a server wrote to its serial console.
+"""Show a server's serial console log.
 
-What would steer the terminal (a guest writes what it likes: escape sequences, bells) is written out, as \\u001b; --raw
-prints it as it came, into a file or for a terminal that you trust the guest with. While the controller does not
-answer, a machine of the cluster shows that of its own guests.
+Guest output is untrusted, so control characters such as escape and bell are printed in escaped form (\\u001b). Use
+--raw only when you redirect to a file or trust the guest.
+
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 log first --lines 20
@@ -19,10 +20,10 @@ _ENDS = re.compile("\r+\n")  # a serial line ends its lines so
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="SERVER", help="name or id of the server")
-    parser.add_argument("--lines", type=number.whole(0), metavar="N", help="only the last N lines")
-    parser.add_argument("--raw", action="store_true", help="with the guest's escape sequences, as they are")
-    parser.add_argument("--follow", "-f", action="store_true", help="go on as it writes; Ctrl-C ends it")
+    parser.add_argument("name", metavar="SERVER", help="server name or ID")
+    parser.add_argument("--lines", type=number.whole(0), metavar="N", help="show only the last N lines")
+    parser.add_argument("--raw", action="store_true", help="print control characters without escaping them")
+    parser.add_argument("--follow", "-f", action="store_true", help="keep printing new output until Ctrl-C")
 
 
 def run(args: argparse.Namespace) -> int:

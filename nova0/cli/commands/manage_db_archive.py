@@ -1,8 +1,10 @@
-"""Move rows of what was deleted long ago from the store into a file; run it on the controller.
+"""Move old rows of deleted resources from the database to a file.
 
-The same rows as `nova0 manage db purge` removes. They are added to FILE, a line of JSON each with its table and its
-columns, and are on disk there before they leave the store; after a crash a row may stand there twice. Only its owner
-can read it. So that the controller does not purge them first, set deleted_rows_days to 0, or to more than --days.
+Run this command on the controller. It selects the same rows as `nova0 manage db purge` and appends each to FILE as one
+line of JSON, with the table name and columns. Rows are flushed to disk before they are removed from the database, so a
+crash can leave duplicates in the file. Only the file's owner can read it.
+
+To prevent the controller from purging the rows first, set deleted_rows_days to 0 or to more than --days.
 
 Example:
     $ sudo nova0 manage db archive deleted.jsonl --days 30 --yes
@@ -21,7 +23,7 @@ _BEGINS = b'{"table":'
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", type=Path, metavar="FILE", help="is made, or added to")
+    parser.add_argument("file", type=Path, metavar="FILE", help="archive file to create or append to")
     manage_db_purge.configure(parser)
 
 

@@ -1,9 +1,11 @@
-"""Remove rows of what was deleted long ago from the store; run it on the controller.
+"""Remove old rows of deleted resources from the database.
 
-Servers that were deleted more than --days ago go, with their actions, events, faults and operations; deleted images
-and flavors; finished operations, and faults that newer ones overtook, of servers that are still there. What reports
-of usage and hosts that were away need of a server stays. The controller does the same by itself each hour
-(deleted_rows_days). It says what goes and asks first; nobody waits for it, and the file shrinks.
+Run this command on the controller. It removes servers deleted more than --days ago, with their actions, events, faults
+and operations. It also removes deleted images and flavors, and the finished operations and superseded faults of
+existing servers. Data needed by usage reports and by hosts that were offline is kept.
+
+The command shows what it will remove and asks for confirmation. It shrinks the database file and does not block other
+requests. The controller runs the same purge every hour (option deleted_rows_days).
 
 Example:
     $ sudo nova0 manage db purge --days 30
@@ -24,10 +26,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--days",
         type=number.whole(0, 36_500),
         metavar="N",
-        help="older than this (default: the option deleted_rows_days)",
+        help="minimum age in days (default: the deleted_rows_days option)",
     )
-    parser.add_argument("--dry-run", action="store_true", help="only say what would go")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be removed")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,6 +1,6 @@
-"""Bring the store's schema forward while the controller is stopped, as its start would.
+"""Upgrade the database schema while the controller is stopped.
 
-There is no way back but a backup: `nova0 backup` first.
+The controller also does this at startup. The only way to downgrade is to restore a backup, so run `nova0 backup` first.
 
 Example:
     $ sudo nova0 manage db sync

@@ -1,4 +1,4 @@
-"""Show the number of the store's schema, and the one that this nova0 has.
+"""Show the database's schema version and the version that this nova0 expects.
 
 Example:
     $ sudo nova0 manage db version

@@ -1,4 +1,4 @@
-"""List, make or delete flavors in the store, whether or not the controller runs.
+"""List, create or delete flavors directly in the database, whether or not the controller is running.
 
 Example:
     $ sudo nova0 manage flavor create big --vcpus 4 --ram 8192 --disk 40
@@ -12,12 +12,16 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("list", "create", "delete"), help="what is done")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
-    parser.add_argument("--vcpus", type=number.whole(1), default=1, metavar="N", help="processors (default 1)")
-    parser.add_argument("--ram", type=number.whole(1), metavar="MIB", help="memory")
+    parser.add_argument("action", choices=("list", "create", "delete"), help="action to perform")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="flavor name or ID")
+    parser.add_argument("--vcpus", type=number.whole(1), default=1, metavar="N", help="number of vCPUs (default: 1)")
+    parser.add_argument("--ram", type=number.whole(1), metavar="MIB", help="memory in MiB")
     parser.add_argument(
-        "--disk", type=number.whole(0), default=0, metavar="GIB", help="root disk (default: its image's)"
+        "--disk",
+        type=number.whole(0),
+        default=0,
+        metavar="GIB",
+        help="root disk size in GiB (default: the image's size)",
     )
 
 

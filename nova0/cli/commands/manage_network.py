@@ -1,7 +1,7 @@
-"""List, make, delete or audit networks in the store, whether or not the controller runs.
+"""List, create, delete or audit networks directly in the database, whether or not the controller is running.
 
-A network on which servers have ports is not deleted. audit names each address (fixed, floating, a router's own) that is
-kept for nobody, given twice, or used without being kept; it changes nothing, and ends with 3 where it finds one.
+A network with server ports cannot be deleted. `audit` reports fixed, floating and router IP addresses that are leaked,
+allocated twice, or in use without an allocation. It changes nothing, and exits with code 3 if it finds any.
 
 Example:
     $ sudo nova0 manage network create lab --project class --cidr 10.20.0.0/24
@@ -13,11 +13,11 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("list", "create", "delete", "audit"), help="what is done")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
-    parser.add_argument("--project", metavar="PROJECT", help="for create: whose it is")
-    parser.add_argument("--cidr", metavar="RANGE", help="for create: the addresses of its subnet")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("action", choices=("list", "create", "delete", "audit"), help="action to perform")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="network name or ID")
+    parser.add_argument("--project", metavar="PROJECT", help="with create: project that owns the network")
+    parser.add_argument("--cidr", metavar="RANGE", help="with create: address range of the subnet")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""Find where what hosts count as used is not what servers and allocations hold; or mend that.
+"""Find or repair mismatches between the recorded usage of hosts and their servers and allocations.
 
-audit changes nothing, and ends with 3 where it finds something. heal needs the controller stopped; it frees claims of
-servers that are gone and adds the sums up again, as each start of the controller does.
+`audit` changes nothing, and exits with code 3 if it finds a mismatch. `heal` requires a stopped controller. It releases
+the claims of servers that no longer exist and recalculates usage, as the controller does at every startup.
 
 Example:
     $ sudo nova0 manage placement audit
@@ -13,7 +13,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("audit", "heal"), help="what is done")
+    parser.add_argument("action", choices=("audit", "heal"), help="action to perform")
 
 
 def run(args: argparse.Namespace) -> int:

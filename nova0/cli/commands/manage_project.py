@@ -1,6 +1,6 @@
-"""List, make or delete projects in the store, whether or not the controller runs.
+"""List, create or delete projects directly in the database, whether or not the controller is running.
 
-A project that still has servers, images or networks is not deleted.
+A project that still has servers, images or networks cannot be deleted.
 
 Example:
     $ sudo nova0 manage project create class
@@ -12,9 +12,9 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("list", "create", "delete"), help="what is done")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("action", choices=("list", "create", "delete"), help="action to perform")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="project name or ID")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

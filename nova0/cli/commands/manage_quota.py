@@ -1,4 +1,4 @@
-"""Show or set a project's quota of compute and volumes in the store, whether or not the controller runs.
+"""Show or set a project's compute and volume quotas in the database, whether or not the controller is running.
 
 Example:
     $ sudo nova0 manage quota class instances=30 cores=-1 gigabytes=200
@@ -10,8 +10,8 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("project", metavar="PROJECT", help="its name or id")
-    parser.add_argument("limits", nargs="*", metavar="NAME=N", help="-1 is no limit")
+    parser.add_argument("project", metavar="PROJECT", help="project name or ID")
+    parser.add_argument("limits", nargs="*", metavar="NAME=N", help="quotas to set; -1 means no limit")
 
 
 def run(args: argparse.Namespace) -> int:

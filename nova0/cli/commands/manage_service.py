@@ -1,6 +1,6 @@
-"""List the hosts' compute services in the store; or enable or disable one while the controller is stopped.
+"""List the compute services in the database, or enable or disable one while the controller is stopped.
 
-While it runs: `nova0 drain`, `nova0 undrain`, or `openstack compute service set`.
+While the controller is running, use `nova0 drain`, `nova0 undrain` or `openstack compute service set` instead.
 
 Example:
     $ sudo nova0 manage service disable lab2
@@ -12,8 +12,8 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("list", "enable", "disable"), help="what is done")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="the host")
+    parser.add_argument("action", choices=("list", "enable", "disable"), help="action to perform")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="host name")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,8 @@
-"""List, make, reset or delete users in the store, whether or not the controller runs.
+"""List, create, reset or delete users directly in the database, whether or not the controller is running.
 
-create and reset print a new password, once. reset is the way back in: it enables the user, and ends its lock-out, its
-expiry and its multi-factor rules. admin and demo get the password that `nova0 up` keeps for them.
+`create` and `reset` print a new password, which is shown only once. Use `reset` to recover access: it enables the user
+and clears any lockout, expiry time and multi-factor rules. The users admin and demo are reset to the passwords that
+`nova0 up` saved.
 
 Example:
     $ sudo nova0 manage user create alice --project class
@@ -13,10 +14,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("action", choices=("list", "create", "reset", "delete"), help="what is done")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="its name or id")
-    parser.add_argument("--project", metavar="PROJECT", help="for create: it becomes a member of that")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("action", choices=("list", "create", "reset", "delete"), help="action to perform")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="user name or ID")
+    parser.add_argument("--project", metavar="PROJECT", help="with create: make the user a member of this project")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

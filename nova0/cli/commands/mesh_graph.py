@@ -1,7 +1,7 @@
-"""Show who is linked to whom. Every node is asked at once; those that do not answer are shown so.
+"""Show the connections between nodes.
 
-An arrow leads from the node that dialled to the one it reached; both ways where both did. With --png the
-picture is drawn by Graphviz.
+All nodes are queried in parallel, and nodes that do not respond are marked. An arrow points from the node that opened
+the connection to its peer. A double arrow means that both nodes opened one.
 
 Example:
     $ nova0 mesh graph
@@ -25,10 +25,10 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     form = parser.add_mutually_exclusive_group()
-    form.add_argument("--dot", action="store_true", help="print it in Graphviz's language")
-    form.add_argument("--png", metavar="FILE", help="draw it into FILE; needs Graphviz's `dot`")
+    form.add_argument("--dot", action="store_true", help="print the graph in Graphviz DOT format")
+    form.add_argument("--png", metavar="FILE", help="write a PNG image to FILE; requires Graphviz's `dot`")
     parser.add_argument(
-        "--timeout", type=number.real(0.1), default=5.0, metavar="S", help="wait at most this long (default 5)"
+        "--timeout", type=number.real(0.1), default=5.0, metavar="S", help="timeout in seconds (default: 5)"
     )
 
 

@@ -1,14 +1,16 @@
-"""Replace the signer of this controller, with which it lets machines in, or the root, while the cluster works.
+"""Rotate this controller's signing key, or the root key, while the cluster is running.
 
-Needs the root's key, here or on a stick (--root-key): best kept off this machine, it is used for nothing else.
-Members get certificates of the new signer over their live sessions; when all have one, the old signer is dropped.
-With some out of reach it stays until you ask again; --drop-now leaves those behind: they must join again; it asks.
-Operators made here get new certificates too: a key's file takes its own up when it is used, or by `nova0 operator
-renew`, while this controller is up.
+The signing key (signer) issues the certificates of cluster members. Rotation requires the root key. That key has no
+other use, so keep it off this machine, for example on a USB drive, and pass it with --root-key.
 
-With --new-root-key FILE the root's key is replaced instead: the new one is written to FILE (0600), and from then on the
-old one can sign nothing. Members that are away follow at their return. Given again with the same FILE, after
-a crash for example, it goes on where it was.
+Members receive new certificates over their existing connections, and the old signer is dropped once all have one. If
+some members are unreachable, it stays valid until you run the command again. --drop-now drops it anyway after
+confirmation, and those members must rejoin. Operators created on this controller also get new certificates. While this
+controller is up, using an operator key or running `nova0 operator renew` updates the key file.
+
+--new-root-key FILE rotates the root key instead. The new key is written to FILE (mode 0600), and the old key can no
+longer sign anything. Offline members are updated when they return. To resume an interrupted rotation, run the command
+again with the same FILE.
 
 Example:
     $ sudo nova0 mesh rotate --root-key /media/stick/root.key
@@ -27,10 +29,12 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--root-key", metavar="FILE", help="where the root's key is (default: on this machine)")
-    parser.add_argument("--new-root-key", metavar="FILE", help="replace the root's key by one that is written there")
-    parser.add_argument("--drop-now", action="store_true", help="drop the old signer though members are out of reach")
-    parser.add_argument("--yes", action="store_true", help="do not ask, with --drop-now")
+    parser.add_argument("--root-key", metavar="FILE", help="root key file (default: the key stored on this machine)")
+    parser.add_argument("--new-root-key", metavar="FILE", help="rotate the root key and write the new key to this file")
+    parser.add_argument(
+        "--drop-now", action="store_true", help="drop the old signer even if some members are unreachable"
+    )
+    parser.add_argument("--yes", action="store_true", help="with --drop-now: do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""Print what a node has counted, as Prometheus reads it.
+"""Print a node's metrics in Prometheus format.
 
-Calls by method and outcome with their latencies, casts, bytes, links, queues, gaps: of this machine's node,
-or of another asked over the mesh. `metrics_listen` lets Prometheus ask by HTTP.
+The metrics cover RPC calls by method and outcome, latencies, casts, bytes, connections, queues and lost messages
+(gaps). Remote nodes are queried over the mesh. Set the `metrics_listen` option to let Prometheus scrape over HTTP.
 
 Example:
     $ nova0 metrics lab2 | grep calls_answered
@@ -18,10 +18,10 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "agent", nargs="?", metavar="NODE", help="a node (lab2/host), a host or an agent; default: this machine's"
+        "agent", nargs="?", metavar="NODE", help="node (lab2/host), host or agent (default: this machine's node)"
     )
     parser.add_argument(
-        "--timeout", type=number.real(0.1), default=5.0, metavar="S", help="wait at most this long (default 5)"
+        "--timeout", type=number.real(0.1), default=5.0, metavar="S", help="timeout in seconds (default: 5)"
     )
 
 

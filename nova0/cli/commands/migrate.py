@@ -1,13 +1,14 @@
-"""Move a server to another host: while it runs, or stopped as it is.
+"""Migrate a running or stopped server to another host.
 
-A guest that runs stands still for a moment only, and keeps its address. Connections through its host end: those of
-`nova0 ssh`, and those into the world. For an administrator. More in docs/moving.md.
+A running server pauses briefly and keeps its IP address. Connections that go through the source host are dropped:
+`nova0 ssh` sessions and outbound connections. This command requires the admin role. See
+docs/moving.md.
 
 Example:
     $ nova0 migrate web1 lab3
     web1 is on lab3
     $ nova0 migrate db1 --no-wait
-    $ nova0 migrate db1 --force-complete     # it changes its memory faster than that is sent
+    $ nova0 migrate db1 --force-complete     # if the migration does not converge
 """
 
 import argparse
@@ -19,13 +20,21 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
-    parser.add_argument("host", nargs="?", metavar="HOST", help="default: the scheduler's choice")
+    parser.add_argument("host", nargs="?", metavar="HOST", help="destination host (default: chosen by the scheduler)")
     how = parser.add_mutually_exclusive_group()
     how.add_argument(
-        "--cold", action="store_true", help="shut it down, and boot it there: for hosts that are not alike"
+        "--cold",
+        action="store_true",
+        help="shut the server down and boot it on the destination; use for incompatible hosts",
     )
-    how.add_argument("--abort", action="store_true", help="end its live migration; it stays where it is")
-    how.add_argument("--force-complete", action="store_true", help="end it by a pause, or by post-copy")
+    how.add_argument(
+        "--abort", action="store_true", help="abort the live migration and leave the server on the source host"
+    )
+    how.add_argument(
+        "--force-complete",
+        action="store_true",
+        help="force the live migration to finish, by pausing the server or by post-copy",
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,8 @@
-"""Say hop by hop why a packet from a server would pass or be dropped, and what would let it through.
+"""Explain hop by hop whether a server's packet would be delivered, and how to allow it.
 
-Nothing is sent: it is worked out from what the hosts are given to build. Hosts, and what other projects have, are shown
-only to an administrator (OS_CLOUD=nova0-admin). It ends with 1 where the packet or its answer is dropped.
+No packet is sent: the result is computed from the network configuration that hosts receive. Only administrators
+(OS_CLOUD=nova0-admin) see hosts and other projects' resources. The exit code is 1 if the packet or its reply would be
+dropped.
 
 Example:
     $ nova0 net trace web db --port 5432
@@ -26,11 +27,14 @@ _VERDICTS = {
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", metavar="SERVER", help="name or id of the one that sends")
-    parser.add_argument("destination", metavar="SERVER|ADDRESS", help="a server, or an address of IPv4 or IPv6")
-    parser.add_argument("--protocol", help="tcp, udp, icmp, or as in a rule; default: tcp with --port, else a ping")
-    parser.add_argument("--port", type=number.port, metavar="PORT", help="that it is sent to")
-    parser.add_argument("--ipv6", action="store_true", help="to that server's IPv6 address")
+    parser.add_argument("server", metavar="SERVER", help="name or ID of the source server")
+    parser.add_argument("destination", metavar="SERVER|ADDRESS", help="destination server, or IPv4 or IPv6 address")
+    parser.add_argument(
+        "--protocol",
+        help="tcp, udp, icmp or any protocol valid in a security group rule (default: tcp with --port, otherwise ping)",
+    )
+    parser.add_argument("--port", type=number.port, metavar="PORT", help="destination port")
+    parser.add_argument("--ipv6", action="store_true", help="use the destination server's IPv6 address")
 
 
 def run(args: argparse.Namespace) -> int:

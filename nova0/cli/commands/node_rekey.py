@@ -1,8 +1,11 @@
-"""Give this machine a new key while it works; its old one is evicted from the cluster for good.
+"""Replace this machine's key without downtime, and permanently revoke the old key.
 
-Do it when the key may be known to others, and on one of two copies of a machine (a clone, a restored disk): the
-other is evicted then. A controller certifies the new key over the old session. All nova0 processes of this machine
-change together and calls under way are not lost; streams break. With nova0 stopped, it is done at its next start.
+Use this command if the key may be compromised. If two machines share a key (a clone or a restored disk), run it on the
+machine that you want to keep, and the other is evicted.
+
+A controller certifies the new key over the existing connection. All nova0 processes on this machine switch together.
+RPC calls in progress are preserved, but streams are disconnected. If nova0 is stopped, the key is replaced at its next
+start.
 
 Example:
     $ sudo nova0 node rekey

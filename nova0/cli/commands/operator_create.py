@@ -1,7 +1,7 @@
-"""Make an operator: a key that may change things on any host and evict machines; run it on a controller.
+"""Create an operator key, which can make changes on any host and evict machines.
 
-The file holds the secret key and its certificate. Give it to that person and nobody else: `nova0 call
---as-operator` and `nova0 evict --key` take it, `nova0 operator revoke` ends it.
+Run this command on a controller. The file contains the private key and its certificate, so give it only to that
+operator. Use it with `nova0 call --as-operator` or `nova0 evict --key`, and revoke it with `nova0 operator revoke`.
 
 Example:
     $ sudo nova0 operator create ann --out ann.key
@@ -14,8 +14,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="NAME", help="of the person")
-    parser.add_argument("--out", metavar="FILE", help="default: ~/.config/nova0/operator.key; never overwritten")
+    parser.add_argument("name", metavar="NAME", help="operator name")
+    parser.add_argument(
+        "--out", metavar="FILE", help="key file to create; must not exist (default: ~/.config/nova0/operator.key)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show the operators made on this controller.
+"""List the operators created on this controller.
 
 Example:
     $ sudo nova0 operator list

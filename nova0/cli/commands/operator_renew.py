@@ -1,7 +1,7 @@
-"""Fetch the certificate that a controller made again for an operator's key, after `nova0 mesh rotate` there.
+"""Fetch an operator key's new certificate after `nova0 mesh rotate`.
 
-Run it at any member while the controller that made the operator is up. Each use of the key does the same by
-itself; with no controller up, only what was fetched before counts.
+Run this command on any cluster member while the controller that created the operator is up. Every use of the key also
+renews it automatically. While no controller is up, only a previously fetched certificate can be used.
 
 Example:
     $ nova0 operator renew --key ann.key
@@ -14,7 +14,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--key", metavar="FILE", help="default: ~/.config/nova0/operator.key")
+    parser.add_argument("--key", metavar="FILE", help="operator key file (default: ~/.config/nova0/operator.key)")
 
 
 def run(args: argparse.Namespace) -> int:

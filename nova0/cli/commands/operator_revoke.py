@@ -1,6 +1,6 @@
-"""End an operator's authority, everywhere and for good; run it on the controller that made the operator.
+"""Permanently revoke an operator key across the cluster.
 
-What that operator said before stays said.
+Run this command on the controller that created the operator. The operator's earlier actions remain in effect.
 
 Example:
     $ sudo nova0 operator revoke ann --reason "left the team"
@@ -12,9 +12,9 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="NAME", help="as `nova0 operator list` shows it")
-    parser.add_argument("--reason", default="", metavar="TEXT", help="shown by `nova0 evict --list`")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("name", metavar="NAME", help="operator name, as shown by `nova0 operator list`")
+    parser.add_argument("--reason", default="", metavar="TEXT", help="reason, shown by `nova0 evict --list`")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
-"""Print where the cloud's page is, and how to sign in there.
+"""Print the web UI's URL and sign-in details.
 
-It is the user of your clouds.yaml: $OS_CLOUD, else demo. Where the cloud signs its own certificate it prints the
-fingerprint to compare with the one that the browser warns of.
+The user comes from the clouds.yaml entry named by $OS_CLOUD, and defaults to demo. If the cloud signs its own
+certificate, the command also prints the fingerprint to compare with the one in the browser's warning.
 
 Example:
     $ nova0 page
@@ -18,8 +18,8 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--admin", action="store_true", help="as the administrator")
-    parser.add_argument("--password", action="store_true", help="print the password, too")
+    parser.add_argument("--admin", action="store_true", help="show the administrator's sign-in details")
+    parser.add_argument("--password", action="store_true", help="also print the password")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,9 +1,9 @@
-"""Ask nodes for an answer over the mesh and show how long each took.
+"""Ping nodes over the mesh and show the round-trip times.
 
 Example:
     $ nova0 ping lab2
     lab2/host  1.3 ms
-    $ nova0 ping            # everyone
+    $ nova0 ping            # all nodes
 """
 
 import argparse
@@ -13,7 +13,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "node", nargs="?", metavar="NODE", help="a node (lab2/host) or a host (lab2); default: all that are up"
+        "node", nargs="?", metavar="NODE", help="node (lab2/host) or host (lab2) (default: all nodes that are up)"
     )
 
 

@@ -1,13 +1,14 @@
-"""Show the servers: name, status, host and the host's state, address, age.
+"""List servers with their status, host, address and age.
 
-Where the host is silent its state says so, while the status stays what it was; it is UNKNOWN where the host was
-evicted from the cluster (`nova0 evict`). Below the table is why a server is in ERROR, or was paused or stopped though
-nobody asked for that (its full disk, a panic), which have no guest on their host any more, and what a host can't mend,
-with the way out. Host and host's state are shown to an administrator (OS_CLOUD=nova0-admin), and on the controller's
-own machine.
+If a host is unreachable, HOST STATE shows it and its servers keep their last known status. Servers on an evicted host
+(`nova0 evict`) show UNKNOWN. HOST and HOST STATE are shown to administrators (OS_CLOUD=nova0-admin) and on the
+controller's machine.
 
-While the controller does not answer, or no client is set up here, a machine of the cluster shows its own guests, and
-says so.
+Notes below the table explain why a server is in ERROR or was unexpectedly paused or stopped, for example by a full disk
+or a kernel panic. They also list servers whose guest is missing, and host health issues with suggested fixes.
+
+If the controller is unreachable or no client is configured, a cluster member prints a notice and lists its local guests
+instead.
 
 Example:
     $ nova0 ps
@@ -22,8 +23,8 @@ MOST_ASKED = 50  # servers whose reason is asked for, each by a request
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--all", action="store_true", help="servers of all projects (administrator)")
-    parser.add_argument("--local", action="store_true", help="the guests of this machine, without asking the cloud")
+    parser.add_argument("--all", action="store_true", help="list the servers of all projects (admin only)")
+    parser.add_argument("--local", action="store_true", help="list this machine's guests without contacting the API")
 
 
 def run(args: argparse.Namespace) -> int:

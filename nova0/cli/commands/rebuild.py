@@ -1,4 +1,4 @@
-"""Give a server a new disk from an image; its name and addresses stay.
+"""Rebuild a server's disk from an image. The server keeps its name and addresses.
 
 Example:
     $ nova0 rebuild web1 debian/12
@@ -15,8 +15,8 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
-    parser.add_argument("image", nargs="?", metavar="IMAGE", help="default: the one it was made of")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("image", nargs="?", metavar="IMAGE", help="image to use (default: the server's image)")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

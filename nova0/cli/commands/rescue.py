@@ -1,7 +1,7 @@
-"""Boot a server from another image, with its own disk beside it, to mend it.
+"""Boot a server from a rescue image, with its original disk attached.
 
-Its own disk is the second one (/dev/vdb), unless the image says hw_rescue_bus or hw_rescue_device. An ISO image
-boots as a CD, and its own disk stays the first.
+The original disk becomes the second disk (/dev/vdb), unless the image sets hw_rescue_bus or hw_rescue_device. An ISO
+image boots as a CD, and the original disk remains the first disk.
 
 Example:
     $ nova0 rescue web1 --image tiny
@@ -17,7 +17,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
-    parser.add_argument("--image", metavar="IMAGE", help="default: the one it was made of")
+    parser.add_argument("--image", metavar="IMAGE", help="image to use (default: the server's image)")
 
 
 def run(args: argparse.Namespace) -> int:

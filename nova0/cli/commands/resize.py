@@ -1,11 +1,11 @@
-"""Give a server another flavor; it restarts, perhaps on another host.
+"""Change a server's flavor. The server restarts, possibly on another host.
 
-Until it is confirmed its old disk is kept, and it can go back to how it was before.
+Until you confirm the resize, the old disk is kept and you can revert to it.
 
 Example:
     $ nova0 resize web1 m1.small
     web1 is resized: `nova0 resize --confirm web1` keeps it so, `--revert` goes back
-    $ nova0 resize web2 m1.small --confirm     # both at once
+    $ nova0 resize web2 m1.small --confirm     # resize and confirm
 """
 
 import argparse
@@ -17,10 +17,12 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
-    parser.add_argument("flavor", nargs="?", metavar="FLAVOR", help="name or id; its disk may not be smaller")
+    parser.add_argument(
+        "flavor", nargs="?", metavar="FLAVOR", help="name or ID of the new flavor; its disk must not be smaller"
+    )
     then = parser.add_mutually_exclusive_group()
-    then.add_argument("--confirm", action="store_true", help="keep it so, and give up the old disk")
-    then.add_argument("--revert", action="store_true", help="go back; what was written since the resize is lost")
+    then.add_argument("--confirm", action="store_true", help="confirm the resize and delete the old disk")
+    then.add_argument("--revert", action="store_true", help="revert the resize; data written since the resize is lost")
 
 
 def run(args: argparse.Namespace) -> int:

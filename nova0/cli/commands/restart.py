@@ -1,11 +1,11 @@
-"""Restart servers, and wait until they run again.
+"""Restart servers and wait until they are running.
 
-While the controller does not answer, a machine of the cluster restarts its own guests.
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 restart web1
     web1 runs again
-    $ nova0 restart --hard web2     # it hangs: a power cycle
+    $ nova0 restart --hard web2     # power-cycle a hung server
 """
 
 import argparse
@@ -17,7 +17,9 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure(parser)
-    parser.add_argument("--hard", action="store_true", help="by a power cycle, also what is in ERROR or hangs")
+    parser.add_argument(
+        "--hard", action="store_true", help="power-cycle the servers; also works if they hang or are in ERROR"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

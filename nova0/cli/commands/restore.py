@@ -1,11 +1,11 @@
 """Restore the controller, servers or volumes from a backup.
 
-Without --disks, --server or --volume, the command restores the controller, here or on a new machine. It verifies the
-backup and asks first. The replaced store is kept as a file, missing images and keys are added, and a running
-controller is restarted while guests keep running.
+Without --disks, --server or --volume, the command restores the controller, on the same or a new machine. It verifies
+the backup and asks for confirmation. The replaced database is kept as a file, missing images and keys are added, and a
+running controller is restarted while guests keep running.
 
-With one of these options, it restores data from a directory of `nova0 backup --all`. It never overwrites a server or
-a volume that exists (docs/backup.md).
+With one of these options, it restores data from a directory written by `nova0 backup --all`. It never overwrites an
+existing server or volume (docs/backup.md).
 
 Example:
     $ sudo nova0 restore /srv/nova0.tar --yes
@@ -27,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     what.add_argument("--server", metavar="NAME", help="restore one lost or deleted server, with its lost volumes")
     what.add_argument("--volume", metavar="NAME", help="restore one lost or deleted volume")
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

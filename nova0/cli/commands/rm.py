@@ -1,6 +1,6 @@
-"""Delete servers with their disks, and wait until they are gone.
+"""Delete servers and their disks, and wait for completion.
 
-What is there is deleted, what is not is said: the exit code is 1 then.
+If a server is not found, the command reports it, deletes the others and exits with code 1.
 
 Example:
     $ nova0 rm first frist

@@ -1,7 +1,7 @@
-"""Why a server goes where it goes: the hosts left after every filter, and what each weigher gives the rest.
+"""Explain a scheduling decision: the hosts that pass each filter, and their scores from each weigher.
 
-For a server there is (as it would be placed today), or for one that could be: `--flavor` and what else a
-boot would name. Nothing is placed. For administrators.
+Name an existing server to see how it would be scheduled now, or describe a hypothetical server with `--flavor` and the
+other options. No server is created or moved. This command requires the admin role.
 
 Example:
     $ nova0 schedule explain --flavor m1.tiny --hint different_host=6a1c...
@@ -21,12 +21,12 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", nargs="?", metavar="SERVER", help="name or id of a server")
-    parser.add_argument("--flavor", help="name or id of a flavor, for a server that could be")
-    parser.add_argument("--image", help="name or id of its image")
-    parser.add_argument("--zone", help="availability zone asked for")
-    parser.add_argument("--host", help="host asked for")
-    parser.add_argument("--hint", action="append", default=[], metavar="KEY=VALUE", help="scheduler hint; may repeat")
+    parser.add_argument("server", nargs="?", metavar="SERVER", help="server name or ID")
+    parser.add_argument("--flavor", help="flavor name or ID of the hypothetical server")
+    parser.add_argument("--image", help="image name or ID of the hypothetical server")
+    parser.add_argument("--zone", help="requested availability zone")
+    parser.add_argument("--host", help="requested host")
+    parser.add_argument("--hint", action="append", default=[], metavar="KEY=VALUE", help="scheduler hint (repeatable)")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,9 +1,9 @@
-"""The servers that were asked for, as a load that `nova0 schedule simulate --load` replays.
+"""Export the history of server requests as a workload for `nova0 schedule simulate --load`.
 
-One JSON object a line, in the order of events: a boot with all that a choice of host goes by (size, extra specs, image
-properties, hints, group, zone, those asked for together with it), or the end of a server. Servers that were there
-before --since come first. With --hosts the hosts as they are now come before all, so that the load is replayed on them.
-For administrators.
+The output has one JSON object per line, in chronological order. Each is a deletion, or a boot with its scheduling
+inputs (size, extra specs, image properties, hints, group, zone and other servers in the same request). Servers that
+existed before --since come first. With --hosts, the output starts with the current hosts, so that the simulation uses
+them. This command requires the admin role.
 
 Example:
     $ nova0 schedule record --since 7d --hosts > load.jsonl
@@ -17,9 +17,11 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--since", metavar="WHEN", help="30m, 12h or 7d ago, or a time such as 2026-11-21T18:00:00Z (ever)"
+        "--since",
+        metavar="WHEN",
+        help="start time: 30m, 12h or 7d ago, or a timestamp such as 2026-11-21T18:00:00Z (default: all history)",
     )
-    parser.add_argument("--hosts", action="store_true", help="the hosts too, as they are now")
+    parser.add_argument("--hosts", action="store_true", help="include the current hosts")
 
 
 def run(args: argparse.Namespace) -> int:

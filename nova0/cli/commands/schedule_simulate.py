@@ -1,9 +1,9 @@
-"""How a policy would spread, pack and refuse: a load replayed over hosts that are not there.
+"""Replay a workload on simulated hosts to see how a policy spreads, packs and rejects servers.
 
-The load is generated (--servers, --size, --lifetime, --seed), or read from a file: as `nova0 schedule record` wrote
-it, or any JSON lines such as {"boot": "a", "vcpus": 2, "memory_mb": 4096, "disk_gb": 20, "hints": {}} and
-{"delete": "a"}. Hosts that the file describes are used unless --hosts is given. The scheduler and its options are the
-real ones; `--set` changes an option of [scheduler] for this run.
+The workload is generated (--servers, --size, --lifetime, --seed) or read from a file. The file contains the output of
+`nova0 schedule record`, or JSON lines such as {"boot": "a", "vcpus": 2, "memory_mb": 4096, "disk_gb": 20, "hints": {}}
+and {"delete": "a"}. Hosts described in the file are used unless --hosts is given. The simulation uses the real
+scheduler and its configuration. `--set` overrides a [scheduler] option for this run.
 
 Example:
     $ nova0 schedule simulate --hosts 20 --set ram_weight_multiplier=-1
@@ -22,25 +22,41 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--hosts", metavar="N[:VCPUS:MIB:GIB]", help="equal hosts (10:16:65536:1000)")
     parser.add_argument(
-        "--servers", type=number.whole(1, 1_000_000), default=200, metavar="N", help="boots to generate (200)"
+        "--hosts", metavar="N[:VCPUS:MIB:GIB]", help="number and size of identical hosts (default: 10:16:65536:1000)"
+    )
+    parser.add_argument(
+        "--servers",
+        type=number.whole(1, 1_000_000),
+        default=200,
+        metavar="N",
+        help="number of boots to generate (default: 200)",
     )
     parser.add_argument(
         "--size",
         action="append",
         default=[],
         metavar="VCPUS:MIB:GIB",
-        help="a size they are drawn from; may repeat (1:512:1 2:4096:20 4:8192:40)",
+        help="server size to choose from (repeatable; default: 1:512:1 2:4096:20 4:8192:40)",
     )
     parser.add_argument(
-        "--lifetime", type=number.real(0, 1e9), default=0, metavar="BOOTS", help="how long one lives, in boots (ever)"
+        "--lifetime",
+        type=number.real(0, 1e9),
+        default=0,
+        metavar="BOOTS",
+        help="server lifetime, measured in boots (default: unlimited)",
     )
-    parser.add_argument("--seed", type=number.whole(0), default=1, help="of the generated load (1)")
-    parser.add_argument("--load", metavar="FILE", help="a load of JSON lines instead; - for standard input")
+    parser.add_argument("--seed", type=number.whole(0), default=1, help="random seed for the workload (default: 1)")
+    parser.add_argument(
+        "--load", metavar="FILE", help="read the workload from a JSON lines file, or - for standard input"
+    )
     parser.add_argument("--policy", help="scheduler_driver for this run")
-    parser.add_argument("--set", action="append", default=[], metavar="OPTION=VALUE", help="an option of [scheduler]")
-    parser.add_argument("--png", metavar="FILE", help="draw use of hosts and its course (needs matplotlib)")
+    parser.add_argument(
+        "--set", action="append", default=[], metavar="OPTION=VALUE", help="override a [scheduler] option"
+    )
+    parser.add_argument(
+        "--png", metavar="FILE", help="plot host utilization and its history to FILE (requires matplotlib)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,6 +1,6 @@
-"""Save what a server's screen shows as a PNG.
+"""Save a screenshot of a server as a PNG file.
 
-While the controller does not answer, a machine of the cluster reaches its own guests.
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 screenshot first out.png
@@ -10,8 +10,8 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="SERVER", help="name or id of the server")
-    parser.add_argument("file", metavar="FILE", help="where to write it; what is there is replaced")
+    parser.add_argument("name", metavar="SERVER", help="server name or ID")
+    parser.add_argument("file", metavar="FILE", help="output file; overwritten if it exists")
 
 
 def run(args: argparse.Namespace) -> int:

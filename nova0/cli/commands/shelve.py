@@ -1,4 +1,4 @@
-"""Put a server away: its disk becomes an image, and its host has the room again.
+"""Shelve a server: save its disk as an image and free its resources on the host.
 
 Example:
     $ nova0 shelve web1

@@ -1,4 +1,4 @@
-"""Make an image of a server's disk; the server runs on.
+"""Create an image from a server's disk. The server keeps running.
 
 Example:
     $ nova0 snapshot web1 before-upgrade
@@ -15,7 +15,9 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
-    parser.add_argument("name", nargs="?", metavar="NAME", help="of the image (default: the server's, with the time)")
+    parser.add_argument(
+        "name", nargs="?", metavar="NAME", help="image name (default: the server name plus a timestamp)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,8 @@
-"""Start servers that are stopped or paused, and wait until they run.
+"""Start stopped or paused servers and wait until they are running.
 
-What is there is started, what is not is said: the exit code is 1 then. While the controller does not answer, a machine
-of the cluster starts its own guests.
+If a server is not found, the command reports it, starts the others and exits with code 1.
+
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 start web1 web2

@@ -1,7 +1,8 @@
-"""Look whether this nova0 can take over from the one that runs. Changes nothing.
+"""Check whether this version can upgrade the running cloud.
 
-Run it on the controller after installing, before `nova0 down && nova0 up` (docs/upgrade.md). It looks at the store's
-schema, at work under way, at the policy file, and at the hosts and nodes. Exit code 1 when something blocks.
+Run this command on the controller after installing the new version and before `nova0 down && nova0 up`
+(docs/upgrade.md). It checks the database schema, operations in progress, the policy file,
+hosts and nodes, and changes nothing. The exit code is 1 if a problem blocks the upgrade.
 
 Example:
     $ nova0 status

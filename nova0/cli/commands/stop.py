@@ -1,7 +1,8 @@
-"""Shut servers down, and wait until they are. Their disks and addresses stay.
+"""Shut down servers and wait until they have stopped. Disks and addresses are kept.
 
-A guest that does not shut down within a minute has its power cut. `nova0 start` has it run again. While the controller
-does not answer, a machine of the cluster stops its own guests.
+A guest that does not shut down within a minute is powered off. Use `nova0 start` to start it again.
+
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 stop web1 web2

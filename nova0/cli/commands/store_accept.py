@@ -1,8 +1,9 @@
-"""Compare a restored store with the hosts, update it, and tell the hosts to trust it.
+"""Reconcile a restored database with the hosts, and make the hosts trust it.
 
-The store follows each server, volume, port and floating IP to the host that has it. Nothing is deleted unless you
-use --discard. On a terminal, the command asks first, and offers to adopt servers and volumes that are newer than the
-backup. Run it as root on the controller, and again when an unreachable host is back (docs/backup.md).
+The database is updated with the actual host of each server, volume, port and floating IP. Nothing is deleted unless you
+use --discard. On a terminal, the command asks for confirmation and offers to adopt servers and volumes that are newer
+than the backup. Run it as root on the controller, and again when an unreachable host returns
+(docs/backup.md).
 
 Example:
     $ sudo nova0 store accept --adopt
@@ -20,10 +21,10 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="only list the differences")
-    parser.add_argument("--adopt", action="store_true", help="add servers and volumes that are newer than the store")
-    parser.add_argument("--choose", metavar="ID@HOST", action="append", help="use this one of several copies")
+    parser.add_argument("--adopt", action="store_true", help="add servers and volumes that are newer than the database")
+    parser.add_argument("--choose", metavar="ID@HOST", action="append", help="use this copy if several exist")
     parser.add_argument("--discard", metavar="ID@HOST", action="append", help="delete this unused copy")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,8 +1,11 @@
-"""Copy a store from SQLite to PostgreSQL, or back, and compare every row.
+"""Copy the database from SQLite to PostgreSQL, or back, and verify every row.
 
-Each is a file or a postgresql:// URL; the target must be empty. The source is only read. A copy that was interrupted
-goes on when it is asked for again. To move a cloud: `nova0 down` (guests run on), copy, set the option `store`, `nova0
-up` (docs/postgresql.md). Other users see a command's words: keep a password in ~/.pgpass, not in the URL.
+SOURCE and TARGET are each a file or a postgresql:// URL. The target must be empty, and the source is not modified. If
+the command is interrupted, run it again to resume. Other local users can see command-line arguments, so put the
+password in ~/.pgpass instead of the URL.
+
+To switch databases, run `nova0 down` (guests keep running), copy the database, set the `store` option and run
+`nova0 up` (docs/postgresql.md).
 
 Example:
     $ sudo nova0 store copy /var/lib/nova0/store.sqlite postgresql://nova0@db/nova0
@@ -15,7 +18,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("source", metavar="SOURCE", help="a store's file, or a postgresql:// URL")
+    parser.add_argument("source", metavar="SOURCE", help="a SQLite file or a postgresql:// URL")
     parser.add_argument("target", metavar="TARGET", help="a new file, or the URL of an empty database")
 
 

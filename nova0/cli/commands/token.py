@@ -1,7 +1,8 @@
-"""Make a token that lets another machine join this cluster; run it on a controller.
+"""Create a token that lets another machine join this cluster.
 
-It is shown once; only a hash of its secret is kept. What the machine may answer follows from its role, and `user/...`
-is any member's; a topic of your own that does not begin so has to be given by name.
+Run this command on a controller. The token is shown only once, and only a hash of its secret is stored. The role
+determines which RPC topics the machine may serve. Every member may serve `user/...` topics. Other custom topics must be
+granted with --topic.
 
 Example:
     $ sudo nova0 token --uses 3 --expires 1d
@@ -18,13 +19,25 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--uses", type=number.whole(1, 10_000), default=1, metavar="N", help="machines it lets in (default 1)"
+        "--uses",
+        type=number.whole(1, 10_000),
+        default=1,
+        metavar="N",
+        help="number of machines that can join (default: 1)",
     )
-    parser.add_argument("--expires", default="1h", metavar="TIME", help="30s, 15m, 1h (default) or 7d")
-    parser.add_argument("--host", metavar="NAME", help="only for a machine of this name")
-    parser.add_argument("--role", default="host", choices=["host", "member"], help="what it may be (default host)")
     parser.add_argument(
-        "--topic", action="append", default=[], metavar="NAME", help="it may answer this one too; again for more"
+        "--expires", default="1h", metavar="TIME", help="token lifetime, such as 30s, 15m or 7d (default: 1h)"
+    )
+    parser.add_argument("--host", metavar="NAME", help="restrict the token to a machine with this name")
+    parser.add_argument(
+        "--role", default="host", choices=["host", "member"], help="role of the joining machine (default: host)"
+    )
+    parser.add_argument(
+        "--topic",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="additional RPC topic that the machine may serve (repeatable)",
     )
 
 

@@ -1,9 +1,13 @@
-"""Show live what every node does: load, calls and casts a second, latencies, bytes, losses. Ctrl-C ends it.
+"""Show live statistics for every node: load, call and cast rates, latency, traffic and lost messages.
 
-Works on any member, also while the controller is down. CALLS/S are answered there, ASKED/S made there; P50
-and P99 are of the calls answered since the last refresh; GAPS and RECONN count since the node's start. The
-mesh's own questions, like those of this table, are left out of calls and latencies, not of bytes. Every node is
-asked at each refresh: from a host that means a link to each of them, given up a minute after the end.
+The command works on any cluster member, even while the controller is down. Press Ctrl-C to exit.
+
+CALLS/S counts calls that the node served, and ASKED/S calls that it made. P50 and P99 are the latencies of calls served
+since the last refresh. GAPS and RECONN are totals since the node started. Internal mesh calls, including this command's
+queries, count toward bytes but not toward calls or latencies.
+
+Each refresh queries every node. On a host, this opens a connection to each node, which is closed a minute after the
+command exits.
 
 Example:
     $ nova0 top --sort calls
@@ -32,21 +36,21 @@ FIRST_S = 1.0  # the first rates are taken over
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--once", action="store_true", help="show one table and end")
-    parser.add_argument("--count", type=number.whole(1), metavar="N", help="end after N refreshes")
+    parser.add_argument("--once", action="store_true", help="print one table and exit")
+    parser.add_argument("--count", type=number.whole(1), metavar="N", help="exit after N refreshes")
     parser.add_argument(
         "--interval",
         type=number.real(0.1, 3600),
         default=1.0,
         metavar="S",
-        help="seconds between refreshes (default 1)",
+        help="seconds between refreshes (default: 1)",
     )
     parser.add_argument(
         "--sort",
         choices=list(SORTS),
         default="node",
         metavar="BY",
-        help=f"{', '.join(SORTS)}; largest first (default node)",
+        help=f"sort column: {', '.join(SORTS)}; largest first (default: node)",
     )
 
 

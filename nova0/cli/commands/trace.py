@@ -1,7 +1,7 @@
 """Show the path of a request through the cloud, with the time of each step.
 
-Of a server it is that of its last action; `openstack server event list` has the ids of the others. The controller keeps
-the last 1,000 requests that change something, until it is restarted. Only an administrator sees hosts.
+For a server, the command traces its last action. `openstack server event list` shows the request IDs of earlier
+actions. The controller keeps the last 1,000 write requests until it restarts. Only administrators see host names.
 
 Example:
     $ nova0 trace first --svg boot.svg
@@ -21,8 +21,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("what", metavar="SERVER|REQUEST_ID", help="name or id of a server, or an id as req-5b0c...")
-    parser.add_argument("--svg", metavar="FILE", help="write the sequence diagram there; what is there is replaced")
+    parser.add_argument(
+        "what", metavar="SERVER|REQUEST_ID", help="server name or ID, or a request ID such as req-5b0c..."
+    )
+    parser.add_argument("--svg", metavar="FILE", help="write a sequence diagram to FILE, overwriting it if it exists")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,6 +1,6 @@
-"""Carry bytes between standard input and output and a port of a server, through the guest's host.
+"""Connect standard input and output to a server's TCP port, through its host.
 
-What `nova0 ssh` uses as ssh's ProxyCommand; of use to other programs that take one.
+`nova0 ssh` uses this command as its ProxyCommand. Other programs that accept a proxy command can use it too.
 
 Example:
     $ scp -o ProxyCommand='nova0 tunnel first 22' file root@first:
@@ -12,7 +12,7 @@ from nova0.cli import number
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="SERVER", help="name or id of the server")
+    parser.add_argument("name", metavar="SERVER", help="server name or ID")
     parser.add_argument("port", type=number.port, metavar="PORT", help="TCP port in the guest")
 
 

@@ -1,4 +1,6 @@
-"""Let servers and volumes onto a host again that was drained or disabled. Those that left stay where they are.
+"""Enable a drained or disabled host for servers and volumes again.
+
+Servers and volumes that were moved away are not moved back.
 
 Example:
     $ nova0 undrain lab2
@@ -9,7 +11,7 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("host", metavar="HOST", help="as `nova0 agents` shows it")
+    parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
 
 
 def run(args: argparse.Namespace) -> int:

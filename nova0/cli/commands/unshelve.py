@@ -1,4 +1,4 @@
-"""Bring a shelved server back, with its disk and addresses.
+"""Restore a shelved server with its disk and addresses.
 
 Example:
     $ nova0 unshelve web1

@@ -1,22 +1,22 @@
 """Start the cloud: the controller and this machine's agents.
 
-The first time it makes the cluster's keys and seeds an image (tiny), a network on a free private range
-(private), a key (nova0) and rules for ssh and ping; it writes the entries nova0 and nova0-admin into your
-clouds.yaml and prints the API's address, the line that joins a second box, and the time it took. Later, and
-after a reboot, it resumes what this machine was: a joined host starts only its agents.
+The first run creates the cluster keys, an image (tiny), a network on a free private range (private), a key pair (nova0)
+and security group rules for SSH and ping. It adds the entries nova0 and nova0-admin to your clouds.yaml, and prints the
+API address, a join command for a second machine and the startup time. Later runs, including after a reboot, resume this
+machine's role: a joined host starts only its agents.
 
-In the foreground, Ctrl-C ends the agents; guests run on. The API listens on loopback until --public.
+In the foreground, Ctrl-C stops the agents, and guests keep running. The API listens on loopback until you use --public.
 
-With --fake --ephemeral it is a cloud for the tests of a client: on a free port, beside any others, with a
-clouds.yaml of its own. It touches nothing of yours, can be reset, has faults on demand, and is gone when this
-command or the one that started it ends (with --daemon: when its process is ended).
+--fake --ephemeral starts a temporary cloud for testing API clients. It uses a free port and a separate clouds.yaml, so
+it does not affect your files or other clouds. It supports resets and fault injection. It is removed when this command
+or its parent process exits or, with --daemon, when the daemon is terminated.
 
 Example:
     $ sudo nova0 up --daemon
     KVM does not answer; emulating
     nova0 is up after 9.1 s: http://127.0.0.1:8774
     second box: nova0 join - <<< lQGsYzc4...
-    $ nova0 up --fake --port 18774     # no root, no libvirt: pretended servers
+    $ nova0 up --fake --port 18774     # no root, no libvirt: simulated servers
     $ nova0 up --fake --ephemeral --port 0 --json
 """
 
@@ -27,37 +27,46 @@ from nova0.cli.failure import Failure
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--daemon", action="store_true", help="return when ready and keep running")
-    parser.add_argument("--fake", action="store_true", help="pretend servers: needs neither root nor libvirt")
+    parser.add_argument("--daemon", action="store_true", help="run in the background, and return when ready")
+    parser.add_argument("--fake", action="store_true", help="simulate servers; needs neither root nor libvirt")
     parser.add_argument(
-        "--driver", metavar="NAME", help="auto (libvirt), fake, another package's, or package.module:Class"
+        "--driver", metavar="NAME", help="virt driver: auto (libvirt), fake, a plugin's name, or package.module:Class"
     )
-    parser.add_argument("--public", metavar="ADDR", help="put the API on this address, with TLS")
-    parser.add_argument("--ephemeral", action="store_true", help="with --fake: a cloud for tests, gone at exit")
-    parser.add_argument("--json", action="store_true", help="with --ephemeral: print one line of JSON for programs")
+    parser.add_argument("--public", metavar="ADDR", help="serve the API on this address, with TLS")
+    parser.add_argument(
+        "--ephemeral", action="store_true", help="with --fake: start a temporary test cloud that is removed on exit"
+    )
+    parser.add_argument("--json", action="store_true", help="with --ephemeral: print one line of JSON")
     parser.add_argument(
         "--port",
         type=number.whole(0, 65535),
         metavar="N",
-        help="port of the API (default 8774; with --ephemeral 0: any free one)",
+        help="API port (default: 8774); with --ephemeral, 0 selects a free port",
     )
     parser.add_argument("--host", metavar="NAME", help="name of this machine in the cluster")
     parser.add_argument(
-        "--join", action="append", metavar="HOST[:PORT]", help="a peer that multicast does not reach (repeatable)"
+        "--join",
+        action="append",
+        metavar="HOST[:PORT]",
+        help="address of a peer that multicast discovery cannot find (repeatable)",
     )
     parser.add_argument("--no-host", action="store_true", help="run only the controller here")
     parser.add_argument(
         "--new-store",
         action="store_true",
-        help="the store is lost: set aside what is in its place, begin with an empty one (guests are left alone)",
+        help="if the database is lost, set aside what remains and start with an empty one (guests are not affected)",
     )
     parser.add_argument(
         "--this-store",
         action="store_true",
-        help="take the store that is there though it is another than this cloud had (then: `nova0 store accept`)",
+        help="use the existing database even if it is not the one this cloud last used; then run `nova0 store accept`",
     )
-    parser.add_argument("--yes", action="store_true", help="do not ask")
-    parser.add_argument("--no-seed", action="store_true", help="make no image, network, key or rules")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument(
+        "--no-seed",
+        action="store_true",
+        help="do not create the default image, network, key pair and security group rules",
+    )
 
 
 def run(args: argparse.Namespace) -> int:

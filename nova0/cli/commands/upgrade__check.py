@@ -1,4 +1,4 @@
-"""The same as `nova0 status`.
+"""Alias for `nova0 status`.
 
 Example:
     $ nova0 upgrade-check

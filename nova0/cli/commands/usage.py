@@ -1,6 +1,6 @@
-"""Show what the project used: hours of servers and processors, GiB-hours of volumes, snapshots and backups.
+"""Show a project's resource usage: server and vCPU hours, and GiB-hours of volumes, snapshots and backups.
 
-What has been deleted counts for as long as it was there. Days are those of UTC.
+Deleted resources count for the time that they existed. Dates are in UTC.
 
 Example:
     $ nova0 usage --since 2026-12-01
@@ -30,10 +30,10 @@ def day(text: str) -> datetime.date:
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--since", type=day, metavar="DAY", help="from its beginning (default: the first of this month)"
+        "--since", type=day, metavar="DAY", help="start date, inclusive (default: the first of this month)"
     )
-    parser.add_argument("--before", type=day, metavar="DAY", help="up to its beginning (default: up to now)")
-    parser.add_argument("--all", action="store_true", help="of all projects; for admins")
+    parser.add_argument("--before", type=day, metavar="DAY", help="end date, exclusive (default: up to now)")
+    parser.add_argument("--all", action="store_true", help="show all projects (admin only)")
 
 
 def run(args: argparse.Namespace) -> int:

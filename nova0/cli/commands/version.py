@@ -1,4 +1,4 @@
-"""Show the versions of nova0 and of what it stands on.
+"""Show the versions of nova0 and its dependencies.
 
 Example:
     $ nova0 version

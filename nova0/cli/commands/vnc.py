@@ -1,7 +1,9 @@
-"""Show a server's screen in a VNC viewer of this machine, or print its address for a browser.
+"""Open a server's graphical console in a VNC viewer, or print a browser URL.
 
-On a desktop it starts vncviewer or remote-viewer. Otherwise, and with --port, it prints where on loopback a viewer of
-this user finds the screen. While the controller does not answer, a machine of the cluster reaches its own guests.
+On a desktop, the command starts vncviewer or remote-viewer. Otherwise, or with --port, it prints a loopback address to
+which the current user can connect a viewer.
+
+If the controller is unreachable, the command still works when run on the server's host.
 
 Example:
     $ nova0 vnc first
@@ -14,10 +16,12 @@ from nova0.cli import number
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="SERVER", help="name or id of the server")
+    parser.add_argument("name", metavar="SERVER", help="server name or ID")
     how = parser.add_mutually_exclusive_group()
-    how.add_argument("--port", type=number.port, metavar="PORT", help="listen on this port, and start no viewer")
-    how.add_argument("--url", action="store_true", help="only print an address for a browser, good for ten minutes")
+    how.add_argument(
+        "--port", type=number.port, metavar="PORT", help="listen on this port instead of starting a viewer"
+    )
+    how.add_argument("--url", action="store_true", help="only print a browser URL, valid for ten minutes")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,5 +1,6 @@
-"""Give a server a volume, also while it runs. On virtio it is /dev/disk/by-id/virtio-, and the first twenty
-characters of the volume's id.
+"""Attach a volume to a server, which may be running.
+
+On the virtio bus, the device is /dev/disk/by-id/virtio- followed by the first 20 characters of the volume ID.
 
 Example:
     $ nova0 volume attach data web1
@@ -14,9 +15,11 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
+    parser.add_argument("volume", metavar="VOLUME", help="volume name or ID")
     server_names.configure_one(parser)
-    parser.add_argument("--delete-with-server", action="store_true", help="delete it when the server is deleted")
+    parser.add_argument(
+        "--delete-with-server", action="store_true", help="delete the volume when the server is deleted"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

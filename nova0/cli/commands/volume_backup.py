@@ -1,4 +1,4 @@
-"""Copy what a volume holds now to where images are kept, so that it outlives the volume and its host.
+"""Back up a volume to the image store. The backup survives the loss of the volume or its host.
 
 Example:
     $ nova0 volume backup data monday
@@ -12,10 +12,14 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id; it may be in use")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="of the backup (default: the volume's, and the time)")
-    parser.add_argument("--incremental", action="store_true", help="keep only what its last backup lacks")
-    parser.add_argument("--snapshot", metavar="SNAPSHOT", help="what this snapshot of it holds instead")
+    parser.add_argument("volume", metavar="VOLUME", help="volume name or ID; the volume may be in use")
+    parser.add_argument(
+        "name", nargs="?", metavar="NAME", help="backup name (default: the volume name plus a timestamp)"
+    )
+    parser.add_argument("--incremental", action="store_true", help="save only the changes since the last backup")
+    parser.add_argument(
+        "--snapshot", metavar="SNAPSHOT", help="back up this snapshot instead of the volume's current data"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show the project's backups of volumes, the newest first, or delete one.
+"""List the project's volume backups, newest first, or delete one.
 
 Example:
     $ nova0 volume backups
@@ -14,9 +14,9 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("volume", nargs="?", metavar="VOLUME", help="only those of this one")
-    which.add_argument("--rm", metavar="BACKUP", help="delete this one")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    which.add_argument("volume", nargs="?", metavar="VOLUME", help="list only the backups of this volume")
+    which.add_argument("--rm", metavar="BACKUP", help="delete this backup")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

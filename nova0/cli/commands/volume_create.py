@@ -1,4 +1,4 @@
-"""Make a volume: empty, or with the bytes of an image, a snapshot or another volume.
+"""Create a volume, either empty or from an image, a snapshot or another volume.
 
 Example:
     $ nova0 volume create data 20
@@ -11,12 +11,16 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", metavar="NAME", help="of the new volume")
-    parser.add_argument("size", nargs="?", type=int, metavar="GIB", help="its size (default, of a copy: its source's)")
-    parser.add_argument("--image", metavar="IMAGE", help="with the bytes of this image")
-    parser.add_argument("--snapshot", metavar="SNAPSHOT", help="with those of this snapshot of a volume")
-    parser.add_argument("--volume", metavar="VOLUME", help="with those that this volume has now")
-    parser.add_argument("--type", metavar="TYPE", help="its volume type (default: the project's, or its source's)")
+    parser.add_argument("name", metavar="NAME", help="name of the new volume")
+    parser.add_argument(
+        "size", nargs="?", type=int, metavar="GIB", help="size in GiB (default for a copy: the size of the source)"
+    )
+    parser.add_argument("--image", metavar="IMAGE", help="create the volume from this image")
+    parser.add_argument("--snapshot", metavar="SNAPSHOT", help="create the volume from this volume snapshot")
+    parser.add_argument("--volume", metavar="VOLUME", help="clone this volume")
+    parser.add_argument(
+        "--type", metavar="TYPE", help="volume type (default: the project's default type, or the source's type)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,6 @@
-"""Take a volume from its server. Unmount it in the guest first: what that has not written yet is lost.
+"""Detach a volume from a server.
+
+Unmount the volume in the guest first, or unwritten data will be lost.
 
 Example:
     $ nova0 volume detach data
@@ -11,9 +13,14 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
-    parser.add_argument("server", nargs="?", metavar="SERVER", help="name or id; needed where several have it")
-    parser.add_argument("--no-wait", action="store_true", help="return when the API has taken the request")
+    parser.add_argument("volume", metavar="VOLUME", help="volume name or ID")
+    parser.add_argument(
+        "server",
+        nargs="?",
+        metavar="SERVER",
+        help="server name or ID; required if the volume is attached to several servers",
+    )
+    parser.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
 
 
 def run(args: argparse.Namespace) -> int:

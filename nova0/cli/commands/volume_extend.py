@@ -1,4 +1,4 @@
-"""Make a volume larger. The file system on it is the guest's to grow.
+"""Increase a volume's size. Resize its file system in the guest afterwards.
 
 Example:
     $ nova0 volume extend data 40
@@ -11,8 +11,8 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
-    parser.add_argument("size", type=int, metavar="GIB", help="its new size")
+    parser.add_argument("volume", metavar="VOLUME", help="volume name or ID")
+    parser.add_argument("size", type=int, metavar="GIB", help="new size in GiB")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Show the volumes of the project, or their snapshots.
+"""List the project's volumes or volume snapshots.
 
 Example:
     $ nova0 volume list
@@ -13,7 +13,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--snapshots", action="store_true", help="their snapshots instead")
+    parser.add_argument("--snapshots", action="store_true", help="list snapshots instead of volumes")
 
 
 def run(args: argparse.Namespace) -> int:

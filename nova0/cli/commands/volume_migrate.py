@@ -1,4 +1,6 @@
-"""Move a volume with its snapshots to another pool, also while its server runs. For an administrator.
+"""Migrate a volume and its snapshots to another pool, even while its server is running.
+
+This command requires the admin role.
 
 Example:
     $ nova0 volume migrate data lab3@ssd
@@ -11,8 +13,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id, in any project")
-    parser.add_argument("to", nargs="?", metavar="HOST", help="or HOST@POOL; without it the scheduler chooses")
+    parser.add_argument("volume", metavar="VOLUME", help="name or ID of a volume in any project")
+    parser.add_argument(
+        "to", nargs="?", metavar="HOST", help="destination HOST or HOST@POOL (default: chosen by the scheduler)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""Make a new volume of a backup, or write it over one that is not in use.
+"""Restore a backup to a new volume, or to an existing volume that is not in use.
 
 Example:
     $ nova0 volume restore monday data-of-monday
@@ -12,12 +12,12 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("backup", metavar="BACKUP", help="its name or id")
+    parser.add_argument("backup", metavar="BACKUP", help="backup name or ID")
     where = parser.add_mutually_exclusive_group()
-    where.add_argument("name", nargs="?", metavar="NAME", help="of the new volume (default: the backup's)")
-    where.add_argument("--over", metavar="VOLUME", help="this volume instead; what it holds is lost")
-    parser.add_argument("--type", metavar="TYPE", help="of the new volume (default: that of the one backed up)")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    where.add_argument("name", nargs="?", metavar="NAME", help="name of the new volume (default: the backup name)")
+    where.add_argument("--over", metavar="VOLUME", help="overwrite this volume; its current data is lost")
+    parser.add_argument("--type", metavar="TYPE", help="type of the new volume (default: the original volume's type)")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

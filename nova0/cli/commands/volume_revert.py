@@ -1,4 +1,4 @@
-"""Give a volume that is not in use the bytes of its newest snapshot again. What was written since is lost.
+"""Revert a volume that is not in use to its latest snapshot. Data written since the snapshot is lost.
 
 Example:
     $ nova0 volume revert data
@@ -12,8 +12,8 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("volume", metavar="VOLUME", help="volume name or ID")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

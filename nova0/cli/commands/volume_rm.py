@@ -1,4 +1,6 @@
-"""Delete volumes, with their bytes, for good. One name that is not there, or is several volumes': none is deleted.
+"""Permanently delete volumes and their data.
+
+If any name is unknown or ambiguous, nothing is deleted.
 
 Example:
     $ nova0 volume rm spare
@@ -12,9 +14,9 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", nargs="+", metavar="VOLUME", help="names or ids")
-    parser.add_argument("--cascade", action="store_true", help="with their snapshots")
-    parser.add_argument("--yes", action="store_true", help="do not ask")
+    parser.add_argument("name", nargs="+", metavar="VOLUME", help="volume names or IDs")
+    parser.add_argument("--cascade", action="store_true", help="also delete their snapshots")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> int:

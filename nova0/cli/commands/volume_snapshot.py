@@ -1,4 +1,4 @@
-"""Keep what a volume holds now; one that is in use stays so.
+"""Create a snapshot of a volume. An attached volume stays attached.
 
 Example:
     $ nova0 volume snapshot data before-upgrade
@@ -12,8 +12,10 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("volume", metavar="VOLUME", help="its name or id")
-    parser.add_argument("name", nargs="?", metavar="NAME", help="of the snapshot (default: the volume's, and the time)")
+    parser.add_argument("volume", metavar="VOLUME", help="volume name or ID")
+    parser.add_argument(
+        "name", nargs="?", metavar="NAME", help="snapshot name (default: the volume name plus a timestamp)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

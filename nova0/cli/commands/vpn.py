@@ -1,7 +1,7 @@
-"""Reach a project's network from anywhere, by WireGuard: write a client's file, list clients, or revoke them.
+"""Manage WireGuard access to a project's network: create, list or revoke client configurations.
 
-The first client makes the server. To servers a client looks like one of them in the security group `default`. Its
-private key is made here, and is in that file alone.
+Adding the first client creates the VPN server. Servers on the network see each client as a member of the security group
+`default`. The client's private key is generated locally and stored only in its configuration file.
 
 Example:
     $ nova0 vpn demo --client laptop
@@ -17,16 +17,22 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("project", nargs="?", metavar="PROJECT", help="name or id (default: your own)")
-    parser.add_argument("--network", metavar="NETWORK", help="name or id, where the project has several")
+    parser.add_argument("project", nargs="?", metavar="PROJECT", help="project name or ID (default: your project)")
+    parser.add_argument("--network", metavar="NETWORK", help="network name or ID, if the project has several networks")
     what = parser.add_mutually_exclusive_group()
-    what.add_argument("--client", metavar="NAME", help="of the new client (default: the first free of vpn1, vpn2, ...)")
-    what.add_argument("--list", action="store_true", help="show servers and clients, and make none")
-    what.add_argument("--revoke", metavar="NAME", help="shut that client out")
-    what.add_argument("--delete", action="store_true", help="end the server, and so shut all its clients out")
-    parser.add_argument("--output", metavar="FILE", help="a new file, or - to print it (default: NAME.conf)")
+    what.add_argument(
+        "--client", metavar="NAME", help="name of the new client (default: the first unused of vpn1, vpn2, ...)"
+    )
+    what.add_argument("--list", action="store_true", help="list VPN servers and clients")
+    what.add_argument("--revoke", metavar="NAME", help="revoke this client's access")
+    what.add_argument("--delete", action="store_true", help="delete the VPN server, which revokes all its clients")
+    parser.add_argument(
+        "--output", metavar="FILE", help="configuration file to create, or - for standard output (default: NAME.conf)"
+    )
     parser.add_argument("--endpoint", metavar="ADDR", help="name or address by which the client reaches the host")
-    parser.add_argument("--host", metavar="HOST", help="where a new server runs (admins; default: the controller's)")
+    parser.add_argument(
+        "--host", metavar="HOST", help="host for a new VPN server (admin only; default: the controller's host)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,7 +1,10 @@
-"""Show live what happens: servers that are made, run, stop, fail or are deleted; members that come, go or fall silent.
+"""Show server and cluster events as they happen.
 
-Also what agents tell each other (casts). Ctrl-C ends it. Members are seen also while the controller is down; servers
-are those that your entry in clouds.yaml may see: all of them for an administrator.
+The command reports servers that are created, start, stop, fail or are deleted, and members that join, leave or become
+unreachable. It also shows casts (one-way messages between agents). Press Ctrl-C to exit.
+
+Member events appear even while the controller is down. Server events cover the servers that your clouds.yaml entry can
+see, which for an administrator is all servers.
 
 Example:
     $ nova0 watch
@@ -22,7 +25,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--count", type=number.whole(1), metavar="N", help="end after N events")
+    parser.add_argument("--count", type=number.whole(1), metavar="N", help="exit after N events")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -4,10 +4,10 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("names", nargs="+", metavar="SERVER", help="names or ids")
-    parser.add_argument("--no-wait", action="store_true", help="return when the API has taken the request")
+    parser.add_argument("names", nargs="+", metavar="SERVER", help="server names or IDs")
+    parser.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
 
 
 def configure_one(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("server", metavar="SERVER", help="name or id")
-    parser.add_argument("--no-wait", action="store_true", help="return when the API has taken the request")
+    parser.add_argument("server", metavar="SERVER", help="server name or ID")
+    parser.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")

@@ -51,13 +51,14 @@ declare(
         cfg.ListOpt(
             "enabled_apis",
             default=list(APIS),
-            help="Those that this process answers; the catalog names all. nova0's own commands need all. docs/api.md.",
+            help="APIs that this process serves. The service catalog always lists all APIs, and nova0 commands require "
+            "all of them. See docs/api.md.",
         ),
         cfg.ListOpt(
             "wsgi_filters",
             default=[],
-            help="package.module:name of callables that take a WSGI application and return one; the first sees a "
-            "request first. They see tokens and passwords.",
+            help="WSGI middleware, as package.module:name of callables that take a WSGI application and return one. "
+            "Requests pass through them in order. Middleware can read tokens and passwords.",
         ),
     ],
     group="api",

@@ -41,7 +41,15 @@ from nova0.objects.instance import Cdrom, Keypair, RootVolume
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 
-declare([cfg.BoolOpt("enable_instance_password", default=True, help="Tell adminPass in the answer to a boot.")])
+declare(
+    [
+        cfg.BoolOpt(
+            "enable_instance_password",
+            default=True,
+            help="Return adminPass in API responses, such as when a server is created.",
+        )
+    ]
+)
 
 HOSTNAME_MOST = 63
 PASSWORD_LENGTH = 12

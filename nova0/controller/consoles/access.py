@@ -31,10 +31,10 @@ TYPES = {ConsoleKind.VNC: "novnc", ConsoleKind.SERIAL: "serial"}  # as the API n
 TAKEN_WITHIN_S = 60.0  # while a piece waits for the host, nobody sees that its viewer has gone
 _PNG = b"\x89PNG\r\n\x1a\n"
 _NO_NAME = re.compile(r"\[.*\]|[0-9]+(\.[0-9]+){3}|localhost")  # what nobody's name server leads elsewhere
-_NOTHING = "Accepted from Nova's files, and does nothing:"
-_NO_PORT = f"{_NOTHING} a guest's screen is on no TCP port."
-_NO_PROXY = f"{_NOTHING} consoles come through the API's own port."
-_NO_XVP = f"{_NOTHING} there are no consoles of the type xvpvnc."
+_NOTHING = "Accepted for compatibility with Nova, but ignored:"
+_NO_PORT = f"{_NOTHING} guest VNC consoles do not listen on TCP ports."
+_NO_PROXY = f"{_NOTHING} consoles are served on the API port."
+_NO_XVP = f"{_NOTHING} xvpvnc consoles are not supported."
 
 
 def _once(name: str) -> list[cfg.DeprecatedOpt]:
@@ -48,7 +48,7 @@ declare(
             "novncproxy_base_url",
             schemes=["http", "https"],
             deprecated_group="DEFAULT",
-            help=f"Where browsers reach {PAGE}, if not at the API's own address.",
+            help=f"Public URL of {PAGE}, if browsers do not reach it at the API address.",
         ),
         cfg.StrOpt("server_listen", deprecated_opts=_once("vncserver_listen"), help=_NO_PORT),
         cfg.StrOpt("server_proxyclient_address", deprecated_opts=_once("vncserver_proxyclient_address"), help=_NO_PORT),
@@ -62,9 +62,15 @@ declare(
 )
 declare(
     [
-        cfg.BoolOpt("enabled", default=True, help="Let members type into the serial consoles of their servers."),
+        cfg.BoolOpt(
+            "enabled",
+            default=True,
+            help="Allow project members to use the interactive serial consoles of their servers.",
+        ),
         cfg.URIOpt(
-            "base_url", schemes=["ws", "wss"], help=f"Where clients reach {WEBSOCKET}, if not at the API's own address."
+            "base_url",
+            schemes=["ws", "wss"],
+            help=f"Public URL of {WEBSOCKET}, if clients do not reach it at the API address.",
         ),
     ],
     group="serial_console",
@@ -74,8 +80,8 @@ declare(
         cfg.ListOpt(
             "allowed_origins",
             default=[],
-            help="Other sites whose pages may connect to consoles, such as Horizon's: https://host:port, or a host's "
-            "name for all its ports.",
+            help="Additional web origins that may connect to consoles, such as Horizon. Each is https://host:port, or "
+            "a host name to allow all its ports.",
         )
     ],
     group="console",

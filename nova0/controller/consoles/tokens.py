@@ -23,13 +23,14 @@ declare(
             default=600,
             min=1,
             deprecated_opts=[cfg.DeprecatedOpt("console_token_ttl", group="DEFAULT")],
-            help="Seconds for which the address of a console opens it.",
+            help="Lifetime of a console token, in seconds.",
         ),
         cfg.BoolOpt("enforce_session_timeout", default=False, help="Close a console when its token expires."),
         cfg.BoolOpt(
             "one_use",
             default=False,
-            help="A token opens one connection. Else any number, from the address that used it first.",
+            help="Limit each console token to one connection. If false, a token can be reused from the address that "
+            "first used it.",
         ),
     ],
     group="consoleauth",

@@ -29,8 +29,8 @@ declare(
             "delete_expired_after",
             default=3600,
             min=-1,
-            help="Seconds from a server's expiry time, at which it is stopped, until it is deleted; meanwhile it can "
-            "be given a later one. -1: never. docs/teaching.md.",
+            help="Seconds between stopping an expired server and deleting it. The expiry time can be extended during "
+            "this period. -1: never delete. See docs/teaching.md.",
         )
     ]
 )

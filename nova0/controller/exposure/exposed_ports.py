@@ -31,14 +31,14 @@ declare(
             "exposed_port_ranges",
             item_type=types.Range(min=1024, max=65535),
             default=["20000-29999", "8000-8499"],
-            help="The ports of a host that `nova0 expose` may give to members; where none is named, the first that is "
-            "free. The default ends below those that Linux gives to connections.",
+            help="Host port ranges that project members may use with `nova0 expose`. If no port is requested, the "
+            "first free port is used. The default is below Linux's ephemeral port range.",
         ),
         cfg.IntOpt(
             "exposed_ports_per_project",
             default=20,
             min=0,
-            help="So many ports a project may have exposed. 0: only administrators expose any.",
+            help="Maximum exposed ports per project. 0: only administrators can expose ports.",
         ),
     ]
 )

@@ -21,10 +21,13 @@ declare(
     [
         cfg.StrOpt(
             "fence_command",
-            help="A program by which the controller switches off a silent host whose servers opt into automatic "
-            "evacuation. It is called with `off HOST`, then with `status HOST`, and must print off. docs/moving.md.",
+            help="Program that the controller runs to power off an unreachable host whose servers use automatic "
+            "evacuation. It is called with `off HOST`, then with `status HOST`, which must print off. See "
+            "docs/moving.md.",
         ),
-        cfg.FloatOpt("fence_after_s", default=60.0, min=0, help="Seconds that such a host must be down before that."),
+        cfg.FloatOpt(
+            "fence_after_s", default=60.0, min=0, help="Seconds that a host must be down before fence_command is run."
+        ),
     ]
 )
 

@@ -15,7 +15,13 @@ KEY = "availability_zone"
 
 # The scheduler's own option, worded as there: declaring it twice is fine, wording it differently is an error.
 declare(
-    [cfg.StrOpt("default_availability_zone", default="nova", help="Zone of hosts that no aggregate places.")],
+    [
+        cfg.StrOpt(
+            "default_availability_zone",
+            default="nova",
+            help="Availability zone of hosts that are not assigned one by an aggregate.",
+        )
+    ],
     group="scheduler",
 )
 

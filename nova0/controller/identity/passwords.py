@@ -39,27 +39,41 @@ class _Pattern(types.String):
 declare(
     [
         cfg.Opt(
-            "password_regex", type=_Pattern(), help="A regular expression that the start of a new password must fit."
+            "password_regex",
+            type=_Pattern(),
+            help="Regular expression that new passwords must match, anchored at the start.",
         ),
-        cfg.StrOpt("password_regex_description", help="What that asks for, in words for who fails it."),
-        cfg.IntOpt("password_expires_days", min=1, help="Days for which a password that is set from now on is good."),
+        cfg.StrOpt(
+            "password_regex_description", help="Description of password_regex, shown when a password does not match."
+        ),
+        cfg.IntOpt(
+            "password_expires_days", min=1, help="Days until a password expires. Applies only to newly set passwords."
+        ),
         cfg.BoolOpt(
             "change_password_upon_first_use",
             default=False,
-            help="A password that an administrator sets from now on is only good to choose another.",
+            help="Require users to change a password set by an administrator before they can log in. Applies only to "
+            "newly set passwords.",
         ),
         cfg.IntOpt(
-            "unique_last_password_count", default=0, min=0, max=24, help="So many last ones can't be chosen again."
+            "unique_last_password_count",
+            default=0,
+            min=0,
+            max=24,
+            help="Number of recent passwords that cannot be reused.",
         ),
         cfg.IntOpt("minimum_password_age", default=0, min=0, help="Days before a user may change a password again."),
         cfg.IntOpt(
             "lockout_failure_attempts",
             min=1,
-            help="Wrong passwords or passcodes in a row that lock a user out. Anybody who knows a name can do that; "
-            "without it guessers are slowed down.",
+            help="Consecutive wrong passwords or passcodes after which a user is locked out. Anyone who knows a user "
+            "name can trigger a lockout. If unset, failed attempts are rate-limited instead.",
         ),
         cfg.IntOpt(
-            "lockout_duration", default=1800, min=0, help="Seconds for that. 0: until the user is enabled again."
+            "lockout_duration",
+            default=1800,
+            min=0,
+            help="Duration of a lockout, in seconds. 0: until the user is enabled again.",
         ),
     ],
     group="security_compliance",

@@ -26,7 +26,8 @@ declare(
     [
         cfg.StrOpt(
             "policy_file",
-            help="A file in TOML that says which calls roles of your own may make; read at the start. docs/roles.md.",
+            help="TOML file that defines the API calls allowed for custom roles. It is read at startup. See "
+            "docs/roles.md.",
         )
     ]
 )

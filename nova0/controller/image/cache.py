@@ -31,8 +31,8 @@ declare(
             "cache_mb",
             default=10_240,
             min=0,
-            help="MiB that the controller keeps of images in the stores s3 and http; the longest unused go first. "
-            "Those asked for within the last minute stay beyond it.",
+            help="Size in MiB of the controller's cache for the s3 and http image stores. The least recently used "
+            "images are removed first. Images requested in the last minute are kept even above this limit.",
         )
     ],
     group="image",

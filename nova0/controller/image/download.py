@@ -43,18 +43,20 @@ declare(
         cfg.ListOpt(
             "download_hosts",
             default=[],
-            help="Hosts from which users may have the controller download images: names or addresses, with * for "
-            "any text (cloud.debian.org, *.example.org, or * alone). Default: none, so there is no web-download.",
+            help="Hosts allowed as sources of image downloads, as names or addresses with the optional wildcard * "
+            "(cloud.debian.org, *.example.org, or * alone). Default: none, which disables web-download.",
         ),
-        cfg.ListOpt("download_ports", item_type=types.Port(), default=[80, 443], help="Their ports."),
+        cfg.ListOpt(
+            "download_ports", item_type=types.Port(), default=[80, 443], help="Ports allowed for image downloads."
+        ),
         cfg.ListOpt(
             "download_networks",
             item_type=_Network(),
             default=[],
-            help="Networks (10.1.0.0/24) in which those hosts may be, beside the public Internet. Default: no "
-            "private, loopback or link-local address is connected to.",
+            help="Networks (such as 10.1.0.0/24) in which download_hosts may be located, in addition to the public "
+            "Internet. By default, private, loopback and link-local addresses are refused.",
         ),
-        cfg.IntOpt("download_max_mb", default=32_768, min=1, help="The largest download, MiB; quotas hold as well."),
+        cfg.IntOpt("download_max_mb", default=32_768, min=1, help="Maximum download size in MiB. Quotas also apply."),
         cfg.IntOpt("import_timeout_s", default=3600, min=1, help="Seconds after which an import fails."),
     ],
     group="image",

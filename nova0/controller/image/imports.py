@@ -40,7 +40,7 @@ _IMPORTING = "os_glance_importing_to_stores"
 INTERRUPTED = "The import was interrupted: the controller's process ended, or lost its store. Import the image again."
 
 declare(
-    [cfg.IntOpt("imports_per_project", default=10, min=1, help="Imports that one project may have under way.")],
+    [cfg.IntOpt("imports_per_project", default=10, min=1, help="Maximum concurrent image imports per project.")],
     group="image",
 )
 

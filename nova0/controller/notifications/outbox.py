@@ -22,7 +22,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.notifications import payloads
 
-declare([cfg.IntOpt("notification_days", default=7, min=1, help="Days for which notifications can be read again.")])
+declare([cfg.IntOpt("notification_days", default=7, min=1, help="Days for which notifications are kept for replay.")])
 
 PIECE = 50  # rows read or removed at once
 _ADD = (

@@ -19,9 +19,16 @@ from nova0.objects.diagnostics import Nics
 
 declare(
     [
-        cfg.BoolOpt("instance_usage_audit", default=False, help="Notify instance.exists for each server and period."),
+        cfg.BoolOpt(
+            "instance_usage_audit",
+            default=False,
+            help="Emit an instance.exists notification for each server in each audit period.",
+        ),
         cfg.StrOpt(
-            "instance_usage_audit_period", default="month", choices=["hour", "day", "month", "year"], help="In UTC."
+            "instance_usage_audit_period",
+            default="month",
+            choices=["hour", "day", "month", "year"],
+            help="Usage audit period, in UTC.",
         ),
     ]
 )

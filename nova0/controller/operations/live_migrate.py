@@ -56,8 +56,8 @@ declare(
             default=1,
             min=1,
             max=4,
-            help="Live migrations from one host at once; more are queued. The controller's option. Each takes one of "
-            "the five calls that a libvirtd works on at a time.",
+            help="Maximum concurrent live migrations from one host; further migrations are queued. Set this on the "
+            "controller. Each migration uses one of libvirtd's five concurrent request slots.",
         )
     ]
 )

@@ -30,7 +30,13 @@ from nova0.mesh.errors import FileIncomplete
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import TaskState, VmState
 
-declare([cfg.BoolOpt("allow_resize_to_same_host", default=True, help="A resize may choose the host the server is on.")])
+declare(
+    [
+        cfg.BoolOpt(
+            "allow_resize_to_same_host", default=True, help="Allow a resize to stay on the server's current host."
+        )
+    ]
+)
 
 MOVABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED)
 HAS_A_HOST = Awaited(status=400, until="target")

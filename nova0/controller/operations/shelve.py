@@ -26,7 +26,7 @@ declare(
             "shelved_offload_time",
             default=0,
             min=-1,
-            help="Seconds until a shelved server leaves its host. 0: at once; -1: only when asked.",
+            help="Seconds until a shelved server is offloaded from its host. 0: immediately; -1: only on request.",
         )
     ]
 )

@@ -21,8 +21,8 @@ declare(
             "reclaim_instance_interval",
             default=0,
             min=0,
-            help="Seconds for which a deleted server can be restored; it keeps its room, and takes no quota. 0: a "
-            "delete is at once.",
+            help="Seconds for which a deleted server can be restored. Meanwhile, it uses host capacity but no quota. "
+            "0: delete immediately.",
         )
     ]
 )

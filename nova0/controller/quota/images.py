@@ -28,10 +28,12 @@ REMEDY = "Delete images, or ask an administrator for more (`nova0 image quota`).
 
 declare(
     [
-        cfg.IntOpt(COUNT, default=100, min=-1, help="Images a project may have. -1: no limit."),
-        cfg.IntOpt(SIZE, default=102_400, min=-1, help="Bytes of all images of a project, MiB."),
-        cfg.IntOpt(NUMBER, default=128, min=-1, help="Properties one image may have."),
-        cfg.IntOpt(BYTES, default=65_536, min=-1, help="Bytes of all properties of one image, their names included."),
+        cfg.IntOpt(COUNT, default=100, min=-1, help="Maximum images per project. -1: no limit."),
+        cfg.IntOpt(SIZE, default=102_400, min=-1, help="Maximum total image size per project, in MiB."),
+        cfg.IntOpt(NUMBER, default=128, min=-1, help="Maximum properties per image."),
+        cfg.IntOpt(
+            BYTES, default=65_536, min=-1, help="Maximum total size of an image's property names and values, in bytes."
+        ),
     ],
     group="quota",
 )

@@ -22,16 +22,22 @@ CLASS = "default"  # project_id of rows that replace the configured defaults
 
 declare(
     [
-        cfg.IntOpt("instances", default=10, min=-1, help="Servers a project may have. -1: no limit."),
-        cfg.IntOpt("cores", default=20, min=-1, help="Virtual processors of all servers of a project."),
-        cfg.IntOpt("ram", default=50 * 1024, min=-1, help="Memory of all servers of a project, MiB."),
-        cfg.IntOpt("metadata_items", default=128, min=-1, help="Properties one server may have."),
-        cfg.IntOpt("injected_files", default=5, min=-1, help="Files of a personality (below microversion 2.57)."),
-        cfg.IntOpt("injected_file_content_bytes", default=10 * 1024, min=-1, help="Bytes of one such file."),
-        cfg.IntOpt("injected_file_path_bytes", default=255, min=-1, help="Bytes of the path of one such file."),
-        cfg.IntOpt("key_pairs", default=100, min=-1, help="Key pairs a user may have."),
-        cfg.IntOpt("server_groups", default=10, min=-1, help="Server groups a project may have."),
-        cfg.IntOpt("server_group_members", default=10, min=-1, help="Servers one group may have."),
+        cfg.IntOpt("instances", default=10, min=-1, help="Maximum servers per project. -1: no limit."),
+        cfg.IntOpt("cores", default=20, min=-1, help="Maximum vCPUs per project."),
+        cfg.IntOpt("ram", default=50 * 1024, min=-1, help="Maximum server memory per project, in MiB."),
+        cfg.IntOpt("metadata_items", default=128, min=-1, help="Maximum metadata items per server."),
+        cfg.IntOpt(
+            "injected_files", default=5, min=-1, help="Maximum injected (personality) files, before microversion 2.57."
+        ),
+        cfg.IntOpt(
+            "injected_file_content_bytes", default=10 * 1024, min=-1, help="Maximum size of an injected file, in bytes."
+        ),
+        cfg.IntOpt(
+            "injected_file_path_bytes", default=255, min=-1, help="Maximum path length of an injected file, in bytes."
+        ),
+        cfg.IntOpt("key_pairs", default=100, min=-1, help="Maximum key pairs per user."),
+        cfg.IntOpt("server_groups", default=10, min=-1, help="Maximum server groups per project."),
+        cfg.IntOpt("server_group_members", default=10, min=-1, help="Maximum servers per server group."),
     ],
     group="quota",
 )

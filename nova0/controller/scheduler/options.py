@@ -28,52 +28,56 @@ config.declare(
         cfg.StrOpt(
             "scheduler_driver",
             default="filter",
-            help="Policy: filter, caching, chance, simple, multi, zone, least_cost, vsa, or a class of your own: "
-            "package.module:Class or /path/of/a/file.py:Class.",
+            help="Scheduling policy: filter, caching, chance, simple, multi, zone, least_cost, vsa, or a custom class "
+            "(package.module:Class or /path/of/a/file.py:Class).",
             deprecated_opts=[_old("scheduler_driver"), _old("driver", "scheduler")],
         ),
         cfg.StrOpt(
             "compute_scheduler_driver",
             default="filter",
-            help="The multi policy's choice for servers.",
+            help="Policy that the multi policy uses for servers.",
             deprecated_opts=[_old("compute_scheduler_driver")],
         ),
         cfg.StrOpt(
             "volume_scheduler_driver",
-            help="Policy for volumes: filter, chance, simple, zone, vsa, VsaSchedulerLeastUsedHost, "
-            "VsaSchedulerMostAvailCapacity, or a class of your own. Unset: scheduler_driver where that places volumes, "
-            "else filter.",
+            help="Scheduling policy for volumes: filter, chance, simple, zone, vsa, VsaSchedulerLeastUsedHost, "
+            "VsaSchedulerMostAvailCapacity, or a custom class. Default: scheduler_driver if it supports volumes, "
+            "otherwise filter.",
             deprecated_opts=[_old("volume_scheduler_driver")],
         ),
-        cfg.FloatOpt("caching_period_s", default=60.0, min=0, help="The caching policy reads hosts again so often."),
+        cfg.FloatOpt(
+            "caching_period_s", default=60.0, min=0, help="Seconds between host state refreshes in the caching policy."
+        ),
         cfg.ListOpt(
             "least_cost_functions",
             default=["compute_fill_first_cost_fn"],
-            help="The least_cost policy's functions: names, package.module:function or /path/of/a/file.py:function; "
-            "one may stand twice.",
+            help="Cost functions of the least_cost policy: built-in names, package.module:function or "
+            "/path/of/a/file.py:function. A function may be listed twice.",
             deprecated_opts=[_old("least_cost_functions")],
         ),
         cfg.FloatOpt(
             "compute_fill_first_cost_fn_weight",
             default=-1.0,
-            help="-1 spreads, 1 fills one host after the other.",
+            help="Weight of the fill-first cost function. -1 spreads servers; 1 fills one host at a time.",
             deprecated_opts=[_old("compute_fill_first_cost_fn_weight")],
         ),
         cfg.FloatOpt(
             "noop_cost_fn_weight",
             default=1.0,
-            help="Of a cost that is the same everywhere.",
+            help="Weight of the no-op cost function, which is equal for all hosts.",
             deprecated_opts=[_old("noop_cost_fn_weight")],
         ),
         cfg.FloatOpt(
             "retry_host_cost_fn_weight",
             default=1.0,
-            help="Of having failed this request before.",
+            help="Weight of the cost of a host that has already failed this request.",
             deprecated_opts=[_old("retry_host_cost_fn_weight")],
         ),
-        cfg.IntOpt("max_cores", default=16, min=1, help="The simple policy's most vCPUs in use on a host."),
-        cfg.IntOpt("max_gigabytes", default=10000, min=1, help="The simple policy's most GB of volumes on a host."),
-        cfg.IntOpt("max_networks", default=1000, min=1, help="The simple policy's most networks on a host."),
+        cfg.IntOpt("max_cores", default=16, min=1, help="Maximum vCPUs in use per host, for the simple policy."),
+        cfg.IntOpt(
+            "max_gigabytes", default=10000, min=1, help="Maximum GB of volumes per host, for the simple policy."
+        ),
+        cfg.IntOpt("max_networks", default=1000, min=1, help="Maximum networks per host, for the simple policy."),
         cfg.ListOpt(
             "enabled_filters",
             default=[
@@ -91,135 +95,148 @@ config.declare(
                 "ServerGroupAntiAffinityFilter",
                 "ServerGroupAffinityFilter",
             ],
-            help="Filters in order: names; of your own package.module:Class or /path/of/a/file.py:Class.",
+            help="Filters to apply, in order: filter names or custom classes (package.module:Class or "
+            "/path/of/a/file.py:Class).",
             **_of("enabled_filters", _old("scheduler_default_filters")),
         ),
         cfg.ListOpt(
             "available_filters",
             default=[],
-            help="Class paths of filters of your own that enabled_filters may then call by their class name.",
+            help="Class paths of custom filters that enabled_filters can refer to by class name.",
             **_of("available_filters", _old("scheduler_available_filters")),
         ),
         cfg.ListOpt(
             "weight_classes",
             default=["all"],
-            help="Weighers: names of built-in ones, all (every built-in one); of your own package.module:Class or "
-            "/path/of/a/file.py:Class.",
+            help="Weighers to use: built-in names, all (every built-in weigher), or custom classes "
+            "(package.module:Class or /path/of/a/file.py:Class).",
             **_of("weight_classes", _old("scheduler_weight_classes")),
         ),
-        _multiplier("ram", 1.0, "Weight of free memory; negative packs."),
-        _multiplier("cpu", 1.0, "Weight of free vCPUs; negative packs."),
-        _multiplier("disk", 1.0, "Weight of free disk; negative packs."),
-        _multiplier("io_ops", -1.0, "Weight of servers being built or moved on a host; positive packs."),
-        _multiplier("pci", 1.0, "How strongly hosts with PCI devices are kept for servers that ask for them.", min=0),
-        _multiplier("num_instances", 0.0, "Weight of a host's number of servers; positive packs."),
-        _multiplier("hypervisor_version", 1.0, "Weight of a newer hypervisor; negative prefers older ones."),
+        _multiplier("ram", 1.0, "Weight of free memory. Negative values pack servers onto fewer hosts."),
+        _multiplier("cpu", 1.0, "Weight of free vCPUs. Negative values pack servers onto fewer hosts."),
+        _multiplier("disk", 1.0, "Weight of free disk. Negative values pack servers onto fewer hosts."),
+        _multiplier(
+            "io_ops", -1.0, "Weight of a host's active builds and migrations. Positive values prefer busy hosts."
+        ),
+        _multiplier("pci", 1.0, "Weight for reserving hosts with PCI devices for servers that request them.", min=0),
+        _multiplier("num_instances", 0.0, "Weight of a host's number of servers. Positive values pack servers."),
+        _multiplier(
+            "hypervisor_version", 1.0, "Weight of the hypervisor version. Negative values prefer older versions."
+        ),
         _multiplier("image_props", 0.0, "Weight of servers on a host whose images have the same properties."),
-        _multiplier("build_failure", 1_000_000.0, "Push away from hosts whose last builds failed."),
-        _multiplier("cross_cell_move", 1_000_000.0, "Pull of a server's own cell when it moves."),
-        _multiplier("soft_affinity", 1000.0, "Pull of a soft-affinity group.", min=0),
-        _multiplier("soft_anti_affinity", 1000.0, "Push of a soft-anti-affinity group.", min=0),
+        _multiplier("build_failure", 1_000_000.0, "Penalty for hosts with recent build failures."),
+        _multiplier("cross_cell_move", 1_000_000.0, "Preference for a server's current cell when it migrates."),
+        _multiplier("soft_affinity", 1000.0, "Weight of the soft-affinity group policy.", min=0),
+        _multiplier("soft_anti_affinity", 1000.0, "Weight of the soft-anti-affinity group policy.", min=0),
         cfg.ListOpt(
             "image_props_weight_setting",
             default=[],
-            help="Image properties that ImagePropertiesWeigher compares, as name=weight; empty: all, each 1.",
+            help="Image properties that ImagePropertiesWeigher compares, as name=weight. If empty, all properties have "
+            "weight 1.",
             **_of("image_props_weight_setting"),
         ),
         cfg.IntOpt(
             "host_subset_size",
             default=1,
             min=1,
-            help="Choose at random among this many of the best.",
+            help="Number of top-ranked hosts from which one is chosen at random.",
             **_of("host_subset_size", _old("scheduler_host_subset_size")),
         ),
         cfg.BoolOpt(
             "shuffle_best_same_weighed_hosts",
             default=True,
-            help="Equal hosts in random order, so that several controllers do not all pick the same one.",
+            help="Shuffle equally weighted hosts, so that several controllers do not all pick the same one.",
             **_of("shuffle_best_same_weighed_hosts"),
         ),
         cfg.IntOpt(
             "max_attempts",
             default=3,
             min=1,
-            help="Hosts tried for one boot before it ends in ERROR.",
+            help="Maximum hosts to try before a server build ends in ERROR.",
             deprecated_opts=[_old("scheduler_max_attempts")],
         ),
-        cfg.FloatOpt("cpu_allocation_ratio", default=4.0, min=0, help="vCPUs promised for each host CPU."),
-        cfg.FloatOpt("ram_allocation_ratio", default=1.0, min=0, help="Memory promised for each MiB there is."),
-        cfg.FloatOpt("disk_allocation_ratio", default=1.0, min=0, help="Disk promised for each GiB there is."),
+        cfg.FloatOpt("cpu_allocation_ratio", default=4.0, min=0, help="Overcommit ratio of vCPUs to host CPUs."),
+        cfg.FloatOpt("ram_allocation_ratio", default=1.0, min=0, help="Overcommit ratio for memory."),
+        cfg.FloatOpt("disk_allocation_ratio", default=1.0, min=0, help="Overcommit ratio for disk space."),
         cfg.IntOpt(
             "max_io_ops_per_host",
             default=8,
             min=0,
-            help="IoOpsFilter: fewer servers than this may be under construction on a host.",
+            help="IoOpsFilter: exclude hosts that are building at least this many servers.",
             **_of("max_io_ops_per_host"),
         ),
         cfg.IntOpt(
             "max_instances_per_host",
             default=50,
             min=1,
-            help="NumInstancesFilter: fewer servers than this on a host.",
+            help="NumInstancesFilter: exclude hosts that have at least this many servers.",
             **_of("max_instances_per_host"),
         ),
         cfg.ListOpt(
             "isolated_images",
             default=[],
-            help="IsolatedHostsFilter: ids of images that run on isolated hosts only.",
+            help="IsolatedHostsFilter: IDs of images that run only on isolated hosts.",
             **_of("isolated_images", _old("isolated_images")),
         ),
         cfg.ListOpt(
             "isolated_hosts",
             default=[],
-            help="IsolatedHostsFilter: hosts kept for isolated images.",
+            help="IsolatedHostsFilter: hosts reserved for isolated images.",
             **_of("isolated_hosts", _old("isolated_hosts")),
         ),
         cfg.BoolOpt(
             "restrict_isolated_hosts_to_isolated_images",
             default=True,
-            help="IsolatedHostsFilter: isolated hosts take nothing but isolated images.",
+            help="IsolatedHostsFilter: allow only isolated images on isolated hosts.",
             **_of("restrict_isolated_hosts_to_isolated_images"),
         ),
         cfg.StrOpt(
             "aggregate_image_properties_isolation_namespace",
             default="",
-            help="AggregateImagePropertiesIsolation looks only at properties that begin so; empty: at all.",
+            help="AggregateImagePropertiesIsolation: check only properties with this prefix. If empty, all properties "
+            "are checked.",
             **_of("aggregate_image_properties_isolation_namespace"),
         ),
         cfg.StrOpt(
             "aggregate_image_properties_isolation_separator",
             default=".",
-            help="What ends that beginning.",
+            help="AggregateImagePropertiesIsolation: separator between the namespace prefix and the property name.",
             **_of("aggregate_image_properties_isolation_separator"),
         ),
         cfg.ListOpt(
             "metrics_weight_setting",
             default=[],
-            help="Metrics of hosts that count, as name=weight: cpu.percent, cpu.user.percent (kernel, idle and "
-            "iowait, too; shares from 0 to 1), network.incoming.bytes.rate, network.outgoing.bytes.rate (a second). "
-            "MetricsFilter wants all of them reported.",
+            help="Host metrics to weigh, as name=weight. cpu.percent, cpu.user.percent, cpu.kernel.percent, "
+            "cpu.idle.percent and cpu.iowait.percent range from 0 to 1. network.incoming.bytes.rate and "
+            "network.outgoing.bytes.rate are per second. MetricsFilter requires hosts to report every configured "
+            "metric.",
             deprecated_opts=[_old("weight_setting", "metrics")],
         ),
         cfg.FloatOpt(
             "metrics_weight_multiplier",
             default=1.0,
-            help="Weight of the sum of those metrics.",
+            help="Weight of the sum of the metrics in metrics_weight_setting.",
             deprecated_opts=[_old("weight_multiplier", "metrics")],
         ),
         cfg.BoolOpt(
             "metrics_required",
             default=True,
-            help="A host that lacks a metric that counts is an error; else it weighs metrics_weight_of_unavailable.",
+            help="Raise an error if a host does not report a configured metric. If false, the host gets the weight "
+            "metrics_weight_of_unavailable.",
             deprecated_opts=[_old("required", "metrics")],
         ),
         cfg.FloatOpt(
             "metrics_weight_of_unavailable",
             default=-10000.0,
-            help="Weight of a host that lacks a metric that counts.",
+            help="Weight of a host that does not report a configured metric.",
             deprecated_opts=[_old("weight_of_unavailable", "metrics")],
         ),
-        cfg.StrOpt("default_availability_zone", default="nova", help="Zone of hosts that no aggregate places."),
-        cfg.FloatOpt("gathering_s", default=8.0, help="After its start a controller waits this long for hosts."),
+        cfg.StrOpt(
+            "default_availability_zone",
+            default="nova",
+            help="Availability zone of hosts that are not assigned one by an aggregate.",
+        ),
+        cfg.FloatOpt("gathering_s", default=8.0, help="Seconds that the controller waits for hosts after startup."),
     ],
     group="scheduler",
 )

@@ -38,8 +38,8 @@ declare(
             "server_metrics_interval",
             default=60,
             min=0,
-            help="Seconds between two samples of each server's processor, memory, disk and network; 0: none. The "
-            f"controller keeps the last {KEPT}, which by default are an hour.",
+            help="Seconds between samples of each server's CPU, memory, disk and network usage. 0 disables sampling. "
+            f"The controller keeps the last {KEPT} samples, which is one hour by default.",
         ),
     ]
 )

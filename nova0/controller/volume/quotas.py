@@ -24,12 +24,19 @@ UNBUILT = {"groups": 10}  # clients read and set them; none can be made
 
 declare(
     [
-        cfg.IntOpt("volumes", default=10, min=-1, help="Volumes a project may have."),
-        cfg.IntOpt("snapshots", default=10, min=-1, help="Snapshots of volumes a project may have."),
-        cfg.IntOpt("gigabytes", default=1000, min=-1, help="GiB of all volumes of a project and their snapshots."),
-        cfg.IntOpt("per_volume_gigabytes", default=-1, min=-1, help="GiB of one volume."),
-        cfg.IntOpt("backups", default=10, min=-1, help="Backups of volumes a project may have."),
-        cfg.IntOpt("backup_gigabytes", default=1000, min=-1, help="GiB of those, each as large as its volume was."),
+        cfg.IntOpt("volumes", default=10, min=-1, help="Maximum volumes per project."),
+        cfg.IntOpt("snapshots", default=10, min=-1, help="Maximum volume snapshots per project."),
+        cfg.IntOpt(
+            "gigabytes", default=1000, min=-1, help="Maximum total size of volumes and snapshots per project, in GiB."
+        ),
+        cfg.IntOpt("per_volume_gigabytes", default=-1, min=-1, help="Maximum size of one volume, in GiB."),
+        cfg.IntOpt("backups", default=10, min=-1, help="Maximum volume backups per project."),
+        cfg.IntOpt(
+            "backup_gigabytes",
+            default=1000,
+            min=-1,
+            help="Maximum total size of backups per project, in GiB. Each counts as the full size of its volume.",
+        ),
     ],
     group="quota",
 )

@@ -32,14 +32,14 @@ declare(
             "vpns_per_project",
             default=2,
             min=0,
-            help="VPN servers (`nova0 vpn`) that a project may have, one for a network; each opens a UDP port of a "
-            "host. 0: nobody gets one.",
+            help="Maximum VPN servers (`nova0 vpn`) per project. Each serves one network and opens a UDP port on a "
+            "host. 0: no VPN servers can be created.",
         ),
         cfg.Opt(
             "vpn_ports",
             type=types.Range(min=1024, max=65535),
             default="51821-51920",
-            help="UDP ports of a host, FIRST-LAST, of which each VPN server there takes one.",
+            help="UDP port range (FIRST-LAST) for VPN servers. Each uses one port on its host.",
         ),
     ]
 )

@@ -56,25 +56,28 @@ AGENTS = ("compute", "network", "volume")  # entry points of the group nova0.age
 
 declare(
     [
-        cfg.IntOpt("max_concurrent_builds", default=10, min=1, help="Servers built at once on one host."),
+        cfg.IntOpt("max_concurrent_builds", default=10, min=1, help="Maximum concurrent server builds per host."),
         cfg.StrOpt(
             "network_driver",
             default="auto",
             deprecated_opts=[cfg.DeprecatedOpt("network_carrier", group="DEFAULT")],
-            help="linux: bridges, DHCP, tunnels; none: no devices; auto: what the virt driver needs (fake: none).",
+            help="Network driver. linux: create bridges, DHCP and tunnels; none: create no devices; auto: follow the "
+            "virt driver (none for fake).",
         ),
         cfg.ListOpt(
             "physical_networks",
             default=[],
-            help="NAME:INTERFACE for each physical network that this host is on, e.g. lab:eth0; provider networks name "
-            "them. The interface is a card or a bridge. For a flat network a card's addresses move to a bridge.",
+            help="Physical networks available to provider networks on this host, each as NAME:INTERFACE, e.g. "
+            "lab:eth0. The interface is a NIC or a bridge. For a flat network, the NIC's addresses are moved to a "
+            "bridge.",
         ),
         cfg.StrOpt(
             "guest_nat",
             default="internet",
             choices=["all", "internet", "none"],
-            help="What servers reach beyond their network, through this host and under its address. internet: all but "
-            "the addresses of the cluster's machines; all: those too; none: nothing. The host itself is never reached.",
+            help="Destinations outside their network that servers can reach through source NAT on this host. internet: "
+            "everything except the cluster's machines; all: those machines too; none: nothing. This host itself is "
+            "never reachable.",
         ),
     ]
 )

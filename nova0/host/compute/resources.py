@@ -36,19 +36,23 @@ LOG = logging.getLogger(__name__)
 
 declare(
     [
-        cfg.IntOpt(
-            "reserved_host_memory_mb", default=512, min=0, help="Memory kept from servers for the machine, MiB."
+        cfg.IntOpt("reserved_host_memory_mb", default=512, min=0, help="Memory reserved for the host, in MiB."),
+        cfg.IntOpt("reserved_host_disk_mb", default=0, min=0, help="Disk space reserved for the host, in MiB."),
+        cfg.IntOpt("reserved_host_cpus", default=0, min=0, help="Number of CPUs reserved for the host."),
+        cfg.FloatOpt(
+            "cpu_allocation_ratio", min=0, help="CPU overcommit ratio of this host. Default: the controller's value."
         ),
-        cfg.IntOpt("reserved_host_disk_mb", default=0, min=0, help="Disk kept from servers for the machine, MiB."),
-        cfg.IntOpt("reserved_host_cpus", default=0, min=0, help="Processors kept from servers for the machine."),
-        cfg.FloatOpt("cpu_allocation_ratio", min=0, help="vCPUs for each CPU here. Default: the controller's."),
-        cfg.FloatOpt("ram_allocation_ratio", min=0, help="Memory for each MiB here. Default: the controller's."),
-        cfg.FloatOpt("disk_allocation_ratio", min=0, help="Disk for each GiB here. Default: the controller's."),
+        cfg.FloatOpt(
+            "ram_allocation_ratio", min=0, help="Memory overcommit ratio of this host. Default: the controller's value."
+        ),
+        cfg.FloatOpt(
+            "disk_allocation_ratio", min=0, help="Disk overcommit ratio of this host. Default: the controller's value."
+        ),
         cfg.ListOpt("traits", default=[], help="Traits of this machine that flavors may require, e.g. CUSTOM_SSD."),
         cfg.ListOpt(
             "custom_resources",
             default=[],
-            help="Custom resource classes and how many there are, e.g. CUSTOM_GPU:2; CUSTOM_PCI_ALIAS for PCI devices.",
+            help="Custom resource classes and their amounts, e.g. CUSTOM_GPU:2. Use CUSTOM_PCI_ALIAS for PCI devices.",
         ),
     ]
 )
@@ -57,8 +61,9 @@ declare(
         cfg.BoolOpt(
             "live_migration_permit_post_copy",
             default=False,
-            help="Where both hosts permit it, a migration that is forced to complete goes on by post-copy, without a "
-            "pause. If their link or an agent fails then, the guest's memory is lost, and it boots again.",
+            help="Use post-copy instead of pausing the guest when a live migration is forced to complete. Both hosts "
+            "must enable this. If their connection or an agent fails during post-copy, the guest loses its memory and "
+            "reboots.",
         ),
     ],
     group="libvirt",

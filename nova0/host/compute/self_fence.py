@@ -37,9 +37,10 @@ declare(
             default=0.0,
             min=0,
             max=3600,
-            help="Seconds without an answer from the controller or a majority of hosts after which this host cuts the "
-            "power of servers that opt into automatic evacuation, also while nova0 is stopped here. Others take them "
-            "over after twice that. 30 or more is sensible. 0: never. See docs/moving.md.",
+            help="Seconds without a response from the controller or a majority of hosts, after which this host powers "
+            "off servers that use automatic evacuation. This applies even while nova0 is stopped on the host. Other "
+            "hosts take over the servers after twice this time. 30 or more is recommended. 0: never. See "
+            "docs/moving.md.",
         )
     ]
 )

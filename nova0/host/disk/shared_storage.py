@@ -42,8 +42,9 @@ declare(
     [
         cfg.StrOpt(
             "shared_storage_path",
-            help="A folder that other hosts have mounted, too (NFS, CephFS, GlusterFS). Root disks are made there from "
-            "then on: a live migration sends none, and an evacuation keeps them. See docs/moving.md.",
+            help="Directory shared with other hosts (NFS, CephFS, GlusterFS) in which new root disks are created. Live "
+            "migration does not need to copy these disks, and evacuation preserves them. See "
+            "docs/moving.md.",
         )
     ]
 )

@@ -41,7 +41,8 @@ declare(
         cfg.BoolOpt(
             "expose_on_all_addresses",
             default=False,
-            help="Exposed ports listen on every address of this host, and not only on the one that its peers know.",
+            help="Make exposed ports listen on all addresses of this host, instead of only the address advertised to "
+            "peers.",
         )
     ]
 )

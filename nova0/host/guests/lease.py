@@ -28,9 +28,9 @@ declare(
         cfg.BoolOpt(
             "auto_evacuate",
             default=False,
-            help="This host's servers opt into automatic evacuation, unless their property HA_Enabled is false. It "
-            "needs shared_storage_path or a root on a volume, and "
-            "self_fence_s or the controller's fence_command. See docs/moving.md.",
+            help="Enable automatic evacuation for this host's servers, unless their HA_Enabled property is false. The "
+            "root disk must be in shared_storage_path or on a volume. Either self_fence_s or the controller's "
+            "fence_command must also be set. See docs/moving.md.",
         )
     ]
 )

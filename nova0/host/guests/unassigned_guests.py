@@ -33,8 +33,9 @@ declare(
             "max_unassigned_removals",
             default=3,
             min=0,
-            help="How many guests this host removes in ten minutes because the store does not place them here "
-            "any more. If it is more, all are kept in doubt: nova0 guests. Deletes of single servers do not count.",
+            help="Maximum orphaned guests (no longer assigned to this host in the database) to remove within ten "
+            "minutes. If there are more, all are kept for review: see `nova0 guests`. Individual server deletions do "
+            "not count.",
         )
     ]
 )

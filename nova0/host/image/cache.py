@@ -52,7 +52,9 @@ _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.part)?")
 
 Progress = Callable[[int], None]  # percent
 
-declare([cfg.StrOpt("image_cache_dir", help="Where base images are kept. Default: images/_base under state_path.")])
+declare(
+    [cfg.StrOpt("image_cache_dir", help="Directory of the base image cache. Default: images/_base under state_path.")]
+)
 
 
 def configured_directory(state_dir: Path) -> Path:

@@ -17,8 +17,8 @@ declare(
     [
         cfg.StrOpt(
             "vendordata_jsonfile_path",
-            help="A JSON file on this host that all its guests can read as vendor data, from the metadata service and "
-            'on config drives; cloud-init runs what stands under "cloud-init". Read at the start.',
+            help="JSON file served as vendor data to all guests on this host, through the metadata service and config "
+            'drives. cloud-init runs the value of its "cloud-init" key. The file is read at startup.',
         )
     ],
     group="api",

@@ -40,7 +40,7 @@ declare(
         cfg.BoolOpt(
             "resume_guests_state_on_host_boot",
             default=True,
-            help="After a restart of the machine, start the guests that ran before it, if the controller permits.",
+            help="After a host reboot, start the guests that were running, if the controller permits it.",
         )
     ]
 )

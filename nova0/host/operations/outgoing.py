@@ -51,14 +51,15 @@ declare(
             "live_migration_completion_timeout",
             default=800,
             min=0,
-            help="Seconds that a live migration may take for each GiB of memory and disk, of which at least 2 are "
-            "counted. 0: no limit.",
+            help="Live migration timeout, in seconds per GiB of memory and disk (counted as at least 2 GiB). 0: no "
+            "limit.",
         ),
         cfg.StrOpt(
             "live_migration_timeout_action",
             default="abort",
             choices=["abort", "force_complete"],
-            help="What becomes of one that takes longer. force_complete pauses the guest until it has arrived.",
+            help="Action when a live migration times out. force_complete pauses the guest until the migration "
+            "finishes.",
         ),
     ],
     group="libvirt",

@@ -46,7 +46,7 @@ FAIL_KEY = "nova0:fail"  # server property: the stage that shall fail, e.g. nova
 
 declare(
     [
-        cfg.IntOpt("vcpus", default=64, min=1, help="Processors of a fake host."),
+        cfg.IntOpt("vcpus", default=64, min=1, help="Number of CPUs of a fake host."),
         cfg.IntOpt("memory_mb", default=262144, min=1, help="Memory of a fake host, MiB."),
         cfg.IntOpt("disk_gb", default=4096, min=1, help="Disk of a fake host, GiB."),
         cfg.DictOpt(
@@ -57,13 +57,13 @@ declare(
         cfg.DictOpt(
             "fail",
             default={},
-            help="Names of servers whose operation fails, by operation, e.g. start:bad-*,define:worse-*. "
-            f"A server property {FAIL_KEY}=OPERATION does the same for one server.",
+            help="Failures to inject, as OPERATION:SERVER_NAME, e.g. start:bad-*,define:worse-*. The server property "
+            f"{FAIL_KEY}=OPERATION does the same for one server.",
         ),
         cfg.FloatOpt(
             "shutdown_s",
             default=0.0,
-            help="Seconds a guest takes to obey a shutdown request; below 0 it never does.",
+            help="Seconds that a guest takes to shut down. If negative, guests ignore shutdown requests.",
         ),
         cfg.BoolOpt("persist", default=True, help="Keep guests in fake-guests.json, so that they outlive the process."),
         cfg.BoolOpt("fetch_images", default=False, help="Fetch and verify images although no guest reads them."),

@@ -23,10 +23,9 @@ declare(
         cfg.ListOpt(
             "volume_backends",
             default=["auto"],
-            help="The pools in which this host keeps volumes, each NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. "
-            "ssd:file:/mnt/ssd, or for Ceph NAME:rbd:POOL[:CONF[:USER]]. "
-            "auto: file:file, which is below state_path; with the fake driver fake:fake. "
-            "Empty: none.",
+            help="Volume pools on this host, each as NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. ssd:file:/mnt/ssd, or "
+            "NAME:rbd:POOL[:CONF[:USER]] for Ceph. auto means file:file (stored under state_path), or fake:fake with "
+            "the fake driver. If empty, the host has no pools.",
         ),
     ]
 )

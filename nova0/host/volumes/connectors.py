@@ -43,8 +43,8 @@ declare(
             default=900,
             min=30,
             max=86400,
-            help="Seconds for which a guest's requests wait for a volume whose host is away, before they fail. The "
-            "default lets that host boot again. It counts for what is attached afterwards.",
+            help="Seconds that guest I/O waits for an unreachable volume host before it fails. The default allows that "
+            "host to reboot. A change applies only to new attachments.",
         ),
     ]
 )

@@ -43,7 +43,8 @@ declare(
         cfg.BoolOpt(
             "external_workers",
             default=False,
-            help="Let the processes of another web server on this machine answer the API, too (gunicorn; docs/api.md).",
+            help="Allow workers of another web server on this machine, such as gunicorn, to also serve the API. See "
+            "docs/api.md.",
         )
     ],
     group="api",

@@ -11,6 +11,7 @@ import pytest
 
 from nova0.cli import main
 from nova0.cli.commands import completion
+from nova0.cli.parser import GROUPS
 
 pytestmark = pytest.mark.quick
 
@@ -136,6 +137,10 @@ def test_help_begins_with_what_is_used_daily_and_fits_80_columns(monkeypatch, ca
         assert main.main([*words, "--help"]) == 0
         long = [line for line in capsys.readouterr().out.splitlines() if len(line) > 80]
         assert all(len(line.split()) == 1 for line in long), (words, long)  # one word alone is not broken
+
+
+def test_every_command_belongs_to_a_help_group():
+    assert {words[0] for words in main.names()} == set(" ".join(GROUPS.values()).split())
 
 
 def test_help_names_what_a_command_takes_in_capitals():

@@ -41,8 +41,8 @@ declare(
         cfg.ListOpt(
             "protected_properties",
             default=[],
-            help="Properties of images that only admins set, change or remove: names, with * for any text "
-            "(billing_*, trait:*). Everybody who sees the image reads them.",
+            help="Image properties that only administrators can set, change or remove. Names may contain the wildcard "
+            "* (billing_*, trait:*). Anyone who can see the image can read them.",
         )
     ],
     group="image",

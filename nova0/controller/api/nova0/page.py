@@ -38,7 +38,16 @@ _GUARDS = {
     "Vary": "Accept, Accept-Encoding",
 }
 
-declare([cfg.BoolOpt("page", default=True, help="Show browsers the page at /. docs/page.md.")], group="api")
+declare(
+    [
+        cfg.BoolOpt(
+            "page",
+            default=True,
+            help="Serve the web UI at /. See docs/page.md.",
+        )
+    ],
+    group="api",
+)
 
 
 @route("GET", "/page/<name:path>", needs="public", gives="*/*", also=(304,))

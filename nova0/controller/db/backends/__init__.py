@@ -21,21 +21,23 @@ declare(
         cfg.StrOpt(
             "store",
             secret=True,
-            help="Keep the store in PostgreSQL (15 or later): postgresql://USER@HOST/DATABASE, with whatever libpq "
-            "takes, several hosts too (docs/postgresql.md). Default: SQLite, in STATE_PATH/store.sqlite.",
+            help="URL of a PostgreSQL database (version 15 or later): postgresql://USER@HOST/DATABASE. Any libpq URL "
+            "is accepted, including multiple hosts (docs/postgresql.md). Default: SQLite, in "
+            "STATE_PATH/store.sqlite.",
         ),
         cfg.IntOpt(
             "store_connections",
             default=4,
             min=2,
             max=64,
-            help="Connections that one process has to PostgreSQL at most: one writes, the others read.",
+            help="Maximum PostgreSQL connections per process. One is used for writes and the others for reads.",
         ),
         cfg.FloatOpt(
             "store_timeout_s",
             default=10.0,
             min=0.1,
-            help="Seconds that a request waits for a PostgreSQL that is away, silent or full; then it is answered 503.",
+            help="Seconds that a request waits when PostgreSQL is down, unresponsive or out of connections, before it "
+            "fails with HTTP 503.",
         ),
     ]
 )

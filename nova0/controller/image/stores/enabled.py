@@ -20,7 +20,7 @@ declare(
             "default_store",
             default=FileStore.name,
             choices=[name for name, kind in KINDS.items() if not kind.read_only],
-            help="The image store of snapshots, and of uploads and imports that name none.",
+            help="Image store for snapshots, and for uploads and imports that do not specify one.",
         )
     ],
     group="image",

@@ -17,8 +17,8 @@ declare(
         cfg.BoolOpt(
             "http_store",
             default=False,
-            help="Whether an image that is given a location on one of download_hosts keeps its bytes there, in the "
-            "read-only image store http. Default: they are copied, so that the image does not depend on the URL.",
+            help="Enable the read-only http image store, which leaves an image's data at its location on one of "
+            "download_hosts. By default, the data is copied so that the image does not depend on the URL.",
         )
     ],
     group="image",

@@ -22,12 +22,18 @@ CONNECT_S, SILENT_S, TRIES = 5, 30, 2
 
 declare(
     [
-        cfg.StrOpt("s3_bucket", help="A bucket that is this cloud's alone. With it there is the image store s3."),
-        cfg.URIOpt("s3_url", schemes=["http", "https"], help="The S3 server. Default: Amazon's, of s3_region."),
-        cfg.StrOpt("s3_region", default="us-east-1", help="The bucket's region; most other servers take any."),
-        cfg.StrOpt("s3_access_key", secret=True, help="Of a user who may list the bucket, and write and delete in it."),
-        cfg.StrOpt("s3_secret_key", secret=True, help="That user's secret."),
-        cfg.StrOpt("s3_ca_file", help="Authorities that the server's certificate is checked by. Default: boto3's."),
+        cfg.StrOpt("s3_bucket", help="S3 bucket used only by this cloud. Setting it enables the s3 image store."),
+        cfg.URIOpt(
+            "s3_url", schemes=["http", "https"], help="S3 endpoint URL. Default: the Amazon endpoint for s3_region."
+        ),
+        cfg.StrOpt(
+            "s3_region", default="us-east-1", help="Region of the bucket. Most non-Amazon servers accept any value."
+        ),
+        cfg.StrOpt(
+            "s3_access_key", secret=True, help="Access key with list, write and delete permissions on the bucket."
+        ),
+        cfg.StrOpt("s3_secret_key", secret=True, help="Secret key for s3_access_key."),
+        cfg.StrOpt("s3_ca_file", help="CA bundle for verifying the S3 server's certificate. Default: boto3's bundle."),
     ],
     group="image",
 )

@@ -32,8 +32,8 @@ declare(
             default="nova0.internal",
             regex=rf"\A{_DOMAIN}\Z",
             max_length=_MOST - 2 * 64,
-            help="Guests find each other as NAME.PROJECT. and this; .internal is kept for private use. In lower case, "
-            "without a last dot.",
+            help="DNS suffix for guests, which resolve each other as NAME.PROJECT.SUFFIX. Use lower case and no "
+            "trailing dot. The .internal domain is reserved for private use.",
         )
     ]
 )

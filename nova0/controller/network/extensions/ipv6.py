@@ -19,8 +19,9 @@ declare(
             "ipv6_backend",
             default="rfc2462",
             choices=("rfc2462", "account_identifier"),
-            help="With account_identifier a port's address in a stateful IPv6 subnet is made of its project and its "
-            "MAC; else it is the lowest free one. With SLAAC it is always that of RFC 2462, which guests compute.",
+            help="How ports get addresses in stateful IPv6 subnets. account_identifier derives the address from the "
+            "project and the MAC address; rfc2462 uses the lowest free address. SLAAC subnets always use the RFC 2462 "
+            "address that the guest computes.",
         )
     ]
 )

@@ -40,7 +40,7 @@ declare(
         cfg.StrOpt(
             "backup_store",
             choices=[name for name, kind in enabled.KINDS.items() if not kind.read_only],
-            help="The image store of new backups of volumes. Default: default_store of [image].",
+            help="Image store for new volume backups. Default: [image] default_store.",
         )
     ],
     group="volume",

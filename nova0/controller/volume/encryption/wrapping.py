@@ -35,9 +35,9 @@ declare(
         cfg.StrOpt(
             "key_encryption_key_command",
             default="",
-            help="A command that prints the secret, of at least 32 random characters, by which the keys of encrypted "
-            "volumes are wrapped in the store. It is run without a shell whenever one is needed. Empty: that secret is "
-            f"{FILE} in the state directory, which is made with the first such volume.",
+            help="Command that prints the secret (at least 32 random characters) used to wrap volume encryption keys "
+            "in the database. It runs without a shell whenever a key is needed. If empty, the secret is read from "
+            f"{FILE} in the state directory. That file is created with the first encrypted volume.",
         )
     ],
     group="volume",

@@ -26,7 +26,8 @@ declare(
             "host_timeout",
             default=120,
             min=0,
-            help="Seconds for which work on a volume waits for its silent host before it fails: enough for a restart.",
+            help="Seconds that a volume operation waits for an unreachable host before it fails. The default allows "
+            "for a restart.",
         )
     ],
     group="volume",

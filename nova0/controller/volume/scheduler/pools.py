@@ -26,10 +26,16 @@ declare(
             default=20.0,
             min=1,
             max=1000,
-            help="GiB of volumes and snapshots promised for each GiB of a pool. Volumes take room only as they are "
-            "written; 1 promises no more than there is.",
+            help="Maximum ratio of provisioned volume and snapshot size to pool capacity. Volumes are "
+            "thin-provisioned. 1 disables oversubscription.",
         ),
-        cfg.IntOpt("reserved_percentage", default=0, min=0, max=100, help="Share of each pool that is not promised."),
+        cfg.IntOpt(
+            "reserved_percentage",
+            default=0,
+            min=0,
+            max=100,
+            help="Percentage of each pool that is reserved and never allocated.",
+        ),
     ],
     group="volume",
 )

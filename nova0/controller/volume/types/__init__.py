@@ -21,7 +21,7 @@ declare(
         cfg.StrOpt(
             "default_volume_type",
             default=DEFAULT,
-            help="Name of the type of a volume that names none, in a project without a default of its own.",
+            help="Volume type to use when neither the request nor the project specifies one.",
         )
     ],
     group="volume",

@@ -38,8 +38,9 @@ declare(
         cfg.BoolOpt(
             "encrypt_underlay",
             default=False,
-            help="Send and accept VXLAN only through WireGuard (docs/wireguard.md). Set it on all hosts: one without "
-            "it exchanges no frames with those that have it. Needs wireguard-tools; off because it costs throughput.",
+            help="Send and accept VXLAN only through WireGuard (docs/wireguard.md). Use the "
+            "same value on all hosts, because hosts with different values cannot exchange guest traffic. Requires "
+            "wireguard-tools. It is off by default because it reduces throughput.",
         ),
         cfg.PortOpt("underlay_port", default=51820, min=1, help="UDP port of this host's encrypted underlay."),
     ]

@@ -77,16 +77,21 @@ declare(
         cfg.StrOpt(
             "connection_uri",
             default="",
-            help="libvirt's address. Empty: the machine's libvirtd where one runs, else (as root, without systemd) "
-            "one of nova0's own; 'own': always nova0's own.",
+            help="libvirt connection URI. If empty, nova0 uses the system libvirtd if it is running, and otherwise "
+            "starts a private one (as root, without systemd). 'own' always uses a private libvirtd.",
         ),
-        cfg.StrOpt("virt_type", default="auto", choices=["auto", "kvm", "qemu"], help="auto: KVM where it answers."),
-        cfg.BoolOpt("vnc", default=True, help="Give guests a screen: VNC on a UNIX socket in their folder."),
+        cfg.StrOpt(
+            "virt_type",
+            default="auto",
+            choices=["auto", "kvm", "qemu"],
+            help="Virtualization type. auto uses KVM if it works, otherwise QEMU emulation.",
+        ),
+        cfg.BoolOpt("vnc", default=True, help="Give each guest a VNC console, on a UNIX socket in its directory."),
         cfg.StrOpt(
             "cpu_dedicated_set",
             default="",
-            help="Processors kept for servers with hw:cpu_policy=dedicated, one for each vCPU, as 2-7,^4. Other guests "
-            "that are defined from then on stay off them.",
+            help="Host CPUs reserved for servers with hw:cpu_policy=dedicated, e.g. 2-7,^4. Each vCPU is pinned to one "
+            "of them. Other guests defined after this is set do not use these CPUs.",
         ),
     ],
     group="libvirt",

@@ -51,7 +51,7 @@ declare(
             "volume_ports",
             type=types.Range(min=1, max=65535),
             default="10900-11899",
-            help="TCP ports on this host's address, of which each volume in use has one for NBD in TLS.",
+            help="TCP port range for NBD over TLS on this host's address. Each volume in use takes one port.",
         ),
     ]
 )

@@ -25,12 +25,14 @@ declare(
             "cpu_mode",
             default="auto",
             choices=["auto", "baseline", "host-model", "host-passthrough", "custom", "none"],
-            help="The processor of guests. baseline: what all hosts have when a server is made, so that it can migrate "
-            "to each; host-model and host-passthrough: all of this host's; custom: see cpu_models; none: QEMU's "
-            "default. auto: with KVM, baseline on x86_64 and host-passthrough on others; without KVM, an x86-64-v2 CPU "
-            "or a Cortex-A57.",
+            help="Guest CPU mode. baseline: the features common to all hosts when the server is created, so that it "
+            "can migrate to any of them; host-model and host-passthrough: all features of this host; custom: see "
+            "cpu_models; none: QEMU's default. With KVM, auto means baseline on x86_64 and host-passthrough elsewhere. "
+            "Without KVM, it means an x86-64-v2 CPU or a Cortex-A57.",
         ),
-        cfg.ListOpt("cpu_models", default=[], help="For the cpu_mode custom: the first of these that this host has."),
+        cfg.ListOpt(
+            "cpu_models", default=[], help="CPU models for cpu_mode=custom. The first that this host supports is used."
+        ),
     ],
     group="libvirt",
 )

@@ -49,18 +49,23 @@ _LACKING = {(3, 2), (3, 11), *_SWITCHED, (1, 10), (1, 11)}  # paused: MIGRATION,
 
 declare(
     [
-        cfg.IntOpt("live_migration_bandwidth", default=0, min=0, help="MiB a second for memory, and for disk. 0: all."),
+        cfg.IntOpt(
+            "live_migration_bandwidth",
+            default=0,
+            min=0,
+            help="Live migration bandwidth limit in MiB/s, for memory and for disk. 0: no limit.",
+        ),
         cfg.IntOpt(
             "live_migration_downtime",
             default=300,
             min=10,
-            help="Milliseconds for which a guest may stand still while the last of its memory is sent. Less makes a "
-            "migration longer, or endless.",
+            help="Maximum guest pause at the end of a live migration, in milliseconds. With a lower value, a migration "
+            "takes longer and may never finish.",
         ),
         cfg.BoolOpt(
             "live_migration_permit_auto_converge",
             default=True,
-            help="Slow down a guest that changes its memory faster than it is sent.",
+            help="Throttle a guest that changes its memory faster than live migration can copy it.",
         ),
     ],
     group="libvirt",
