@@ -28,6 +28,8 @@ DEPRECATED = {  # Deprecated options, each with the advice that its warning give
     **{old: f"use {new} instead" for old, new in ALIASES.items()},
     "metadata_port": "remove it, because the metadata service cannot conflict with a port of the host",
 }
+# The former name of each (group, option). It still sets the option, and `nova0 config show` lists both names.
+FORMER_NAMES = {("mesh", "join_port"): "door_port"}
 _warned: set[tuple[str, str]] = set()
 
 
@@ -113,7 +115,9 @@ class _Environment(_environment.EnvironmentConfigurationSource):
 
     def get(self, group_name: str | None, option_name: str, opt: cfg.Opt) -> Any:
         """Return the option's value and location, from the variable of its deprecated name if only that is set."""
-        if self.get_name(group_name, option_name) not in os.environ and group_name in (None, "DEFAULT"):
+        if former := FORMER_NAMES.get((group_name or "DEFAULT", opt.dest)):
+            option_name = opt.dest if self.get_name(group_name, opt.dest) in os.environ else former
+        elif self.get_name(group_name, option_name) not in os.environ and group_name in (None, "DEFAULT"):
             option_name = next((old for old, new in ALIASES.items() if new == option_name), option_name)
         return super().get(group_name, option_name, opt)
 

@@ -112,9 +112,12 @@ class Options(cfg.ConfigOpts):
         try:
             return super()._do_get(name, group, namespace)
         except cfg.ConfigFileValueError as error:
-            wanted = (getattr(group, "name", group) or "DEFAULT", name)
-            found = [one for file in self.files() for one in parse(file).settings if (one.section, one.name) == wanted]
+            section = getattr(group, "name", group) or "DEFAULT"
+            aliases = self._get_opt_info(name, group)["opt"].deprecated_opts
+            wanted = {(section, name), *((old.group or section, old.name or name) for old in aliases)}
+            found = [one for file in self.files() for one in parse(file).settings if (one.section, one.name) in wanted]
             if not found:
                 raise
             cause = str(error).rpartition(" is not valid: ")[2]
-            raise cfg.ConfigFileValueError(f"{found[-1].place}: the value of {name} is not valid: {cause}") from None
+            last = found[-1]
+            raise cfg.ConfigFileValueError(f"{last.place}: the value of {last.name} is not valid: {cause}") from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import textwrap
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from nova0 import config
@@ -32,12 +32,19 @@ class Row:
         return f"{self.group}.{self.option}"
 
 
-def everything() -> list[Row]:
-    """All declared options with their present values; the configuration must have been loaded."""
+def everything(*, former_names: bool = False) -> list[Row]:
+    """Return all declared options with their current values. The configuration must have been loaded.
+
+    With `former_names`, each option in config.FORMER_NAMES is also listed under its former name.
+    """
     found = [_row("DEFAULT", name, info["opt"]) for name, info in CONF._opts.items() if _ours(info["opt"])]
     for group_name, group in CONF._groups.items():
         if group_name != "DEFAULT":
             found += [_row(group_name, name, info["opt"]) for name, info in group._opts.items()]
+    if former_names:
+        found += [
+            replace(row, option=old) for row in found if (old := config.FORMER_NAMES.get((row.group, row.option)))
+        ]
     return sorted(found, key=lambda row: (row.group != "DEFAULT", row.group, row.option))
 
 
@@ -86,7 +93,7 @@ def _origin(group: str, name: str) -> str:
         return "default"
     kind = location.location.name
     if kind == "environment":
-        variable = config._Environment.get_name(group, name)
+        variable = location.detail
         return "nova0 up" if variable in os.environ.get("NOVA0_FROM_UP", "").split(",") else f"environment {variable}"
     if kind == "user":
         return str(location.detail)

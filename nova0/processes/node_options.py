@@ -52,9 +52,11 @@ config.declare(
         ),
         cfg.StrOpt("advertise", default="", help="Address advertised to peers. Default: my_ip, or its default."),
         cfg.IntOpt(
-            "door_port",
+            "join_port",
             default=0,
-            help="Port on which the controller accepts join requests. 0: use 7740, or any free port if 7740 is in use.",
+            deprecated_opts=[cfg.DeprecatedOpt("door_port", group="mesh")],
+            help="Port on which the controller accepts join requests. 0: use 7740, or any free port if 7740 is in use. "
+            "The former name, door_port, is also accepted.",
         ),
         cfg.ListOpt("join", default=[], help="Join addresses (HOST[:PORT]) to try in addition to known peers."),
         cfg.BoolOpt(
@@ -127,7 +129,7 @@ def mesh_settings(process: str, roles: tuple[str, ...], **more: Any) -> Any:
         roles=roles,
         listen=options.listen,
         advertise=options.advertise or CONF.my_ip or "",
-        door_port=options.door_port if "controller" in roles else 0,
+        door_port=options.join_port if "controller" in roles else 0,
         usual_door_port=DOOR_PORT if "controller" in roles else 0,
         join=tuple(options.join),
         mdns=options.mdns,

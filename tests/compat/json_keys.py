@@ -215,6 +215,7 @@ def _administration(cli: Scenario) -> None:
         version
         config show
         page
+        ui
         class add os101.csv --dry-run
         class add os101.csv --expires 30d
         class list

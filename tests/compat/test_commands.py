@@ -54,6 +54,18 @@ def test_adopt_accepts_the_store(cloud: Machine) -> None:
     assert json.loads(done.stdout)["taken"] == ["lab1/host"]
 
 
+def test_page_is_an_alias_for_ui(cloud: Machine) -> None:
+    assert cloud.json("page", "--admin") == cloud.json("ui", "--admin")
+    for command in ("page", "ui"):
+        done = cloud.run(command)
+        assert f"`nova0 {command} --password`" in done.stdout and done.stderr == ""
+
+
+def test_door_port_sets_the_port_of_the_controller(cloud: Machine) -> None:
+    running = json.loads((cloud.state / "run/controller.json").read_text())
+    assert running["door_port"] == int(cloud.environment["NOVA0_MESH__DOOR_PORT"])
+
+
 def test_launch_reuses_a_name(cloud: Machine) -> None:
     first = cloud.run("launch", "tiny", "twin", "--json")
     second = cloud.run("launch", "tiny", "twin", "--json")

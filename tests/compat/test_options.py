@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -10,8 +11,10 @@ from pathlib import Path
 import pytest
 from oslo_config import cfg
 
-import nova0.host.compute.compute_host  # noqa: F401  (It declares the options.)
+import nova0.host.compute.compute_host
+import nova0.processes.node_options  # noqa: F401  (These modules declare the options.)
 from nova0 import config
+from nova0.cli.main import main
 from tests.compat.machine import clean_environment
 
 
@@ -53,6 +56,40 @@ def test_different_values_under_both_names_are_refused(tmp_path: Path) -> None:
     file = write(tmp_path / "nova0.conf", "network_carrier = none", "network_driver = linux")
     with pytest.raises(cfg.Error, match="different values"):
         config.load([file], folders=[])
+
+
+@pytest.mark.parametrize("in_file", ["door_port", "join_port"])
+@pytest.mark.parametrize("variable", [None, "NOVA0_MESH__DOOR_PORT", "NOVA0_MESH__JOIN_PORT"])
+def test_config_show_lists_the_join_port_under_both_names(
+    in_file: str,
+    variable: str | None,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    file = write(tmp_path / "nova0.conf", "[mesh]", f"{in_file} = 7801")
+    expected = {"value": 7801, "from": file, "default": 0}
+    if variable:
+        monkeypatch.setenv(variable, "7802")
+        expected |= {"value": 7802, "from": f"environment {variable}"}
+    assert main(["config", "show", "--json", "--config-file", file]) == 0
+    rows = {row.pop("option"): row for row in json.loads(capsys.readouterr().out)}
+    assert rows["mesh.door_port"] == rows["mesh.join_port"] == expected
+    assert config.CONF.mesh.door_port == expected["value"]
+
+
+def test_join_port_overrides_door_port_in_the_same_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = write(tmp_path / "nova0.conf", "[mesh]", "join_port = 7801", "door_port = 7802")
+    assert config.load([file], folders=[]).mesh.join_port == 7801
+    monkeypatch.setenv("NOVA0_MESH__JOIN_PORT", "7803")
+    monkeypatch.setenv("NOVA0_MESH__DOOR_PORT", "7804")
+    assert config.load([file], folders=[]).mesh.join_port == 7803
+
+
+def test_an_invalid_door_port_is_reported_with_its_line(tmp_path: Path) -> None:
+    file = write(tmp_path / "nova0.conf", "[mesh]", "door_port = many")
+    with pytest.raises(cfg.Error, match="line 3: the value of door_port is not valid"):
+        _ = config.load([file], folders=[]).mesh.join_port
 
 
 # This program runs in a network namespace of its own, where it plays a guest. The gateway is built by nova0.

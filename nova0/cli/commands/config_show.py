@@ -28,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
 
     settings.load(args)
     settings.declare_all()
-    rows = options.everything()
+    rows = options.everything(former_names=True)
     if args.json:
         show_json(
             [{"option": row.name, "value": row.value, "from": row.origin, "default": row.default} for row in rows]

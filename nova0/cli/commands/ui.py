@@ -1,0 +1,65 @@
+"""Print the web UI's URL and sign-in details.
+
+The user comes from the clouds.yaml entry named by $OS_CLOUD, and defaults to demo. If the cloud signs its own
+certificate, the command also prints the fingerprint to compare with the one in the browser's warning.
+
+Example:
+    $ nova0 ui
+    http://127.0.0.1:8774/
+    user: demo (`nova0 ui --password` prints the password)
+    from another machine: ssh -L 8774:127.0.0.1:8774 lab1, then the same address
+"""
+
+from __future__ import annotations
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--admin", action="store_true", help="show the administrator's sign-in details")
+    parser.add_argument("--password", action="store_true", help="also print the password")
+
+
+def run(args: argparse.Namespace) -> int:
+    import socket
+    from urllib.parse import urlsplit
+
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.output import show_json
+
+    cloud = Cloud.of(args, "nova0-admin" if args.admin else None)
+    url = cloud.endpoint("nova0").removesuffix("nova0/v1")
+    auth, parts = cloud.entry["auth"], urlsplit(url)
+    facts = {"url": url, "user": auth.get("username")} | ({"password": auth.get("password")} if args.password else {})
+    if parts.scheme == "https" and cloud.entry.get("cacert"):
+        facts["fingerprint"] = _fingerprint(parts.hostname or "", parts.port or 443, cloud.entry["cacert"])
+    if args.json:
+        show_json(facts)
+        return 0
+    print(url)
+    if args.password:
+        print(f"user: {facts['user']}\npassword: {facts['password'] or '(your clouds.yaml has none)'}")
+    else:
+        print(f"user: {facts['user']} (`nova0 {args.command} {'--admin ' * args.admin}--password` prints the password)")
+    if facts.get("fingerprint"):
+        print(f"the browser will warn of the certificate; go on if its SHA-256 fingerprint is\n{facts['fingerprint']}")
+    if parts.hostname == "127.0.0.1":
+        forwarded = f"{parts.port}:127.0.0.1:{parts.port}"
+        print(f"from another machine: ssh -L {forwarded} {socket.gethostname()}, then the same address")
+    return 0
+
+
+def _fingerprint(host: str, port: int, ca_file: str) -> str:
+    """Of the certificate that is shown there, if the cloud's authority has signed it. Raises Failure."""
+    import hashlib
+    import ssl
+
+    from nova0.cli.failure import Failure
+
+    try:
+        shown = ssl.get_server_certificate((host, port), ca_certs=ca_file, timeout=10)
+    except OSError as error:
+        raise Failure(f"{host}:{port} shows no certificate that {ca_file} has signed: {error}") from error
+    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(shown)).hexdigest()
