@@ -1,4 +1,4 @@
-"""Helpers that keep a deprecated name working and warn about its use. docs/compatibility.md lists the names."""
+"""Keeps deprecated names working and warns about their use. docs/reference/compatibility.md lists the names."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ def is_selected(marks: set[str], tier: str | None, store: str) -> bool:
 def required_in_gate() -> set[str]:
     """Return the tests that kill a mutant or that guard against a known attack."""
     mutants = (one for path in REPO.glob("tests/mutants/*.toml") for one in tomllib.loads(path.read_text()).values())
-    texts = [path.read_text() for path in (REPO / "docs/security.md", *REPO.glob("scripts/reproduce.d/*.py"))]
+    texts = [path.read_text() for path in (REPO / "tests/threats.md", *REPO.glob("scripts/reproduce.d/*.py"))]
     attacks = (f"tests/{name}" for text in texts for name in re.findall(r'[`"](?:tests/)?([\w/]+\.py::[\w:]+)', text))
     return {*attacks, *(test for mutant in mutants for test in mutant["tests"])}
 

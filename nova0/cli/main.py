@@ -37,7 +37,7 @@ def discover(verb: str | None = None) -> dict[tuple[str, ...], ModuleType]:
 
 
 def build_parser(found: dict[tuple[str, ...], ModuleType] | None = None) -> Parser:
-    """The whole parser, or that of some commands; also what docs/commands.md and completion are made from."""
+    """The whole parser, or that of some commands; also what docs/reference/commands.md and completion are made from."""
     found = discover() if found is None else found
     parser = Parser(
         prog="nova0",

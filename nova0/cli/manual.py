@@ -1,4 +1,4 @@
-"""docs/commands.md, made from the commands' own docstrings and options."""
+"""docs/reference/commands.md, made from the commands' own docstrings and options."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from nova0.cli.main import build_parser, discover
 
 
 def page() -> str:
-    """The text of docs/commands.md."""
+    """The text of docs/reference/commands.md."""
     found = discover()
     parser = build_parser(found)
     parts = [

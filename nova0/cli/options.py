@@ -1,4 +1,4 @@
-"""Every declared option as data: for `config show`, the sample file and docs/options.md."""
+"""Every declared option as data: for `config show`, the sample file and docs/reference/options.md."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def sample() -> str:
 
 
 def page() -> str:
-    """The text of docs/options.md."""
+    """The text of docs/reference/options.md."""
     config.load(files=[])
     lines = [
         "# Options",

@@ -81,7 +81,7 @@ class TimeoutAliases:
 
 
 class LocalClientAliases:
-    """Deprecated methods of `LocalClient`. Each calls a method of the topic `local` (docs/surfaces.md)."""
+    """Deprecated methods of `LocalClient`. Each calls a method of the topic `local` (docs/reference/surfaces.md)."""
 
     def order(self: Any, order: str, timeout_s: float = 60.0, **arguments: Any) -> Any:
         """Run the administrative method `adopt`, `rekey`, `signers` or `root`, and return its result."""

@@ -1,7 +1,7 @@
 """What travels between two nodes, as typed records, and nothing of how it is sent.
 
 A frame is a MessagePack array of messages, a message an array [tag, fields...]. Fields may be added
-at the end: an older reader ignores them, a newer one takes their default (docs/decisions/0002).
+at the end: an older reader ignores them, a newer one takes their default (decision 2).
 """
 
 from __future__ import annotations

@@ -33,7 +33,9 @@ class HostProcess:
         self.notes: list[str] = []
         self.machine: ComputeHost | None = None
         if "host" not in self.node.identity.certificate.roles:
-            self.notes.append("joined as a member: no servers run here, only agents of users (docs/mesh.md)")
+            self.notes.append(
+                "joined as a member: no servers run here, only agents of users (docs/tutorial/custom-agent.md)"
+            )
             return
         address = self.node.settings.advertise
         self.notes += [note] if (note := node_options.alone_note(address)) else []

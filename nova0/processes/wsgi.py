@@ -3,7 +3,7 @@
     gunicorn --worker-class gevent nova0.processes.wsgi:application
 
 Each of its processes is an API worker of the controller while that runs with `external_workers`, and answers 503
-meanwhile. docs/api.md has the rest.
+meanwhile. docs/how-to/api-server.md has the rest.
 """
 
 from __future__ import annotations

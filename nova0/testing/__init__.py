@@ -1,4 +1,4 @@
-"""A cloud for the tests of a client: `with nova0.testing.EphemeralCloud() as cloud: ...` (docs/testing.md).
+"""A cloud for the tests of a client: `with nova0.testing.EphemeralCloud() as cloud: ...` (docs/how-to/testing.md).
 
 The cloud is a process of its own. Here only the standard library is imported, and nothing is patched.
 """

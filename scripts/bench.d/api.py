@@ -1,6 +1,6 @@
 """The API under load: reads beside a fixed answer, a second worker, log-ins, and a store of 10,000 servers.
 
-Writes its block of SPECIFICATION.md; with `--only PART` (reads, crowded) it only prints.
+Writes its block of docs/reference/performance.md; with `--only PART` (reads, crowded) it only prints.
 """
 
 # ruff: noqa: E402

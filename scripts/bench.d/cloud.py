@@ -1,6 +1,6 @@
 """What a whole cloud costs: memory, idleness, time to the first call, boots on the fake driver, overhead over libvirt.
 
-Writes the right-hand column of SPECIFICATION.md. As root the libvirt row is measured too (emulated where KVM
+Writes the right-hand column of performance.md. As root the libvirt row is measured too (emulated where KVM
 does not answer), in turns with plain `virsh create` of the same guest.
 """
 

@@ -11,7 +11,7 @@ lets its guests be compared as the real agents do, answers at once, and keeps it
 trait that one host in a hundred has, so that some have no room. Judged: no host holds more than it has, by the store
 and by the hosts' own records, which agree; what the scheduler reads is not older than 2 s. As root (for descriptors).
 
-Writes its block of SPECIFICATION.md when run without options. Exit status 1: something was not as it must be.
+Writes its block of performance.md when run without options. Exit status 1: something was not as it must be.
 """
 
 from __future__ import annotations
@@ -401,7 +401,7 @@ class Bench:
 
 
 def shown(figures: dict[str, Any]) -> str:
-    """The block of SPECIFICATION.md."""
+    """The block of docs/reference/performance.md."""
     judged = figures["judged"]
 
     def spread(values: dict[str, float]) -> str:

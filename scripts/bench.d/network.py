@@ -1,6 +1,6 @@
 """Networks between namespaces: throughput beside a bridge and a VXLAN made by hand, and the time from API to packet.
 
-As root, with iperf3. Writes its block of SPECIFICATION.md; with `--only PART` (throughput, changes) it only prints.
+As root, with iperf3. Writes its block of performance.md; with `--only PART` (throughput, changes) it only prints.
 """
 
 # ruff: noqa: E402

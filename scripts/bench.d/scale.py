@@ -13,7 +13,7 @@ into a few processes.
 
 Phases: steady (cost, false verdicts), kill (how soon a death is known), new (how soon an agent is callable), restart
 (of the controller). Prints a line for each promise; the exit status is 1 when a goal was missed. A run of all phases
-of ten minutes or more is written to SPECIFICATION.md. The machine should have nothing else to do.
+of ten minutes or more is written to docs/reference/performance.md. The machine should have nothing else to do.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ WRITTEN_S = 600  # a shorter look is not written
 
 
 def table(found: dict[int, list[Row]], options: argparse.Namespace) -> str:
-    """For SPECIFICATION.md."""
+    """For docs/reference/performance.md."""
     whole = "a whole controller process" if options.controller == "nova0" else "a controller's node"
     lines = [f"{measured()}; agents in processes beside {whole}.", ""]
     lines += ["| agents | promise | goal | measured | |", "|---|---|---|---|---|"]
@@ -58,7 +58,7 @@ def options_of(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--controller", choices=("node", "nova0"), default="node")
     parser.add_argument("--phases", default=",".join(PHASES), help=f"some of {', '.join(PHASES)}, in this order")
     parser.add_argument("--keep", action="store_true", help="leave folders and logs")
-    parser.add_argument("--no-write", action="store_true", help="leave SPECIFICATION.md alone")
+    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
     parser.add_argument("--node", help=argparse.SUPPRESS)
     parser.add_argument("--world", nargs=3, help=argparse.SUPPRESS)
     parser.add_argument("--busy", action="store_true", help=argparse.SUPPRESS)

@@ -1,6 +1,6 @@
 """The store on SQLite and on PostgreSQL: pages, a commit beside a list, a boot's statements, API workers.
 
-Writes its block of SPECIFICATION.md; with `--only PART` (pages, statements, clouds) it only prints. PostgreSQL runs on
+Writes its block of performance.md; with `--only PART` (pages, statements, clouds) it only prints. PostgreSQL runs on
 this machine and syncs every commit, as SQLite does.
 """
 

@@ -7,7 +7,7 @@ Plain pyzmq is a blocking DEALER that sends messages of 256 KiB to a ROUTER and 
 before the clock runs, as it would be by its first fetch; fetching hashes, writes and flushes it. Ratios are to plain
 pyzmq in the same round; on a busy machine the processor time of both ends together says more. Calls are timed with
 nothing else under way, and beside a stream at full speed. A run of three rounds or more of 256 MiB or more is written
-to SPECIFICATION.md. The machine should have nothing else to do.
+to docs/reference/performance.md. The machine should have nothing else to do.
 """
 
 from gevent import monkey
@@ -251,7 +251,7 @@ def main(words: list[str]) -> None:
     )
     parser.add_argument("--runs", type=int, default=3, help="alternating rounds; medians are shown (3)")
     parser.add_argument("--mib", type=int, default=256, help="MiB moved each time (256)")
-    parser.add_argument("--no-write", action="store_true", help="leave SPECIFICATION.md alone")
+    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
     parser.add_argument("--folder", help="where files lie; default: memory (/dev/shm), so that no disk is measured")
     options = parser.parse_args(words)
     memory = "/dev/shm" if os.path.isdir("/dev/shm") else None  # noqa: S108

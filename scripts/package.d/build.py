@@ -123,7 +123,7 @@ def add_control_files(root: Path, release: str, arch: str) -> str:
 
 
 def man_page(markdown: str) -> str:
-    """Convert the generated page docs/commands.md to roff."""
+    """Convert the generated page docs/reference/commands.md to roff."""
     lines = [f'.TH NOVA0 1 "" "nova0 {__version__}"', ".SH NAME", r"nova0 \- a small OpenStack-compatible cloud"]
     lines += [".SH SYNOPSIS", r"\fBnova0\fR COMMAND [OPTION...]", ".SH COMMANDS"]
     in_example = False

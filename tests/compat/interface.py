@@ -1,4 +1,4 @@
-"""Read, extend and check the recorded public interface (docs/compatibility.md).
+"""Read, extend and check the recorded public interface (docs/reference/compatibility.md).
 
 An entry has a name, such as "flag nova0 ps --all", and a dictionary of properties. Each line of the record is one
 entry that must stay compatible. A name can have several lines, because a compatible change adds one and removes none.
@@ -17,7 +17,9 @@ Record = list[tuple[str, Properties]]
 
 CODE = Path(__file__).with_name("interface.txt")
 JSON_KEYS = Path(__file__).with_name("json-keys.txt")
-RESTORE_ADVICE = "These changes break the public interface. Keep the old form working (see docs/compatibility.md):"
+RESTORE_ADVICE = (
+    "These changes break the public interface. Keep the old form working (see docs/reference/compatibility.md):"
+)
 RECORD_ADVICE = "Run `.venv-test/bin/python scripts/interface` and commit the result to record these new entries:"
 ROLES = ("public", "any", "reader", "member", "manager", "admin", "service")  # From least to most privileged.
 

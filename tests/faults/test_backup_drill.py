@@ -1,4 +1,4 @@
-"""The drills of docs/backup.md and docs/postgresql.md, with the commands that those pages give."""
+"""The drills of docs/how-to/backup.md and docs/how-to/postgresql.md, with the commands that those pages give."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests import stores
 from tests.upgrade.cloud import Cloud
 from tests.waiting import wait_until
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs/how-to"
 
 
 class Operator(Cloud):
@@ -83,7 +83,7 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
     cloud.nova0("lab1", "restore", str(tmp_path / "nova0.tar"), "--keep-store")
     assert cloud.servers() == ["kept", "later"]
 
-    aside = Path(re.search("the store that was here: (.*)", cloud.drill("backup.md", "restore"))[1])
+    aside = Path(re.search("the store that was here: (.*)", cloud.drill("restore.md", "restore"))[1])
     assert cloud.servers() == ["kept"] and len(stores.sql(aside, "SELECT 1 FROM instance")) == 2
     assert demo("GET", f"{image}/file") == content
     wait_until(lambda: "takes store" in cloud.nova0("lab1", "store", "accept"), "the host is back")
@@ -95,7 +95,7 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
     shutil.rmtree(tmp_path / "lab1")
     [other] = set(stores.KINDS) - {stores.kind()}
     cloud.keep_store_in(stores.location(tmp_path / "second", other, "template0"))
-    cloud.drill("backup.md", "new machine")
+    cloud.drill("restore.md", "new machine")
     hosts = lambda: admin("GET", "/v2.1/os-services?binary=nova-compute")["services"]  # noqa: E731
     wait_until(lambda: hosts()[0]["state"] == "up", "the host is back under its new key")
     cloud.boot(demo, "new")  # by the token of before

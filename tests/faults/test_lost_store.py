@@ -46,7 +46,7 @@ def test_up_refuses_a_lost_store_until_it_is_told_to_start_over(nova0, tmp_path)
     store.write_bytes(b"")
     refused = nova0(*up)
     assert refused.returncode == 1 and "Traceback" not in refused.stderr
-    for word in (str(store), "docs/backup.md", "nova0 up --new-store"):
+    for word in (str(store), "docs/how-to/restore.md", "nova0 up --new-store"):
         assert word in refused.stderr
     looked = {row["subject"]: row for row in json.loads(nova0("doctor", "--fake", "--json").stdout)}
     assert looked["store"]["level"] == "blocks" and "is empty" in looked["store"]["found"]

@@ -1,4 +1,4 @@
-"""docs/streams.md does what it says: its code runs."""
+"""docs/reference/agent-api.md does what it says: its code runs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster import Cluster
 
 from tests.waiting import wait_until
 
-PAGE = Path(__file__).parents[2] / "docs/streams.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/agent-api.md"
 
 
 def test_the_code_of_the_page_runs(tmp_path):

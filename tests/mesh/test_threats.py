@@ -1,4 +1,4 @@
-"""docs/security.md lists the attacks and what stops each; here is that every row names tests that exist, and those
+"""tests/threats.md lists the attacks and what stops each; here is that every row names tests that exist, and those
 tests that stand nowhere else: wire-tapping, replays, forged heartbeats, stolen answers, floods."""
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ REPO = Path(__file__).resolve().parents[2]
 
 def rows():
     """attack -> ids of the tests in the last column of the table."""
-    text = (REPO / "docs/security.md").read_text()
+    text = (REPO / "tests/threats.md").read_text()
     found = {}
     for line in text.splitlines():
         cells = [cell.strip() for cell in line.strip().strip("|").split("|")]

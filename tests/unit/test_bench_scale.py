@@ -1,4 +1,4 @@
-"""scripts/bench scale: a short run of it, what it says to bad input, what is left in SPECIFICATION.md."""
+"""scripts/bench scale: a short run of it, what it says to bad input, what is left in docs/reference/performance.md."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_bad_input_gets_one_clear_line(words, said):
 
 @pytest.mark.full
 def test_a_short_run_says_something_of_each_promise_and_leaves_nothing(tmp_path):
-    before = (ROOT / "SPECIFICATION.md").read_bytes()
+    before = (ROOT / "docs/reference/performance.md").read_bytes()
     words = ["--agents", "12", "--seconds", "1", "--kills", "2", "--load", "0"]
     ended = run(*words, env={"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path), "HOME": str(tmp_path)})
     assert ended.returncode in (0, 1), ended.stderr  # whether goals are met says nothing on a busy machine
@@ -37,7 +37,7 @@ def test_a_short_run_says_something_of_each_promise_and_leaves_nothing(tmp_path)
         assert said in ended.stdout, ended.stdout
     assert "every phase ends" not in ended.stdout
     assert list(tmp_path.glob("nova0-scale-*")) == []
-    assert (ROOT / "SPECIFICATION.md").read_bytes() == before
+    assert (ROOT / "docs/reference/performance.md").read_bytes() == before
 
 
 @pytest.fixture(scope="module")

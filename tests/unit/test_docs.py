@@ -26,18 +26,18 @@ def test_generated_pages_and_the_sample_configuration_are_up_to_date():
 def test_every_command_has_its_page():
     from nova0.cli.main import discover
 
-    text = (REPO / "docs/commands.md").read_text()
+    text = (REPO / "docs/reference/commands.md").read_text()
     for words in discover():
         assert f"## nova0 {' '.join(words)}\n" in text
 
 
 def test_commands_that_pages_and_messages_tell_people_to_type_exist():
     options = {}
-    for section in (REPO / "docs/commands.md").read_text().split("\n## nova0 ")[1:]:
+    for section in (REPO / "docs/reference/commands.md").read_text().split("\n## nova0 ")[1:]:
         name, _, body = section.partition("\n")
         own = re.findall(r"--[a-z0-9-]+", "\n".join(re.findall(r"^\| `.*", body, re.MULTILINE)))
         options[name] = {*own, "--help", "--config-file", "--debug"}
-    texts = [REPO / "README.md", *REPO.glob("docs/*.md"), *REPO.glob("nova0/**/*.py"), *REPO.glob("agents/*.py")]
+    texts = [REPO / "README.md", *REPO.glob("docs/**/*.md"), *REPO.glob("nova0/**/*.py"), *REPO.glob("agents/*.py")]
     wrong = []
     for path in texts:
         for typed in re.findall(r"`(?:[A-Z0-9_]+=\S+ )?(?:sudo )?nova0 ([a-z][^`&<]*)", path.read_text()):
@@ -51,7 +51,7 @@ def test_commands_that_pages_and_messages_tell_people_to_type_exist():
 
 
 def test_every_option_declared_in_the_source_is_documented():
-    text = (REPO / "docs/options.md").read_text()
+    text = (REPO / "docs/reference/options.md").read_text()
     declared = {
         name
         for path in [*REPO.glob("nova0/**/*.py"), *REPO.glob("agents/*.py")]
@@ -120,7 +120,7 @@ def test_every_mark_names_a_part_by_its_id():
 
 
 def test_specification_names_tests_that_exist():
-    for test in re.findall(r"`(tests/[^`]+)`", (REPO / "SPECIFICATION.md").read_text()):
+    for test in re.findall(r"`(tests/[^`]+)`", (REPO / "docs/reference/performance.md").read_text()):
         file, _, name = test.partition("::")
         assert f"def {name}(" in (REPO / file).read_text(), test
 

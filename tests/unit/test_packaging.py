@@ -77,7 +77,7 @@ def built(tmp_path_factory):
     folder = tmp_path_factory.mktemp("built")
     copy = folder / "copy"
     copy.mkdir()
-    names = ["setup.py", "pyproject.toml", "MANIFEST.in", "README.md", "LICENSE", "CHANGELOG.md", "SPECIFICATION.md"]
+    names = ["setup.py", "pyproject.toml", "MANIFEST.in", "README.md", "LICENSE", "CHANGELOG.md", "mkdocs.yml"]
     names += ["nova0", "agents", "conf", "docs", "scripts", "tests"]
     run("cp", "-r", *[REPO / name for name in names if (REPO / name).exists()], copy)
     run(sys.executable, "setup.py", "-q", "sdist", "-d", folder, cwd=copy)

@@ -15,7 +15,7 @@ marks = {path: scripts_parts["marks"](path) for path in sorted(REPO.glob("tests/
 
 
 def test_every_id_stands_once_and_in_order():
-    ids = re.findall(r"^\[(.*)\]$", (REPO / "docs/parts.toml").read_text(), re.M)
+    ids = re.findall(r"^\[(.*)\]$", (REPO / "tests/parts.toml").read_text(), re.M)
     assert ids == sorted(set(ids)) == list(parts)
     assert [part_id for part_id in ids if not re.fullmatch(r"S\d{3}", part_id)] == []
 
@@ -36,7 +36,7 @@ def test_every_mark_names_a_part():
         for name, ids in found.items()
         for part_id in ids - set(parts)
     }
-    assert unknown == set(), "give it a row in docs/parts.toml"
+    assert unknown == set(), "give it a row in tests/parts.toml"
 
 
 def test_what_is_named_is_what_pytest_would_run():
@@ -47,7 +47,7 @@ def test_what_is_named_is_what_pytest_would_run():
 
 
 def test_the_page_is_the_generated_one():
-    assert (REPO / "docs/parts.md").read_text() == scripts_parts["page"](parts), "run scripts/parts"
+    assert (REPO / "tests/parts.md").read_text() == scripts_parts["page"](parts), "run scripts/parts"
 
 
 def test_marks_are_found_in_files_classes_and_parameters(tmp_path):

@@ -1,4 +1,4 @@
-"""Run a cloud whose machines have their own installations of nova0, and upgrade them as docs/upgrade.md describes."""
+"""Run a cloud with a separate installation on each machine, and upgrade it as docs/how-to/upgrade.md describes."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ ASKED_OF_PREVIEW = ASKED[: ASKED.index(("admin", "/network/v2.0/routers"))]
 
 
 def documented_commands(step: str, backup_dir: Path) -> list[list[str]]:
-    """Return the nova0 arguments of each line in the code block that docs/upgrade.md marks with `step`.
+    """Return the nova0 arguments of each line in the code block that docs/how-to/upgrade.md marks with `step`.
 
     Only two things are changed: `sudo` is dropped, and the backup is written to `backup_dir` instead of /srv.
     """
-    page = (ROOT / "docs/upgrade.md").read_text()
+    page = (ROOT / "docs/how-to/upgrade.md").read_text()
     block = re.search(rf"<!-- drill: {step} -->\n *```\n(.*?)```", page, re.DOTALL)
-    assert block, f"docs/upgrade.md has no code block marked {step!r}"
+    assert block, f"docs/how-to/upgrade.md has no code block marked {step!r}"
     lines = [shlex.split(line.replace("/srv/", f"{backup_dir}/"), comments=True) for line in block[1].splitlines()]
     assert all(line[:2] == ["sudo", "nova0"] for line in lines if line)
     return [line[2:] for line in lines if line]
@@ -59,7 +59,7 @@ class ReleasedCloud(Cloud):
         self.wait_for_hosts()
 
     def upgrade(self, machine: str) -> None:
-        """Install the working tree on a machine, and run the commands that docs/upgrade.md gives for its role."""
+        """Install the working tree on a machine, and run the commands that the manual gives for its role."""
         self.environments[machine].install(None)
         for words in documented_commands("controller" if machine == "lab1" else "host", self.home):
             self.nova0(machine, *words)

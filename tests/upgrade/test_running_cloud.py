@@ -1,4 +1,4 @@
-"""Upgrade a running cloud of each earlier release by following docs/upgrade.md, and use it while versions are mixed."""
+"""Upgrade a running cloud of each earlier release by following the manual, and use it while versions are mixed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Upgrade a running cloud of each earlier release by following docs/upgrade.md, while its real guests keep running."""
+"""Upgrade a running cloud of each earlier release by following the manual, while its real guests keep running."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Backups that include the disks of servers and volumes. docs/backup.md describes the commands and the format."""
+"""Backs up the disks of servers and volumes. See docs/how-to/backup.md."""

@@ -16,7 +16,7 @@ from nova0.host.network.firewall import monitor, probe
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 
-REMEDY = "nova0 doctor --fix (see docs/firewalls.md)"
+REMEDY = "nova0 doctor --fix (see docs/how-to/firewalls.md)"
 
 
 @dataclass
@@ -49,7 +49,7 @@ def _guest_traffic(result: Result) -> Finding:
     try:
         result.blocked = probe.blocked_paths("this host")
     except NetworkError as error:
-        return Finding("firewall", WARNING, f"not tested ({error.message})", "see docs/firewalls.md")
+        return Finding("firewall", WARNING, f"not tested ({error.message})", "see docs/how-to/firewalls.md")
     if result.blocked:
         return Finding("firewall", WARNING, monitor.describe(result.blocked), REMEDY)
     return Finding("firewall", OK, "test packets passed between guests and to the outside")
@@ -111,5 +111,5 @@ def _dropped_between_nics() -> list[Finding]:
     rules = [item["rule"] for item in json.loads(listing or "{}").get("nftables", []) if "rule" in item]
     ours = [rule for rule in rules if rule["table"].startswith("nova0_") and rule["chain"] == forwarding.CHAIN]
     dropped = sum(part["counter"]["packets"] for rule in ours for part in rule["expr"] if "counter" in part)
-    found = f"nova0 dropped {dropped} packets between physical NICs; docs/firewalls.md shows how to allow them"
+    found = f"nova0 dropped {dropped} packets between physical NICs; docs/how-to/firewalls.md shows how to allow them"
     return [Finding("routing", OK, found)] if dropped else []

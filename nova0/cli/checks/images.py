@@ -31,5 +31,7 @@ def check(look: Look) -> list[Finding]:
             enabled.get(look.state_path, name).check()
             findings.append(Finding(f"image store {name}", OK, unsaved))
         except ImageStoreFailed as error:
-            findings.append(Finding(f"image store {name}", WARNING, f"{error} {unsaved}", "see docs/images.md"))
+            findings.append(
+                Finding(f"image store {name}", WARNING, f"{error} {unsaved}", "see docs/how-to/image-stores.md")
+            )
     return findings

@@ -36,17 +36,17 @@ def _store(look: Look) -> Finding:
     from nova0.controller.db.store import StoreUnavailable
     from nova0.controller.db.witness import StoreRefused
 
-    restore = "put a backup back (docs/backup.md); or nova0 up --new-store, to start over"
+    restore = "put a backup back (docs/how-to/restore.md); or nova0 up --new-store, to start over"
     try:
         location = backends.configured(look.state_path)
         path = backends.connect(location).shown
         found = witness.look(location, write=False)
         held = witness.read(look.state_path)
     except StoreUnavailable as error:
-        return Finding("store", BLOCKS, str(error), "see docs/postgresql.md")
+        return Finding("store", BLOCKS, str(error), "see docs/how-to/postgresql.md")
     except StoreRefused as refused:
         return Finding(
-            "store", BLOCKS, refused.message, restore if isinstance(location, Path) else "see docs/postgresql.md"
+            "store", BLOCKS, refused.message, restore if isinstance(location, Path) else "see docs/how-to/postgresql.md"
         )
     if found is None:
         ran = held is not None and not held.new_wanted
@@ -113,7 +113,7 @@ def _addresses(look: Look) -> list[Finding]:
         return []
     if not found:
         return [Finding("guests' addresses", OK, "none is leaked or doubled")]
-    remedy = f"`nova0 manage network audit` names all {len(found)}; see docs/network-books.md"
+    remedy = f"`nova0 manage network audit` names all {len(found)}; see docs/how-to/troubleshooting.md"
     return [Finding("guests' addresses", WARNING, found[0], remedy)]
 
 

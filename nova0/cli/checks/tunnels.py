@@ -8,7 +8,7 @@ from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
 from nova0.objects.host import HostState
 
 MOST = 8  # hosts that are named
-SET = "set encrypt_underlay = true in nova0.conf of every host and restart it (docs/wireguard.md)"
+SET = "set encrypt_underlay = true in nova0.conf of every host and restart it (docs/how-to/encrypt-tunnels.md)"
 
 
 def check(look: Look) -> list[Finding]:

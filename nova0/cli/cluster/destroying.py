@@ -80,7 +80,7 @@ def destroy(args: argparse.Namespace) -> int:
     for line in removed:
         print(f"removed: {line}")
     if in_ceph := take_down.volumes_in_ceph(state_path):
-        print(f"kept: {in_ceph}; docs/volumes.md says how to remove them")
+        print(f"kept: {in_ceph}; docs/how-to/volume-pools.md says how to remove them")
     if not args.purge:
         print(f"kept: store, images and keys in {state_path}; `nova0 up` begins with them, --purge removes them")
         if volumes := take_down.volumes_here(state_path):

@@ -5,7 +5,7 @@ included. It replaces an earlier backup of that name, but no other file.
 
 With --all, it adds a backup to a directory, including the disks of all servers and volumes. Later backups read only
 changed blocks. The exit code is 1 if anything could not be saved. Every backup contains the cloud's keys and passwords,
-so keep it secret (docs/backup.md).
+so keep it secret (docs/how-to/backup.md).
 
 Example:
     $ sudo nova0 backup --all /srv/backups --prune 7

@@ -6,7 +6,7 @@ networks, volumes, gigabytes, images and image_mb.
 
 Each project gets a network and security group rules that allow SSH and ping. Running the command again adds new users
 and updates existing ones, except for their passwords. It never removes users. See
-docs/teaching.md.
+docs/how-to/teaching.md.
 
 Example:
     $ nova0 class add os101.csv --expires 2027-03-31

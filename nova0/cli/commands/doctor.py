@@ -6,7 +6,7 @@ and the health reports of hosts. The exit code is 1 if a problem prevents server
 
 The firewall is tested with packets on temporary devices. Nothing else is changed without --fix, which shows persistent
 rules for ufw, firewalld, Docker, iptables or nftables and applies them after confirmation
-(docs/firewalls.md). With --fix, the exit code is also 1 if the firewall still blocks something
+(docs/how-to/firewalls.md). With --fix, the exit code is also 1 if the firewall still blocks something
 afterwards.
 
 Example:
@@ -86,7 +86,9 @@ def _fix_firewall(look: Any, *, yes: bool) -> None:
             )
         )
         if not plan.commands:
-            print("The firewall that blocks the traffic was not recognized. docs/firewalls.md lists what to allow.")
+            print(
+                "The firewall that blocks the traffic was not recognized. docs/how-to/firewalls.md lists what to allow."
+            )
             return
         print(plan.describe())
         confirm("Apply these changes?", yes)

@@ -1,7 +1,7 @@
 """Write a server's disk or a volume into a file that `nova0 import` or QEMU can use.
 
 The server keeps running. On the controller, the command exports from any host. On a host, it exports that host's
-own disks and needs no controller. With --from, it reads a backup and needs no cloud at all (docs/backup.md).
+own disks and needs no controller. With --from, it reads a backup and needs no cloud at all (docs/how-to/backup.md).
 
 Example:
     $ sudo nova0 export web

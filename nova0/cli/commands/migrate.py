@@ -2,7 +2,7 @@
 
 A running server pauses briefly and keeps its IP address. Connections that go through the source host are dropped:
 `nova0 ssh` sessions and outbound connections. This command requires the admin role. See
-docs/moving.md.
+docs/how-to/migrate.md.
 
 Example:
     $ nova0 migrate web1 lab3

@@ -5,7 +5,7 @@ the backup and asks for confirmation. The replaced database is kept as a file, m
 running controller is restarted while guests keep running.
 
 With one of these options, it restores data from a directory written by `nova0 backup --all`. It never overwrites an
-existing server or volume (docs/backup.md).
+existing server or volume (docs/how-to/restore.md).
 
 Example:
     $ sudo nova0 restore /srv/nova0.tar --yes

@@ -1,7 +1,7 @@
 """Check whether this version can upgrade the running cloud.
 
 Run this command on the controller after installing the new version and before `nova0 down && nova0 up`
-(docs/upgrade.md). It checks the database schema, operations in progress, the policy file,
+(docs/how-to/upgrade.md). It checks the database schema, operations in progress, the policy file,
 hosts and nodes, and changes nothing. The exit code is 1 if a problem blocks the upgrade.
 
 Example:

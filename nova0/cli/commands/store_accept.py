@@ -3,7 +3,7 @@
 The database is updated with the actual host of each server, volume, port and floating IP. Nothing is deleted unless you
 use --discard. On a terminal, the command asks for confirmation and offers to adopt servers and volumes that are newer
 than the backup. Run it as root on the controller, and again when an unreachable host returns
-(docs/backup.md).
+(docs/how-to/restore.md).
 
 Example:
     $ sudo nova0 store accept --adopt

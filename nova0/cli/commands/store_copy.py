@@ -5,7 +5,7 @@ the command is interrupted, run it again to resume. Other local users can see co
 password in ~/.pgpass instead of the URL.
 
 To switch databases, run `nova0 down` (guests keep running), copy the database, set the `store` option and run
-`nova0 up` (docs/postgresql.md).
+`nova0 up` (docs/how-to/postgresql.md).
 
 Example:
     $ sudo nova0 store copy /var/lib/nova0/store.sqlite postgresql://nova0@db/nova0

@@ -34,7 +34,7 @@ class Found:
         """Return a sentence about the state that the import leaves behind, or an empty string."""
         names = {"hw_firmware_type": "UEFI variables", "hw_tpm_version": "TPM contents"}
         lost = " and ".join(what for name, what in names.items() if name in self.properties)
-        return lost and f"The domain's {lost} are not copied (docs/images.md, Firmware and devices)."
+        return lost and f"The domain's {lost} are not copied (docs/reference/guest-hardware.md, Firmware and devices)."
 
     def __str__(self) -> str:
         return " with ".join([f"{self.disk} ({self.size_gb} GiB)", *self.bases])

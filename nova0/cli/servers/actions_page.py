@@ -1,4 +1,4 @@
-"""docs/server-actions.md, made from what operations declare."""
+"""docs/reference/server-actions.md, made from what operations declare."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from nova0.objects.states import status
 
 
 def page() -> str:
-    """The text of docs/server-actions.md."""
+    """The text of docs/reference/server-actions.md."""
     parts = [
         "# Server actions",
         "",

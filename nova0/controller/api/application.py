@@ -52,7 +52,7 @@ declare(
             "enabled_apis",
             default=list(APIS),
             help="APIs that this process serves. The service catalog always lists all APIs, and nova0 commands require "
-            "all of them. See docs/api.md.",
+            "all of them. See docs/how-to/api-server.md.",
         ),
         cfg.ListOpt(
             "wsgi_filters",
@@ -156,7 +156,7 @@ def _filtered(application: WsgiApp) -> WsgiApp:
         try:
             application = pkgutil.resolve_name(name)(application)
         except Exception as error:
-            raise ValueError(f"wsgi_filters: {name}: {error!r}: see docs/api.md") from error
+            raise ValueError(f"wsgi_filters: {name}: {error!r}: see docs/how-to/api-server.md") from error
         if not callable(application):
-            raise ValueError(f"wsgi_filters: {name} returns no WSGI application: see docs/api.md")
+            raise ValueError(f"wsgi_filters: {name} returns no WSGI application: see docs/how-to/api-server.md")
     return application

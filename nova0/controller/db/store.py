@@ -64,7 +64,7 @@ class CommitUnknown(StoreUnavailable):
 class StoreDamaged(StoreUnavailable):
     """What the database holds is not what was written to it. Waiting does not help."""
 
-    def __init__(self, where: object, what: str, remedy: str = "put a backup back (docs/backup.md)") -> None:
+    def __init__(self, where: object, what: str, remedy: str = "put a backup back (docs/how-to/restore.md)") -> None:
         super().__init__("its store is damaged", "`nova0 doctor` and its log say how", full=False)
         self.args = (f"{where}: {what}: {remedy}",)
 

@@ -28,7 +28,7 @@ MAGIC = b"SQLite format 3\0"
 SIDES = ("", "-wal", "-shm")
 _MARK = re.compile(rb"\x03\x23(.)commit_mark", re.DOTALL)  # SQLite's record of two texts: their lengths come first
 UNFINISHED_COPY = "unfinished_copy"  # a fact: the id of the store that is being copied here
-RESTORE = "put a backup back (docs/backup.md)"
+RESTORE = "put a backup back (docs/how-to/restore.md)"
 START_OVER = "to start over, with no server, network, image or user known: nova0 up --new-store"
 
 
@@ -96,7 +96,9 @@ def check(state_dir: Path, cluster: str, location: backends.Location | None = No
             which = f" ({wanted.store_id[:8]}, opened {wanted.opened} times)" if wanted.store_id else ""
             state = "is gone" if isinstance(location, Path) and not location.exists() else "is empty"
             moving = (
-                "" if isinstance(location, Path) else "to move it there: nova0 store copy (docs/postgresql.md); or "
+                ""
+                if isinstance(location, Path)
+                else "to move it there: nova0 store copy (docs/how-to/postgresql.md); or "
             )
             raise StoreRefused(f"{path} {state}, but this cloud had a store{which}: {moving}{RESTORE}; {START_OVER}")
         return ""
@@ -123,7 +125,7 @@ def check(state_dir: Path, cluster: str, location: backends.Location | None = No
             )
         return (
             f"the store is an older copy (its commit {found.mark}, this machine has seen {wanted.mark}): hosts stop "
-            "and delete nothing on its word until nova0 store accept (docs/backup.md)"
+            "and delete nothing on its word until nova0 store accept (docs/how-to/restore.md)"
         )
     return ""
 
@@ -183,7 +185,7 @@ def _check_journal(path: Path) -> None:
     if mark > _number(facts.get("commit_mark")) + 1 or str(facts.get("store_id") or "").encode() not in frame:
         raise StoreRefused(
             f"{journal} is of another store: if {path} is a backup that was put back, remove {journal} and {path}-shm "
-            "(docs/backup.md)"
+            "(docs/how-to/restore.md)"
         )
 
 

@@ -1,1 +1,1 @@
-"""Users, projects and servers that end at a time: docs/teaching.md."""
+"""Users, projects and servers that end at a time: docs/how-to/teaching.md."""

@@ -30,7 +30,7 @@ declare(
             default=3600,
             min=-1,
             help="Seconds between stopping an expired server and deleting it. The expiry time can be extended during "
-            "this period. -1: never delete. See docs/teaching.md.",
+            "this period. -1: never delete. See docs/how-to/teaching.md.",
         )
     ]
 )

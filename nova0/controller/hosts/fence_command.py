@@ -23,7 +23,7 @@ declare(
             "fence_command",
             help="Program that the controller runs to power off an unreachable host whose servers use automatic "
             "evacuation. It is called with `off HOST`, then with `status HOST`, which must print off. See "
-            "docs/moving.md.",
+            "docs/how-to/evacuate.md.",
         ),
         cfg.FloatOpt(
             "fence_after_s", default=60.0, min=0, help="Seconds that a host must be down before fence_command is run."

@@ -1,7 +1,7 @@
 """Roles of the operator's own: a file lists the calls that each may make beside those that its holder may anyway.
 
 A call is named by its service, method and path, and its action where it has one: `compute POST /servers/{id}/action
-os-stop`. docs/roles.md has the rest.
+os-stop`. docs/how-to/roles.md has the rest.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ declare(
         cfg.StrOpt(
             "policy_file",
             help="TOML file that defines the API calls allowed for custom roles. It is read at startup. See "
-            "docs/roles.md.",
+            "docs/how-to/roles.md.",
         )
     ]
 )
@@ -55,7 +55,7 @@ class Policy:
             for name, role in roles.items():
                 self._add(name, role, calls)
         except (OSError, ValueError, msgspec.ValidationError) as error:
-            raise ValueError(f"policy_file {path}: {error}: see docs/roles.md") from None
+            raise ValueError(f"policy_file {path}: {error}: see docs/how-to/roles.md") from None
 
     def widened(self, context: RequestContext, call: str, needs: str) -> RequestContext:
         """For this one call: with the role that it needs, or as an administrator where it is granted everywhere."""

@@ -1,1 +1,1 @@
-"""What became of servers, for programs that listen: the versioned notifications of Nova. See docs/notifications.md."""
+"""Emits Nova's versioned notifications. See docs/reference/api-extensions.md."""

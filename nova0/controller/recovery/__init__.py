@@ -1,1 +1,1 @@
-"""Brings the store and the hosts back into agreement after a restore. docs/backup.md describes the procedures."""
+"""Brings the store and the hosts back into agreement after a restore. See docs/how-to/restore.md."""

@@ -2,7 +2,7 @@
 
 The plain one asks every filter and weigher of every host in turn. The fast one works on all hosts at once
 where a filter or weigher offers that, keeps answers that cannot have changed, and asks the rest host by host.
-`tests/unit/scheduler` holds both to the same result (docs/decisions/0020-scheduler.md).
+`tests/unit/scheduler` holds both to the same result (decision 20).
 """
 
 from __future__ import annotations

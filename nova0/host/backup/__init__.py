@@ -1,1 +1,1 @@
-"""The host's part of backups and recovery. docs/decisions/0052-disk-backups.md describes the design."""
+"""The host's part of backups and recovery. decision 52 describes the design."""

@@ -40,7 +40,7 @@ declare(
             help="Seconds without a response from the controller or a majority of hosts, after which this host powers "
             "off servers that use automatic evacuation. This applies even while nova0 is stopped on the host. Other "
             "hosts take over the servers after twice this time. 30 or more is recommended. 0: never. See "
-            "docs/moving.md.",
+            "docs/how-to/evacuate.md.",
         )
     ]
 )

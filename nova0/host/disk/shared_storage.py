@@ -44,7 +44,7 @@ declare(
             "shared_storage_path",
             help="Directory shared with other hosts (NFS, CephFS, GlusterFS) in which new root disks are created. Live "
             "migration does not need to copy these disks, and evacuation preserves them. See "
-            "docs/moving.md.",
+            "docs/how-to/migrate.md.",
         )
     ]
 )

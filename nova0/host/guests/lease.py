@@ -30,7 +30,7 @@ declare(
             default=False,
             help="Enable automatic evacuation for this host's servers, unless their HA_Enabled property is false. The "
             "root disk must be in shared_storage_path or on a volume. Either self_fence_s or the controller's "
-            "fence_command must also be set. See docs/moving.md.",
+            "fence_command must also be set. See docs/how-to/evacuate.md.",
         )
     ]
 )

@@ -1,4 +1,4 @@
-"""The ways of this host's guests to their volumes: see docs/decisions/0048-volumes.md."""
+"""The ways of this host's guests to their volumes: see decision 48."""
 
 from __future__ import annotations
 

@@ -187,7 +187,7 @@ class Roots:
                 if keys[root.version - 1] != root.key:
                     raise JoinRefused(
                         f"shows another root (version {root.version}) than the one known here: somebody else may hold "
-                        "an earlier root's key; see docs/keys.md"
+                        "an earlier root's key; see docs/how-to/keys.md"
                     )
                 continue
             if root.version > len(keys) + 1 or root.version > MOST_ROOTS or root.key in keys:

@@ -1,4 +1,4 @@
-"""What travels of volumes: see docs/decisions/0048-volumes.md."""
+"""What travels of volumes: see decision 48."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ declare(
             "external_workers",
             default=False,
             help="Allow workers of another web server on this machine, such as gunicorn, to also serve the API. See "
-            "docs/api.md.",
+            "docs/how-to/api-server.md.",
         )
     ],
     group="api",

@@ -1,4 +1,4 @@
-"""What a measurement leaves in SPECIFICATION.md: one block each, between `<!-- NAME: begin -->` and `end`."""
+"""Writes results to docs/reference/performance.md, between the markers `<!-- NAME: begin -->` and `end`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-PATH = Path(__file__).resolve().parents[3] / "SPECIFICATION.md"
+PATH = Path(__file__).resolve().parents[3] / "docs/reference/performance.md"
 
 
 def measured(*more: str) -> str:

@@ -228,7 +228,7 @@ def test_the_store_is_looked_through_and_held_against_its_witness(tmp_path):
     whole = path.read_bytes()
     path.write_bytes(whole[:4096] + bytes(4096) + whole[8192:])
     damaged = of(store.check(look), "store")
-    assert damaged.level == BLOCKS and "is damaged" in damaged.found and "docs/backup.md" in damaged.remedy
+    assert damaged.level == BLOCKS and "is damaged" in damaged.found and "docs/how-to/restore.md" in damaged.remedy
     path.write_bytes(b"")
     assert of(store.check(look), "store").level == BLOCKS and "is empty" in of(store.check(look), "store").found
     path.unlink()

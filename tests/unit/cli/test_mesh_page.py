@@ -1,4 +1,4 @@
-"""docs/mesh.md does what it says: its files are written and its commands run against real processes."""
+"""The files and commands of docs/tutorial/custom-agent.md work against real processes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import requests
 
 from tests.unit.cli.test_up import Box
 
-PAGE = Path(__file__).parents[3] / "docs/mesh.md"
+PAGE = Path(__file__).parents[3] / "docs/tutorial/custom-agent.md"
 FILE = re.compile(r"`(\w+\.py)`")
 WAIT_S = 60
 
@@ -78,7 +78,7 @@ def test_every_file_and_command_of_the_page_does_what_it_says(lab):
                 continue
             for command, said in commands(text):
                 command = command.replace("127.0.0.1:8774", f"127.0.0.1:{lab.port}")
-                command = command.replace("~/.local/state/nova0", str(lab.state))
+                command = command.replace("/var/lib/nova0", str(lab.state))
                 if command.endswith(" &"):
                     running.append(begun(lab, command.removesuffix(" &")))
                     continue
@@ -120,7 +120,7 @@ def begun(lab, command):
 
 
 def test_the_way_there_takes_twenty_lines():
-    way = blocks()[: next(n for n, (_, before, _) in enumerate(blocks()) if "## What it is" in before)]
+    way = blocks()[: next(n for n, (_, before, _) in enumerate(blocks()) if "## Call it from any language" in before)]
     typed = [line for _, _, text in way for line in text.splitlines() if line.strip()]
     assert len(typed) <= 20
 

@@ -68,7 +68,7 @@ def test_plans_and_tasks_are_listed(lab):
     assert lab.json("backup-plan") == []
     spacings = {task["name"]: task["every_s"] for task in lab.json("agents", "tasks")}
     table = re.findall(
-        r"^\| (`.*`) \| ([0-9]+) s ", (Path(__file__).parents[3] / "docs/operations.md").read_text(), re.M
+        r"^\| (`.*`) \| ([0-9]+) s ", (Path(__file__).parents[3] / "docs/reference/operations.md").read_text(), re.M
     )
     documented = {name.strip("`"): int(every_s) for names, every_s in table for name in names.split(", ")}
     assert len(documented) > 10 and documented.items() <= spacings.items()

@@ -87,7 +87,7 @@ def test_a_lost_store_is_refused_with_the_remedy_and_left_as_it_is(state, how):
     with pytest.raises(StoreRefused) as told:
         witness.check(state, CLUSTER)
     assert said in told.value.message and str(path) in told.value.message
-    assert "docs/backup.md" in told.value.message
+    assert "docs/how-to/restore.md" in told.value.message
     assert (path.read_bytes() if path.is_file() else path.exists()) == before
 
 

@@ -1,4 +1,4 @@
-"""The address of a server's console, and for administrators what a token of one stands for. docs/consoles.md."""
+"""The address of a server's console, and for administrators what a token of one stands for. docs/how-to/consoles.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Notifications and changes as server-sent events: see docs/notifications.md."""
+"""Notifications and changes as server-sent events: see docs/reference/api-extensions.md."""
 
 from __future__ import annotations
 

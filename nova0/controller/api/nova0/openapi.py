@@ -1,5 +1,5 @@
-"""All APIs as one OpenAPI 3.1 document, made of their routes at one microversion each. docs/api.md says how far it
-goes; what it tells of answers comes from `api/openapi`."""
+"""All APIs as one OpenAPI 3.1 document, made of their routes at one microversion each.
+docs/reference/api-extensions.md says how far it goes; what it tells of answers comes from `api/openapi`."""
 
 from __future__ import annotations
 

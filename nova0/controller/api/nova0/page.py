@@ -1,4 +1,4 @@
-"""The files that browsers get: the page (docs/page.md), and the one that shows a server's screen alone."""
+"""The files that browsers get: the page (docs/reference/web-ui.md), and the one that shows a server's screen alone."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ declare(
         cfg.BoolOpt(
             "page",
             default=True,
-            help="Serve the web UI at /. See docs/page.md.",
+            help="Serve the web UI at /. See docs/reference/web-ui.md.",
         )
     ],
     group="api",

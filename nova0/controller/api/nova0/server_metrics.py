@@ -1,4 +1,4 @@
-"""What a server has used in the last hour: see docs/server-metrics.md."""
+"""What a server has used in the last hour: see docs/reference/api-extensions.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reset and faults on demand, which only an ephemeral cloud has: see docs/testing.md."""
+"""Reset and faults on demand, which only an ephemeral cloud has: see docs/how-to/testing.md."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ declare(
             "store",
             secret=True,
             help="URL of a PostgreSQL database (version 15 or later): postgresql://USER@HOST/DATABASE. Any libpq URL "
-            "is accepted, including multiple hosts (docs/postgresql.md). Default: SQLite, in "
+            "is accepted, including multiple hosts (docs/how-to/postgresql.md). Default: SQLite, in "
             "STATE_PATH/store.sqlite.",
         ),
         cfg.IntOpt(

@@ -184,7 +184,7 @@ class PostgresqlStore(Store):
             raise StoreDamaged(
                 self.shown,
                 "it lacks commits that were acknowledged, as a standby that was behind or a backup would",
-                "name the right server, or restart nova0 to go on with this one (docs/postgresql.md)",
+                "name the right server, or restart nova0 to go on with this one (docs/how-to/postgresql.md)",
             )
 
     def _with_retries(self, connection: PostgresqlConnection, jobs: list[Job], attempt: Callable[[], None]) -> None:

@@ -238,7 +238,7 @@ def _pragma(name: str) -> int:
 
 def _damaged(path: Path, what: str) -> StoreDamaged:
     saving = f"sqlite3 {path} .recover | sqlite3 NEW.sqlite"
-    return StoreDamaged(path, what, f"put a backup back (docs/backup.md), or save what can be read: {saving}")
+    return StoreDamaged(path, what, f"put a backup back (docs/how-to/restore.md), or save what can be read: {saving}")
 
 
 def _room(path: Path) -> str:

@@ -1,1 +1,1 @@
-"""Backups of volumes: see docs/decisions/0051-volume-backups.md."""
+"""Backups of volumes: see decision 51."""

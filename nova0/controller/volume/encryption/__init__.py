@@ -1,1 +1,1 @@
-"""Encrypted volumes: see docs/decisions/0049-encrypted-volumes.md."""
+"""Encrypted volumes: see decision 49."""

@@ -96,7 +96,7 @@ def _kept(path: Path, may_make: bool) -> bytes:
             log.warning("%s is made: no encrypted volume can be read without it, so run `nova0 backup`", path)
         return path.read_bytes()
     except OSError as error:
-        raise _locked(f"{path}: {error.strerror}: put it back from a backup (docs/volumes.md)") from None
+        raise _locked(f"{path}: {error.strerror}: put it back from a backup (docs/how-to/encrypt-volumes.md)") from None
 
 
 def _printed(command: str) -> bytes:

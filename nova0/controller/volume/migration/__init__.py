@@ -1,1 +1,1 @@
-"""Migration of a volume to another pool: see docs/decisions/0050-volume-migration.md."""
+"""Migration of a volume to another pool: see decision 50."""

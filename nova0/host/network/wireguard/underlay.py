@@ -38,7 +38,7 @@ declare(
         cfg.BoolOpt(
             "encrypt_underlay",
             default=False,
-            help="Send and accept VXLAN only through WireGuard (docs/wireguard.md). Use the "
+            help="Send and accept VXLAN only through WireGuard (docs/how-to/encrypt-tunnels.md). Use the "
             "same value on all hosts, because hosts with different values cannot exchange guest traffic. Requires "
             "wireguard-tools. It is off by default because it reduces throughput.",
         ),

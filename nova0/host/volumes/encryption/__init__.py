@@ -1,1 +1,1 @@
-"""Encrypted volumes on a machine: see docs/decisions/0049-encrypted-volumes.md."""
+"""Encrypted volumes on a machine: see decision 49."""

@@ -1,1 +1,1 @@
-"""Volumes in Ceph: see docs/decisions/0047-volumes-in-ceph.md."""
+"""Volumes in Ceph: see decision 47."""

@@ -1,4 +1,4 @@
-// The frame around the screens. Each screen is a module that is loaded when it is first opened: see docs/page.md.
+// The frame around the screens. Each screen is a module that is loaded when it is first opened: see docs/reference/web-ui.md.
 import { may, ownProjects, send, session, signOut, switchProject } from "./api.js";
 import { ask, attempt, Dialogs, forgetAll, toast } from "./dialog.js";
 import { language, LANGUAGES, setLanguage, t } from "./language.js";

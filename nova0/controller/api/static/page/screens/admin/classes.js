@@ -1,4 +1,4 @@
-// A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/teaching.md).
+// A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/how-to/teaching.md).
 import { compute, identity, network, nova0, volume } from "../../api.js";
 import { ask, attempt, toast } from "../../dialog.js";
 import { EXPIRES_AT, expiry } from "../../format.js";

@@ -1,4 +1,4 @@
-// What was asked of a server: each action with its steps, and the path that its request took (docs/teaching.md).
+// What was asked of a server: each action with its steps, and the path that its request took (docs/how-to/teaching.md).
 import { compute, may, nova0, send } from "../../api.js";
 import { date, duration, time } from "../../format.js";
 import { t } from "../../language.js";

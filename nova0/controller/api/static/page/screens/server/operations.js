@@ -1,4 +1,4 @@
-// What can be done to servers from the page, and in which states: those of docs/server-actions.md.
+// What can be done to servers from the page, and in which states: those of docs/reference/server-actions.md.
 import { compute, may, session } from "../../api.js";
 import { ask, attempt, toast } from "../../dialog.js";
 import { byName, flavorSize } from "../../format.js";

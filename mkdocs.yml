@@ -1,0 +1,80 @@
+site_name: nova0
+site_dir: build/site
+strict: true
+theme:
+  name: readthedocs
+  highlightjs: false  # It would load from a CDN.
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+not_in_nav: |
+  /explanation/decisions/0*
+nav:
+  - index.md
+  - Tutorials:
+      - tutorial/first-cloud.md
+      - tutorial/second-host.md
+      - tutorial/custom-agent.md
+  - How-to guides:
+      - how-to/install.md
+      - how-to/firewalls.md
+      - how-to/remote-access.md
+      - how-to/upgrade.md
+      - how-to/postgresql.md
+      - how-to/api-server.md
+      - how-to/join.md
+      - how-to/remove-host.md
+      - how-to/evict.md
+      - how-to/keys.md
+      - how-to/migrate.md
+      - how-to/evacuate.md
+      - how-to/backup.md
+      - how-to/restore.md
+      - how-to/troubleshooting.md
+      - how-to/trace.md
+      - how-to/images.md
+      - how-to/install-from-iso.md
+      - how-to/image-stores.md
+      - how-to/consoles.md
+      - how-to/volumes.md
+      - how-to/volume-backups.md
+      - how-to/encrypt-volumes.md
+      - how-to/volume-pools.md
+      - how-to/networks.md
+      - how-to/floating-ips.md
+      - how-to/provider-networks.md
+      - how-to/expose.md
+      - how-to/vpn.md
+      - how-to/encrypt-tunnels.md
+      - how-to/roles.md
+      - how-to/authentication.md
+      - how-to/teaching.md
+      - how-to/testing.md
+  - Reference:
+      - reference/commands.md
+      - reference/options.md
+      - reference/ports-and-files.md
+      - reference/input-files.md
+      - reference/web-ui.md
+      - reference/guest-hardware.md
+      - reference/server-actions.md
+      - reference/operations.md
+      - reference/api-differences.md
+      - reference/api-extensions.md
+      - reference/agent-api.md
+      - reference/surfaces.md
+      - reference/limitations.md
+      - reference/compatibility.md
+      - reference/conformance.md
+      - reference/performance.md
+      - reference/dependencies.md
+      - reference/glossary.md
+  - Explanation:
+      - explanation/architecture.md
+      - explanation/mesh.md
+      - explanation/networking.md
+      - explanation/storage.md
+      - explanation/security.md
+      - explanation/decisions/index.md
