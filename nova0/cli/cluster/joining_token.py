@@ -36,7 +36,7 @@ def read(word: str, file: str | None) -> str:
         token = getpass("token (as `nova0 token` on the controller prints it): ")
     else:
         token = sys.stdin.readline(MOST) if sys.stdin is not None else ""
-    token = token.strip()
+    token = token.rpartition("<<<")[2].strip()  # The input may be the whole line that `nova0 token` printed.
     if not token:
         raise Failure("no token came: `nova0 join -` reads it from standard input (`nova0 token` makes one)", code=2)
     return token
