@@ -61,6 +61,11 @@ def test_page_is_an_alias_for_ui(cloud: Machine) -> None:
         assert f"`nova0 {command} --password`" in done.stdout and done.stderr == ""
 
 
+def test_ui_prints_the_password_when_a_token_is_cached(cloud: Machine) -> None:
+    cloud.run("ps")
+    assert cloud.json("ui", "--password")["password"]
+
+
 def test_door_port_sets_the_port_of_the_controller(cloud: Machine) -> None:
     running = json.loads((cloud.state / "run/controller.json").read_text())
     assert running["door_port"] == int(cloud.environment["NOVA0_MESH__DOOR_PORT"])

@@ -84,6 +84,12 @@ class Cloud:
         except (KeyError, TypeError, AttributeError):  # none, or none that we wrote
             self.sign_in()
 
+    def configured_password(self) -> str | None:
+        """Return the password from clouds.yaml. The entry that is cached with a token has none."""
+        entry = _entry(self.name, self.state_path) if self.state_path is not None else self.entry
+        password: str | None = entry["auth"].get("password")
+        return password
+
     def sign_in(self) -> None:
         if self._kept and self.state_path is not None:  # the password was not kept
             self.entry, self._kept = _entry(self.name, self.state_path), {}

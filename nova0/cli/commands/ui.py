@@ -32,7 +32,9 @@ def run(args: argparse.Namespace) -> int:
     cloud = Cloud.of(args, "nova0-admin" if args.admin else None)
     url = cloud.endpoint("nova0").removesuffix("nova0/v1")
     auth, parts = cloud.entry["auth"], urlsplit(url)
-    facts = {"url": url, "user": auth.get("username")} | ({"password": auth.get("password")} if args.password else {})
+    facts = {"url": url, "user": auth.get("username")}
+    if args.password:
+        facts["password"] = cloud.configured_password()
     if parts.scheme == "https" and cloud.entry.get("cacert"):
         facts["fingerprint"] = _fingerprint(parts.hostname or "", parts.port or 443, cloud.entry["cacert"])
     if args.json:
