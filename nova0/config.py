@@ -1,8 +1,8 @@
 """Options: declared where they are used, read from one file, shown by `nova0 config show` with their origin.
 
 A module declares its options with `declare(group, [...])` at import; a process calls `load` once.
-Files, later ones winning: /etc/nova0/nova0.conf, $XDG_CONFIG_HOME/nova0/nova0.conf (non-root),
-those given by --config-file. Environment: NOVA0_<GROUP>__<OPTION> (group DEFAULT left out).
+Files, later ones winning: /etc/nova0/nova0.conf, $XDG_CONFIG_HOME/nova0/nova0.conf (non-root).
+--config-file replaces both. Environment: NOVA0_<GROUP>__<OPTION> (group DEFAULT left out).
 """
 
 from __future__ import annotations

@@ -159,8 +159,8 @@ class World(Client):
         self.crashes.spawn(lambda: (self.kill(name), returns and self.start(name))).get()
 
     def stop_watching(self) -> None:
-        """Reset `on_point` after it has seen the commits in progress. A reader can see a commit before its writer."""
-        gevent.wait(list(self._committing))
+        """Wait until `on_point` has been called for every commit in progress, and then reset it."""
+        gevent.wait(list(self._committing))  # A query can see a commit before `store.write` returns.
         self.on_point = lambda *point: None
 
     def heal(self) -> None:

@@ -109,8 +109,7 @@ def test_a_backup_after_an_online_extend_has_the_new_blocks(cloud, tmp_path):
     extend_and_use(cloud, "plain", 3, "vdc")
     back_up(cloud)
     cloud.nova0("export", "one", str(tmp_path / "saved"), "--disk", "vdc", "--from", str(cloud.backups))
-    [(id_in_pool,)] = cloud.sql("SELECT coalesce(name_id, id) FROM volume WHERE id = ?", cloud.plain)
-    run("qemu-img", "compare", "-U", str(tmp_path / "saved"), str(disk_of(cloud, id_in_pool)))
+    run("qemu-img", "compare", "-U", str(tmp_path / "saved"), str(disk_of(cloud, cloud.plain)))
 
 
 @pytest.mark.full

@@ -88,7 +88,9 @@ class Writer:
 
 
 def disk_of(cloud, volume: str) -> Path:
-    [disk] = [one for folder in cloud.host_dirs.values() for one in folder.glob(f"volumes/*/{volume}/disk.qcow2")]
+    """Return the volume's file. A restore or a migration gives a volume a new name in its pool."""
+    [(name,)] = cloud.sql("SELECT coalesce(name_id, id) FROM volume WHERE id = ?", volume)
+    [disk] = [one for folder in cloud.host_dirs.values() for one in folder.glob(f"volumes/*/{name}/disk.qcow2")]
     return disk
 
 

@@ -7,7 +7,6 @@ import re
 import shlex
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -86,9 +85,6 @@ def test_every_file_and_command_of_the_page_does_what_it_says(lab):
                     shell += command + "\n"
                     continue
                 done = ran(lab, shell + command)
-                deadline = time.monotonic() + WAIT_S  # a cast is on its way to the copy
-                while "user/reader" in command and done.stdout.strip() != said and time.monotonic() < deadline:
-                    done = ran(lab, shell + command)
                 assert done.returncode == 0, f"{command}\n{done.stdout}\n{done.stderr}\n{lab.logs()}"
                 assert done.stdout.startswith(said) and bool(said) == bool(done.stdout), f"{command}\n{done.stdout}"
                 printed.append(said)
@@ -107,16 +103,10 @@ def ran(lab, command):
 
 
 def begun(lab, command):
-    """Runs in the background until its agent answers."""
+    """Start a command in the background. The tutorial's own commands must wait for it."""
     file = lab.folder / f"{Path(shlex.split(command)[-1]).stem}.log"
     with open(file, "w") as log:
-        process = subprocess.Popen(shlex.split(command), env=lab.environment, cwd=lab.folder, stdout=log, stderr=log)
-    deadline = time.monotonic() + WAIT_S
-    while not (topic := re.search(r"answers (user/\w+)", file.read_text())):
-        assert process.poll() is None and time.monotonic() < deadline, file.read_text()
-        time.sleep(0.05)
-    lab.wait(lambda: any(topic[1] in one["topics"] and one["status"] == "up" for one in lab.json("agents")), WAIT_S)
-    return process
+        return subprocess.Popen(shlex.split(command), env=lab.environment, cwd=lab.folder, stdout=log, stderr=log)
 
 
 def test_the_way_there_takes_twenty_lines():
