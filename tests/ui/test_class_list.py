@@ -14,7 +14,7 @@ def test_a_pasted_table_is_previewed_and_then_applied(cloud, visit):
 
     tab = visit()
     tab.go("classes")
-    tab.click("Make a class")
+    tab.click("Create a class")
     tab.answer({"name": "pasted", "names": "Ada Lovelace\nAlan Turing"})
     expect(tab.dialog.get_by_role("alert")).to_contain_text("line 1: user 'Ada Lovelace'")
     tab.answer({"names": TABLE})

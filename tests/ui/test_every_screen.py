@@ -78,7 +78,7 @@ def test_names_stay_text_under_a_prefix_and_axe_finds_nothing_serious(cloud, ser
     expect(tab.main.get_by_role("alert")).to_be_visible()
     assert not serious(tab)
     tab.sign_in("admin", cloud.password("admin"))
-    tab.main.get_by_text("The same with").click()
+    tab.main.get_by_text("Equivalent CLI").click()
     for screen in each_screen(tab, server):
         if screen not in (*NAMELESS, "keys"):
             expect(tab.main).to_contain_text(EVIL)

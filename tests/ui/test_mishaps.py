@@ -37,11 +37,11 @@ def test_work_ends_with_its_session_and_the_page_follows_what_becomes_of_the_nex
     tab = visit()
     waiting = held(tab, "/identity/v3/projects$", after=1)
     tab.go("classes")
-    tab.do("Make a class", {"name": "early", "count": "3"})
+    tab.do("Create a class", {"name": "early", "count": "3"})
     tab.answer()  # This confirms the preview.
     wait_until(lambda: tab.page.title() and waiting, "the second student's turn", timeout_s=90)
     tab.page.get_by_label("Project").select_option(label="demo")
-    expect(tab.page.locator(".toasts")).to_contain_text("is still at work")
+    expect(tab.page.locator(".toasts")).to_contain_text("is still running")
     expect(tab.page.get_by_label("Project").locator(":checked")).to_have_text("admin")
 
     tab.click("Sign out", tab.page.locator("header"))
@@ -60,7 +60,7 @@ def test_work_ends_with_its_session_and_the_page_follows_what_becomes_of_the_nex
     for method, role in (("PUT", reader), ("DELETE", member)):
         cloud.ask(method, f"/identity/v3/projects/{project['id']}/users/{user['id']}/roles/{role['id']}")
     cloud.ask("POST", "/v2.1/flavors", {"flavor": {"name": "news", "ram": 1, "vcpus": 1, "disk": 1}})  # for its stream
-    expect(tab.main).to_contain_text("you may only read")
+    expect(tab.main).to_contain_text("read-only access")
 
     token = tab.page.evaluate("JSON.parse(sessionStorage['nova0:/:session']).token")
     assert cloud.session.delete(f"{cloud.url}/identity/v3/auth/tokens", headers={"X-Subject-Token": token}).ok
@@ -72,7 +72,7 @@ def test_no_failure_is_lost_or_stays_for_ever(server, visit):
     tab = visit()
     tab.page.route("**/os-keypairs", lambda route: route.abort(), times=1)
     tab.go("keys")
-    expect(tab.main.get_by_role("alert")).to_contain_text("does not answer")
+    expect(tab.main.get_by_role("alert")).to_contain_text("is unreachable")
     expect(tab.main).to_contain_text("No keys yet.")
 
     tab.go(f"servers/{server}")
@@ -106,7 +106,7 @@ def test_no_other_image_takes_the_place_of_the_one_that_was_meant(cloud, visit):
     tab.go(f"launch/{theirs}")
     choice = tab.main.get_by_role("combobox", name="Image")
     expect(choice).to_have_value(theirs)
-    assert {"blank", "blank (another project's)"} < set(choice.locator("option").all_inner_texts())
+    assert {"blank", "blank (from another project)"} < set(choice.locator("option").all_inner_texts())
     tab.go(f"servers/{server}")
     tab.click("Rebuild")
     expect(tab.dialog.locator("select")).to_have_value("")
@@ -115,21 +115,21 @@ def test_no_other_image_takes_the_place_of_the_one_that_was_meant(cloud, visit):
 def test_what_has_gone_wrong_with_a_server_is_shown(cloud, server, visit):
     """The last of this file: its host stays dead."""
     bad, tab = cloud.rested(cloud.boot("bad"))["id"], visit()
-    expect(tab.main).to_contain_text("It never started")
+    expect(tab.main).to_contain_text("server never started")
     tab.go(f"servers/{bad}")
     expect(tab.main.get_by_role("button", name=re.compile("Stop|Hard restart"), include_hidden=True)).to_have_count(0)
 
     cloud.ask("POST", f"/v2.1/servers/{server}/action", {"resize": {"flavorRef": "2"}})
     tab.go(f"servers/{server}")
     tab.click("Revert")
-    expect(tab.dialog).to_contain_text("is lost")
+    expect(tab.dialog).to_contain_text("will be lost")
     tab.answer()
     expect(tab.status).to_have_text("ACTIVE")
 
     tab.go("servers")
     cloud.hosts[0].kill()
-    expect(tab.row("one")).to_contain_text("its host is down")
+    expect(tab.row("one")).to_contain_text("host is down")
     tab.go(f"servers/{server}")
     tab.click("Stop")
-    tab.main.get_by_role("link", name="The last action has failed: stop").click()
+    tab.main.get_by_role("link", name="The last action failed: Stop").click()
     expect(tab.main.locator("td.prose")).to_contain_text("lab1")

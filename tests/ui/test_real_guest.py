@@ -88,7 +88,7 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
     at_prompt(tab, "#", r"printf '\033[31m<img id=evil src=x>%s\033]0;title\007\n' $((6*7))")
     expect(tab.main.locator(".xterm-rows")).to_contain_text("<img id=evil src=x>42")
 
-    open_console(tab, "Screen")
+    open_console(tab, "VNC console")
     wait_until(lambda: tab.page.evaluate(LIT), "the screen shows something")
     for line in ("root", "sesame", "clear"):
         after_typing(tab, line)
@@ -109,7 +109,7 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
 
     open_console(tab, "Serial console")
     target, of_server = "lab2" if log.is_relative_to(lab.first.state_dir) else "lab1", tab.page.url.partition("#/")[2]
-    tab.do("Move", {"host": target})
+    tab.do("Migrate", {"host": target})
     expect(tab.status).to_contain_text("MIGRATING")
     expect(tab.status).to_have_text("ACTIVE", timeout=BOOTS_MS)
 
@@ -121,7 +121,7 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
 
     tab.go("images")
     tab.main.locator("[type=file]").set_input_files(tiny_image.disk)
-    expect(tab.page.locator(".toasts")).to_contain_text("tiny is uploaded.")
+    expect(tab.page.locator(".toasts")).to_contain_text("tiny was uploaded.")
     expect(tab.row("tiny").filter(has_text=re.compile("active.*qcow2"))).to_have_count(2)
 
     tab.go("hosts")
@@ -133,4 +133,4 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
 
     tab.go(of_server)
     tab.do("Delete")
-    expect(tab.main.locator("h1")).to_have_text("No such server", timeout=BOOTS_MS)
+    expect(tab.main.locator("h1")).to_have_text("Server not found", timeout=BOOTS_MS)

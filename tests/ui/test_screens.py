@@ -69,10 +69,10 @@ def test_a_member_launches_with_two_clicks_and_watches_it_come_up(cloud, visit):
     expect(tab.status).to_have_text("ACTIVE")
     expect(tab.row("start")).to_contain_text("Success")
 
-    tab.main.get_by_role("link", name="Path").click()
+    tab.main.get_by_role("link", name="Trace").click()
     diagram = tab.main.locator("figure img")
     expect(diagram).not_to_have_js_property("naturalWidth", 0)
-    tab.main.get_by_text("As a table").click()
+    tab.main.get_by_text("Show as a table").click()
     for way in ("client → api", "conductor → scheduler", "agent → hypervisor"):
         expect(tab.main.get_by_role("cell", name=way).first).to_be_visible()
     assert not re.search("lab[123]", tab.page.content())
@@ -96,7 +96,7 @@ def test_a_server_is_changed_from_its_page(cloud, visit):
     tab.do("Resize", {"flavorRef": "m1.small: 1 vCPU, 2 GiB memory, 20 GiB disk"})
     tab.click("Confirm")
     expect(tab.status).to_have_text("ACTIVE")
-    tab.do("Rebuild from it")
+    tab.do("Rebuild from snapshot")
     snapshot = named(cloud, "/image/v2/images", "before")
     assert cloud.rested(server)["image"]["id"] == snapshot["id"]
 
@@ -107,7 +107,7 @@ def test_a_server_is_changed_from_its_page(cloud, visit):
     tab.do("Detach")
     expect(tab.row("n")).to_have_count(1)
     tab.do("Delete")
-    expect(tab.main.locator("h1")).to_have_text("No such server")
+    expect(tab.main.locator("h1")).to_have_text("Server not found")
 
 
 def test_a_bulk_action_leaves_alone_what_the_search_hides(cloud, visit):
@@ -116,7 +116,7 @@ def test_a_bulk_action_leaves_alone_what_the_search_hides(cloud, visit):
     tab.go("servers")
     tab.main.get_by_role("searchbox").fill("bulk- active")
     expect(tab.main.locator("tbody tr")).to_have_count(3)
-    tab.main.get_by_label("Choose all").check()
+    tab.main.get_by_label("Select all").check()
     tab.main.get_by_role("searchbox").fill("bulk-a")
     tab.click("Stop")
     expect(tab.main.locator("tbody .status")).to_have_text(["SHUTOFF"] * 2)
@@ -149,7 +149,7 @@ def test_images_are_dropped_fetched_and_installed_from(cloud, visit, tmp_path):
     mirror = ThreadingHTTPServer(("127.0.0.1", MIRROR_PORT), partial(SimpleHTTPRequestHandler, directory=tmp_path))
     threading.Thread(target=mirror.serve_forever).start()
     try:
-        tab.do("Add by address", {"uri": f"http://127.0.0.1:{MIRROR_PORT}/disk.qcow2", "name": "fetched"})
+        tab.do("Import from URL", {"uri": f"http://127.0.0.1:{MIRROR_PORT}/disk.qcow2", "name": "fetched"})
         wait_until(
             lambda: named(cloud, "/image/v2/images", "fetched")["status"] == "active", "it is downloaded", timeout_s=90
         )
@@ -197,13 +197,13 @@ def test_networks_are_made_and_drawn(cloud, visit):
     tab.answer({"cidr": "10.30.0.0/24"})
     expect(tab.row("inner")).to_have_text(re.compile("10.30.0.0/24"))  # one: the first try has left none
     tab.do("Add a router", {"name": "edge", "subnet_id": "n: 10.200.0.0/20"})
-    tab.do("Join a subnet", {"subnet_id": "inner: 10.30.0.0/24"})
+    tab.do("Attach a subnet", {"subnet_id": "inner: 10.30.0.0/24"})
     expect(tab.main.locator("svg circle")).to_have_count(3)
-    tab.do("Let traffic in", {"ports": "8000-8080"})
+    tab.do("Add an inbound rule", {"ports": "8000-8080"})
     tab.do("Delete", within=tab.row("8000-8080"))
 
     tab.main.locator("svg a", has_text="drawn").click()
-    tab.main.get_by_role("link", name="Ports").click()
+    tab.main.get_by_role("link", name="Interfaces").click()
     assert server in tab.page.url
     tab.do("Add a floating IP")
     expect(tab.row("n")).to_contain_text("192.0.2.")
@@ -232,7 +232,7 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
     tab.do("Revert", within=tab.row("then"))
     wait_until(lambda: cloud.ask("GET", "/volume/v3/snapshots")["snapshots"][0]["status"] == "available", "the revert")
     expect(tab.row("then").get_by_role("button", name="Revert")).to_be_visible()
-    tab.do("Make a volume of it", {"name": "copy"})
+    tab.do("Create a volume", {"name": "copy"})
     expect(tab.row("copy")).to_contain_text(re.compile("available.*1 GiB"))
     tab.do("Delete", within=tab.row("then"))
     expect(tab.row("then")).to_have_count(0)
@@ -265,7 +265,7 @@ def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, vis
     expect(volumes).to_contain_text("available")
     tab.do("Delete", within=volumes)
     expect(tab.main).to_contain_text("No volumes yet.")
-    tab.do("Make a volume of it", {"name": "again"}, tab.row("monday"))
+    tab.do("Create a volume", {"name": "again"}, tab.row("monday"))
     expect(tab.row("again")).to_contain_text("available")
     for name in ("again", "monday"):
         tab.do("Delete", within=tab.row(name))
@@ -301,13 +301,13 @@ def test_keys_are_made_and_a_private_one_is_not_sent(cloud, visit):
     tab = visit("demo")
     tab.go("keys")
     with tab.page.expect_download() as download:
-        tab.do("Make a key", {"name": "made"})
+        tab.do("Create a key pair", {"name": "made"})
     private = download.value.path().read_text()
     sent = []
     tab.page.on("request", lambda request: sent.append(request.post_data or ""))
-    tab.click("Add your key")
+    tab.click("Import a public key")
     tab.answer({"name": "mine", "public_key": private})
-    expect(tab.dialog.get_by_role("alert")).to_contain_text("was not sent")
+    expect(tab.dialog.get_by_role("alert")).to_contain_text("was not uploaded")
     assert "PRIVATE" in private and "PRIVATE" not in "".join(sent)
     tab.page.keyboard.press("Escape")
     tab.do("Delete", within=tab.row("made"))
@@ -352,7 +352,7 @@ def test_a_project_and_its_user_come_and_go(cloud, visit):
     tab.click("Delete", tab.row("team"))
     expect(tab.dialog).to_contain_text("volumes")
     tab.answer({"name": "teem"})
-    expect(tab.dialog.get_by_role("alert")).to_have_text("That is not its name.")
+    expect(tab.dialog.get_by_role("alert")).to_have_text("The name does not match.")
     tab.answer({"name": "team"})
     expect(tab.row("team")).to_have_count(0)
     assert [one["id"] for one in cloud.ask("GET", "/volume/v3/volumes?all_tenants=1")["volumes"]] == [others]
@@ -382,9 +382,9 @@ def clouds_yaml(cloud, folder) -> dict[str, str]:
 def test_a_class_of_thirty_is_made_reset_and_expired(cloud, visit, tmp_path):
     tab = visit()
     tab.go("classes")
-    tab.click("Make a class")
+    tab.click("Create a class")
     tab.answer({"name": "os101", "names": "alice\ndemo"})
-    expect(tab.dialog.get_by_role("alert")).to_contain_text("demo is there already")
+    expect(tab.dialog.get_by_role("alert")).to_contain_text("demo already exists")
     tab.answer({"names": "", "day": "2099-03-31"})
     expect(tab.dialog.get_by_role("row")).to_have_count(31)
     tab.answer()
@@ -402,7 +402,7 @@ def test_a_class_of_thirty_is_made_reset_and_expired(cloud, visit, tmp_path):
     student.click("Launch")
     expect(student.status).to_have_text("ACTIVE")
     tab.do("Reset", within=tab.row("os101-07"))
-    expect(student.main.locator("h1")).to_have_text("No such server")
+    expect(student.main.locator("h1")).to_have_text("Server not found")
     expect(tab.page.locator(".toasts")).to_contain_text("Reset os101-07: done.")
     student.go("networks")
     expect(student.row("private")).to_have_count(1)
@@ -456,7 +456,7 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
     tab.go("hosts")
     for server, name in ((running, "runs"), (stopped, "rests")):
         if cloud.server(server)["OS-EXT-SRV-ATTR:host"] != "lab3":
-            tab.do(f"Move {name}", {"host": "lab3"})
+            tab.do(f"Migrate {name}", {"host": "lab3"})
         expect(tab.host("lab3").locator("li", has_text=name).locator(".status")).to_have_text("ACTIVE")
     cloud.ask("POST", f"/v2.1/servers/{stopped}/action", {"os-stop": None})
 
@@ -510,7 +510,7 @@ def test_it_goes_on_where_it_was_when_the_controller_is_back(cloud, visit):
     expect(tab.row("before-the-gap")).to_have_count(2)
     tab.context.set_offline(True)
     cloud.controller.kill()
-    expect(tab.page.locator("header .connection")).to_contain_text("No connection")
+    expect(tab.page.locator("header .connection")).to_contain_text("Disconnected")
     cloud.controller.start()
     wait_until(lambda: len(cloud.up()) == HOSTS, "the hosts are back", timeout_s=90)
     cloud.running("in-the-gap")

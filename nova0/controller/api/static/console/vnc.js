@@ -13,8 +13,8 @@ function connect() {
   url.protocol = location.protocol === "https:" ? "wss:" : "ws:";
   url.searchParams.set("token", token);
   const socket = new WebSocket(url, ["binary"]);
-  let why = "No connection: the address has expired or is another client's, or the server does not run.";
-  socket.addEventListener("open", () => (why = "The connection has ended."));
+  let why = "No connection: the console URL has expired or belongs to another client, or the server is not running.";
+  socket.addEventListener("open", () => (why = "The connection was closed."));
   socket.addEventListener("close", (event) => {
     status.textContent = event.reason || why;
     again.hidden = false;

@@ -57,7 +57,7 @@ export async function send(method, path, { query, body, headers, signal = untilS
 }
 
 export function unanswered() {
-  return new ApiError(0, t("The controller does not answer. See `nova0 status` on its machine."));
+  return new ApiError(0, t("The controller is unreachable. Run `nova0 status` on the controller."));
 }
 
 /** Each API wraps its message in its own way. */
@@ -131,7 +131,7 @@ export async function signIn({ name, domain, password, passcode }) {
   if (passcode) Object.assign(credentials, { methods: ["password", "totp"], totp: { user: { ...user, passcode } } });
   const first = await newToken(credentials);
   const project = first.project ?? (await ownProjects(first.token))[0];
-  if (!project) throw new ApiError(403, t("You have a role in no project. Ask an administrator for one."));
+  if (!project) throw new ApiError(403, t("You are not a member of any project. Ask an administrator to add you."));
   session.set({ ...(first.project ? first : await rescoped(first.token, project.id)), earlier: [first.token] });
 }
 

@@ -160,7 +160,7 @@ function keep(notifications) {
       at: message.timestamp,
       failed: message.priority === "ERROR",
       serverId: of.uuid,
-      name: of.display_name,
+      name: of.display_name ?? message.payload?.display_name,
       host: of.host,
       requestId: of.request_id,
     });

@@ -31,13 +31,13 @@ const theme = stored("localStorage", "theme", "system");
 const showTheme = () => (document.documentElement.dataset.theme = theme.value);
 
 function Preferences() {
-  const themes = { system: t("Light or dark as the system"), light: t("Light"), dark: t("Dark") };
+  const themes = { system: t("System theme"), light: t("Light"), dark: t("Dark") };
   const choice = (label, options, value, set) => html`<select aria-label=${label} value=${value} onChange=${attempt((event) => set(event.target.value))}>
     ${Object.entries(options).map(([code, name]) => html`<option value=${code}>${name}</option>`)}
   </select>`;
   return html`<div class="preferences">
     ${choice(t("Language"), LANGUAGES, language.value, setLanguage)}
-    ${choice(t("Colours"), themes, theme.use(), (value) => theme.set(value))}
+    ${choice(t("Theme"), themes, theme.use(), (value) => theme.set(value))}
   </div>`;
 }
 
@@ -45,7 +45,7 @@ function changePassword() {
   const password = (name, label, autocomplete) => ({ name, label, type: "password", autocomplete });
   ask({
     title: t("Change password"),
-    text: t("You will sign in again. Your clouds.yaml needs the new password, too."),
+    text: t("You will have to sign in again. Update the password in your clouds.yaml, too."),
     fields: [
       password("original_password", t("Password"), "current-password"),
       password("password", t("New password"), "new-password"),
@@ -61,16 +61,16 @@ function changePassword() {
 
 function leave() {
   function run() {
-    signOut().catch((error) => toast(t("The cloud was not told, and your token lasts until it expires: {message}", error), true));
+    signOut().catch((error) => toast(t("Your token could not be revoked, and stays valid until it expires: {message}", error), true));
     location.hash = "#/";
   }
-  if (isAtWork()) ask({ title: t("Sign out"), text: t("This tab is still at work. Signing out stops that."), danger: true, run });
+  if (isAtWork()) ask({ title: t("Sign out"), text: t("A task is still running in this tab. Signing out stops it."), danger: true, run });
   else run();
 }
 
 async function chooseProject({ target }) {
   try {
-    if (isAtWork()) throw new Error(t("This tab is still at work in this project. Wait for that, or open another tab."));
+    if (isAtWork()) throw new Error(t("A task is still running in this tab. Wait for it to finish, or switch projects in another tab."));
     await switchProject(target.value);
   } finally {
     target.value = session.value?.project.id;
@@ -80,7 +80,7 @@ async function chooseProject({ target }) {
 function Account({ user, project }) {
   const projects = useData(["identity"], ownProjects).data ?? [project];
   const state = connection.use();
-  const words = { connecting: t("Connecting"), live: t("Live"), offline: t("No connection: what you see may be old") };
+  const words = { connecting: t("Connecting"), live: t("Live"), offline: t("Disconnected: data may be out of date") };
   return html`<header>
     <span class="connection ${state}" role="status">${words[state]}</span>
     <label>${t("Project")}
@@ -88,7 +88,7 @@ function Account({ user, project }) {
         ${projects.map((one) => html`<option key=${one.id} value=${one.id}>${one.name}</option>`)}
       </select>
     </label>
-    <button class="user" title=${t("Change password")} onClick=${changePassword}>${user.name}</button>
+    <button class="user" title=${t("Change password")} onClick=${changePassword}>${t("Signed in as {name}", user)}</button>
     <button onClick=${leave}>${t("Sign out")}</button>
   </header>`;
 }
@@ -98,12 +98,12 @@ function Opened({ name, words }) {
   const [fault] = useErrorBoundary((error) => console.error(error));
   useEffect(() => {
     const isAdmins = Object.hasOwn(adminScreens(), name);
-    if (!isAdmins && !Object.hasOwn(screens(), name)) setState({ problem: t("There is no such screen.") });
-    else if (isAdmins && !may("admin")) setState({ problem: t("This screen is for administrators.") });
+    if (!isAdmins && !Object.hasOwn(screens(), name)) setState({ problem: t("This page does not exist.") });
+    else if (isAdmins && !may("admin")) setState({ problem: t("This page is for administrators.") });
     else {
       import(`./screens/${isAdmins ? "admin/" : ""}${name}.js`).then(
         (module) => setState({ Shown: module.default }),
-        () => setState({ problem: t("This screen could not be loaded. Load the page again once the controller answers.") }),
+        () => setState({ problem: t("This page could not be loaded. Reload it when the controller is reachable.") }),
       );
     }
   }, []);
@@ -123,7 +123,7 @@ function Frame({ user, project }) {
   const links = (titles) =>
     Object.entries(titles).map(([word, title]) => html`<a href="#/${word}" aria-current=${word === name && "page"}>${title}</a>`);
   return html`<div class="frame">
-    <nav class="side" aria-label=${t("Screens")}>
+    <nav class="side" aria-label=${t("Navigation")}>
       <button class="skip" onClick=${() => main.current.focus()}>${t("Skip to the content")}</button>
       <a class="brand" href="#/">nova0</a>
       ${links(screens())} ${may("admin") && html`<span class="muted">${t("Administration")}</span>${links(adminScreens())}`}

@@ -22,7 +22,7 @@ function Same({ openstack, nova0, python }) {
     ["Python", python, ["import openstack", `cloud = openstack.connect("${cloud}")`]],
   ];
   return html`<details class="same" open=${sameIsOpen.use()} onToggle=${(event) => sameIsOpen.set(event.target.open)}>
-    <summary>${t("The same with openstack, nova0, Python")}</summary>
+    <summary>${t("Equivalent CLI and Python commands")}</summary>
     <div class="cards">
       ${ways.map(([name, lines, first]) => html`<section>
         <h2>${name}</h2>

@@ -29,7 +29,7 @@ export function Console({ server, kind }) {
     let timer;
     function ended(reason) {
       if (!shown) return;
-      setState({ phase: "ended", why: reason || t("The connection has ended.") });
+      setState({ phase: "ended", why: reason || t("The connection was closed.") });
       if (++failures.current <= TRIES) timer = setTimeout(() => setRound(round + 1), 1000 * failures.current);
     }
     function connected() {
@@ -52,7 +52,7 @@ export function Console({ server, kind }) {
       opened.current = null;
     };
   }, [runs, round]);
-  if (!runs) return html`<p class="empty">${t("The console opens once the server runs.")}</p>`;
+  if (!runs) return html`<p class="empty">${t("The console opens when the server is running.")}</p>`;
 
   const isOpen = phase === "connected";
   const then = (work) => attempt(async () => {
@@ -61,7 +61,7 @@ export function Console({ server, kind }) {
   });
   const paste = () => ask({
     title: t("Paste text"),
-    fields: [{ name: "text", label: t("It is typed into the server"), type: "textarea" }],
+    fields: [{ name: "text", label: t("Text to type into the server"), type: "textarea" }],
     confirm: t("Type"),
     run({ text }) {
       const typing = opened.current.type(text.replaceAll("\r\n", "\n"));
@@ -78,20 +78,20 @@ export function Console({ server, kind }) {
   return html`<div class="console" ref=${frame}>
     <div class="heading">
       <span class="connection ${{ connected: "live", ended: "offline" }[phase] ?? ""}" role="status">
-        ${why ?? (isOpen ? t("Connected. Ctrl-] takes the keyboard back.") : t("Connecting"))}
+        ${why ?? (isOpen ? t("Connected. Press Ctrl-] to release the keyboard.") : t("Connecting"))}
       </span>
       <div class="buttons">
-        ${phase === "ended" && html`<button onClick=${() => setRound(round + 1)}>${t("Connect again")}</button>`}
+        ${phase === "ended" && html`<button onClick=${() => setRound(round + 1)}>${t("Reconnect")}</button>`}
         <button disabled=${!isOpen} onClick=${paste}>${t("Paste text")}</button>
         ${kind === "screen" ? html`<button disabled=${!isOpen} onClick=${then(() => opened.current.ctrlAltDel())}>Ctrl-Alt-Del</button>
           <select aria-label=${t("The guest's keyboard layout")} value=${layout.value} onChange=${(event) => layout.set(event.target.value)}>
-            <option value="">${t("Guest's layout: as my keyboard")}</option>
-            ${Object.keys(LAYOUTS).map((name) => html`<option value=${name}>${t("Guest's layout: {name}", { name })}</option>`)}
-          </select>` : html`<button disabled=${!isOpen} onClick=${then(() => opened.current.typeSize())} title=${t("Types the stty command for this size at a shell's prompt")}>${t("Send the size")}</button>`}
+            <option value="">${t("Guest layout: same as my keyboard")}</option>
+            ${Object.keys(LAYOUTS).map((name) => html`<option value=${name}>${t("Guest layout: {name}", { name })}</option>`)}
+          </select>` : html`<button disabled=${!isOpen} onClick=${then(() => opened.current.typeSize())} title=${t("Sends an stty command with the window size. Use it at a shell prompt.")}>${t("Resize terminal")}</button>`}
         <button onClick=${then(() => (document.fullscreenElement ? document.exitFullscreen() : frame.current.requestFullscreen()))}>${t("Full screen")}</button>
       </div>
     </div>
-    <div class="display" ref=${display} role="application" aria-label=${kind === "screen" ? t("Screen") : t("Serial console")} onKeyDownCapture=${leave}></div>
-    <small>${t("Most images have no password. More → Set a password gives root one.")}</small>
+    <div class="display" ref=${display} role="application" aria-label=${kind === "screen" ? t("VNC console") : t("Serial console")} onKeyDownCapture=${leave}></div>
+    <small>${t("Most images have no password. To set one for root, choose More → Set a password.")}</small>
   </div>`;
 }

@@ -55,7 +55,7 @@ async function add(name, disk_format, fill) {
 function upload(files) {
   const one = (file) => attempt(async () => {
     const name = file.name.replace(/(?<=.)\.\w+$/, "");
-    if (await add(name, await formatOf(file), (id) => sendBytes(id, name, file))) toast(t("{name} is uploaded.", { name }));
+    if (await add(name, await formatOf(file), (id) => sendBytes(id, name, file))) toast(t("{name} was uploaded.", { name }));
   })();
   holding(async () => {
     for (const file of files) await one(file);
@@ -63,14 +63,14 @@ function upload(files) {
 }
 
 async function addByAddress() {
-  const title = t("Add by address");
+  const title = t("Import from URL");
   if (!(await image.get("/info/import"))["import-methods"].value.includes("web-download")) {
-    return ask({ title, text: t("This cloud downloads from nowhere. Its operator names the sites in the option download_hosts of [image]. `nova0 image add URL` needs no such permission.") });
+    return ask({ title, text: t("Image downloads are disabled. An administrator can allow sites with the [image] download_hosts option. You can use `nova0 image add URL` instead.") });
   }
   ask({
     title,
     fields: [
-      { name: "uri", label: t("Address"), type: "url", placeholder: "https://" },
+      { name: "uri", label: t("URL"), type: "url", placeholder: "https://" },
       { name: "name", label: t("Name") },
       { name: "format", label: t("Format"), options: FORMATS.map((one) => [one, one]) },
     ],
@@ -145,7 +145,7 @@ export default function Images() {
       mayChange(one) && [t("Delete"), () => remove(one)],
     ]),
   ];
-  const actions = may("member") && html`<button onClick=${attempt(addByAddress)}>${t("Add by address")}</button>`;
+  const actions = may("member") && html`<button onClick=${attempt(addByAddress)}>${t("Import from URL")}</button>`;
   return html`<${Screen} title=${t("Images")} actions=${actions} same=${SAME}>
     ${may("member") && html`<${Drop} />`}
     ${loaded(state, (rows) => html`<${Table} label=${t("Images")} columns=${columns} rows=${rows} empty=${t("No images yet.")} />`)}

@@ -12,13 +12,13 @@ const SAME = {
 
 function add() {
   ask({
-    title: t("Add your key"),
+    title: t("Import a public key"),
     fields: [
       { name: "name", label: t("Name") },
-      { name: "public_key", label: t("Public key"), type: "textarea", hint: t("What ~/.ssh/id_ed25519.pub holds.") },
+      { name: "public_key", label: t("Public key"), type: "textarea", hint: t("Paste the contents of a file such as ~/.ssh/id_ed25519.pub.") },
     ],
     run({ name, public_key }) {
-      if (public_key.includes("PRIVATE KEY")) throw new Error(t("That is the private key, and it was not sent. The public one is in the file that ends in .pub."));
+      if (public_key.includes("PRIVATE KEY")) throw new Error(t("This is a private key, so it was not uploaded. Use the public key from the .pub file."));
       return compute.post("/os-keypairs", { keypair: { name, public_key: public_key.trim() } });
     },
   });
@@ -26,8 +26,8 @@ function add() {
 
 function make() {
   ask({
-    title: t("Make a key"),
-    text: t("The private key is downloaded now, and the cloud keeps no copy. Give its file the mode 0600."),
+    title: t("Create a key pair"),
+    text: t("Your browser downloads the private key, and the cloud keeps no copy. Run chmod 600 on the file."),
     fields: [{ name: "name", label: t("Name") }],
     async run({ name }) {
       const headers = { "OpenStack-API-Version": "compute 2.91" }; // the last that makes keys
@@ -40,7 +40,7 @@ function make() {
 function remove({ name }) {
   ask({
     title: t("Delete this key?"),
-    text: t("{name}: servers that have it keep it.", { name }),
+    text: t("Existing servers continue to accept the key {name}.", { name }),
     confirm: t("Delete"),
     danger: true,
     run: () => compute.delete(`/os-keypairs/${encodeURIComponent(name)}`),
@@ -54,7 +54,7 @@ export default function Keys() {
     { title: t("Fingerprint"), class: "wide", cell: (one) => html`<code>${one.fingerprint}</code>` },
     may("member") && buttonsColumn((one) => [[t("Delete"), () => remove(one)]]),
   ];
-  const actions = may("member") && html`<button onClick=${make}>${t("Make a key")}</button><button class="primary" onClick=${add}>${t("Add your key")}</button>`;
+  const actions = may("member") && html`<button onClick=${make}>${t("Create a key pair")}</button><button class="primary" onClick=${add}>${t("Import a public key")}</button>`;
   return html`<${Screen} title=${t("Keys")} actions=${actions} same=${SAME}>
     ${loaded(state, (rows) => html`<${Table} label=${t("Keys")} columns=${columns} rows=${rows} empty=${t("No keys yet.")} />`)}
   <//>`;

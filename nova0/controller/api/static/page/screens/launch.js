@@ -60,7 +60,7 @@ function sameAs({ image, flavor, name, networkId, key, rootGib }) {
   const text = JSON.stringify;
   return {
     openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${flavorId} ${nic}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
-    nova0: rootGib ? ["# nova0 launch: by a flavor with nova0:root_on_volume=true"] : [`nova0 launch --flavor ${flavorId} --key ${quoted(key || "none")} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
+    nova0: rootGib ? ["# For nova0 launch, use a flavor with nova0:root_on_volume=true"] : [`nova0 launch --flavor ${flavorId} --key ${quoted(key || "none")} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
     python: [
       "cloud.compute.create_server(",
       `    name=${text(name)}, flavor_id=${text(flavor?.id ?? "FLAVOR")},${key && ` key_name=${text(key)},`}`,
@@ -76,14 +76,14 @@ function Explanation({ image, flavor }) {
   const state = useData(["hosts"], () => nova0.post("/schedule/explain", { flavor: flavor.id, image: image.id }), [image.id, flavor.id]);
   const reasons = ({ weights }) => Object.entries(weights).filter(([, one]) => one.weighted)
     .map(([name, one]) => `${name} ${one.weighted.toFixed(2)}`).join(", ");
-  return html`<${Card} title=${t("Where it would go")}>
+  return html`<${Card} title=${t("Placement preview")}>
     ${loaded(state, ({ order, filters }) => html`
       ${order.length ? html`<p class="note">${order.length > 1 ? t("{host} has the highest sum of weights.", order[0]) : t("{host} is the only host that fits.", order[0])}</p>`
-        : html`<p class="problem">${t("No host fits.")}</p>`}
+        : html`<p class="problem">${t("No host meets the requirements.")}</p>`}
       <ul class="lines">
         ${order.slice(0, 5).map((one) => html`<li><b>${one.host}</b><span>${one.sum.toFixed(2)}</span><small>${reasons(one)}</small></li>`)}
         ${filters.filter((one) => one.removed.length).map((one) => html`<li>
-          <span>${t("{name} leaves out {hosts}", { name: one.name, hosts: one.removed.slice(0, 10).join(", ") })}</span><small>${one.lack}</small>
+          <span>${t("{name} excludes {hosts}", { name: one.name, hosts: one.removed.slice(0, 10).join(", ") })}</span><small>${one.lack}</small>
         </li>`)}
       </ul>`)}
   <//>`;
@@ -108,24 +108,24 @@ function Form({ data, chosen, choose, values: { image, flavor, name, networkId, 
   return html`<form class="card" onSubmit=${submit}>
     <${Field} label=${t("Name")} placeholder=${name} value=${chosen.name ?? ""} onInput=${(event) => choose("name", event.target.value)} optional />
     ${choice("image", t("Image"), image?.id ?? "", imageOptions(data.images), {
-      hint: image?.disk_format === "iso" && t("The server gets an empty disk, and this in its CD drive. You install at its screen."),
+      hint: image?.disk_format === "iso" && t("The server starts with an empty disk and this ISO in its CD drive. Run the installer in the VNC console."),
     })}
     ${choice("flavor", t("Flavor"), flavor?.id ?? "", data.flavors.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, image && !fits(one, image, chosen.onVolume)]))}
-    ${choice("network", t("Network"), networkId, [...networks, ["auto", t("One that the cloud chooses or makes")], ["none", t("None")]])}
+    ${choice("network", t("Network"), networkId, [...networks, ["auto", t("Select or create automatically")], ["none", t("None")]])}
     ${choice("key", t("Key"), key, [...data.keys.map((one) => [one, one]), ["", t("None")]], {
       optional: true,
-      hint: !data.keys.length && html`<a href="#/keys">${t("For ssh you need a key.")}</a>`,
+      hint: !data.keys.length && html`<a href="#/keys">${t("You need a key pair to connect with SSH.")}</a>`,
     })}
     <details>
       <summary>${t("More")}</summary>
       ${image && image.disk_format !== "iso" && html`<${Field} name="onVolume" label=${t("Root disk on a volume")} type="checkbox" checked=${Boolean(chosen.onVolume)}
-        onChange=${(event) => choose("onVolume", event.target.checked)} hint=${t("It stays when the server is deleted.")} />`}
+        onChange=${(event) => choose("onVolume", event.target.checked)} hint=${t("The volume is kept when the server is deleted.")} />`}
       ${rootGib !== null && html`<${Field} name="rootGib" label=${t("Size (GiB)")} type="number" min=${Math.max(1, leastGib(image))} value=${rootGib}
         onInput=${(event) => choose("rootGib", event.target.value)} />`}
-      <${Field} name="count" label=${t("How many")} type="number" min="1" initial="1" />
-      <${Field} name="hours" label=${t("Expires after so many hours")} type="number" min="0.1" max="100000" step="any" optional
-        hint=${t("It is then stopped, and deleted some time later.")} />
-      <${Field} name="user_data" label=${t("User data, for cloud-init")} type="textarea" optional />
+      <${Field} name="count" label=${t("Count")} type="number" min="1" initial="1" />
+      <${Field} name="hours" label=${t("Expires after (hours)")} type="number" min="0.1" max="100000" step="any" optional
+        hint=${t("An expired server is stopped, and deleted later.")} />
+      <${Field} name="user_data" label=${t("User data (cloud-init)")} type="textarea" optional />
     </details>
     ${problem}<button class="primary" aria-busy=${busy}>${t("Launch")}</button>
   </form>`;
@@ -136,14 +136,14 @@ export default function Launch({ words: [imageId] }) {
   const all = servers.use().data ?? [];
   const [chosen, setChosen] = useState({ image: imageId });
   const choose = (field, value) => setChosen({ ...chosen, [field]: value });
-  if (!may("member")) return html`<h1>${t("Launch a server")}</h1><p class="note">${t("In this project you may only read. Ask an administrator for the role member.")}</p>`;
+  if (!may("member")) return html`<h1>${t("Launch a server")}</h1><p class="note">${t("You have read-only access to this project. Ask an administrator for the member role.")}</p>`;
   return loaded(state, (data) => {
     const values = filled(data, chosen, all);
     return html`<${Screen} title=${t("Launch a server")} same=${sameAs(values)}>
       ${data.images.length ? html`<div class="cards halves">
         <${Form} data=${data} chosen=${chosen} choose=${choose} values=${values} />
         ${may("admin") && values.image && values.flavor && html`<${Explanation} ...${values} />`}
-      </div>` : html`<p class="empty"><a href="#/images">${t("There is no image yet: add one.")}</a></p>`}
+      </div>` : html`<p class="empty"><a href="#/images">${t("There are no images yet. Add an image first.")}</a></p>`}
     <//>`;
   });
 }

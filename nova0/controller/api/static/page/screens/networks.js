@@ -47,7 +47,7 @@ function addNetwork({ subnets }) {
     title: t("Add a network"),
     fields: [
       { name: "name", label: t("Name") },
-      { name: "cidr", label: t("Range"), initial: ranges.find((range) => !subnets.some((one) => one.cidr === range)) },
+      { name: "cidr", label: t("CIDR"), initial: ranges.find((range) => !subnets.some((one) => one.cidr === range)) },
     ],
     async run({ name, cidr }) {
       const { id } = (await network.post("/networks", { network: { name } })).network;
@@ -78,7 +78,7 @@ function addRouter(data) {
 
 function join(router, data) {
   ask({
-    title: t("Join a subnet"),
+    title: t("Attach a subnet"),
     fields: [{ name: "subnet_id", label: t("Subnet"), options: subnetOptions(data) }],
     run: (values) => network.put(`/routers/${router.id}/add_router_interface`, values),
   });
@@ -93,12 +93,12 @@ function removeRouter(router, interfaces) {
 
 function addRule({ groups }) {
   ask({
-    title: t("Let traffic in"),
+    title: t("Add an inbound rule"),
     fields: [
       { name: "security_group_id", label: t("Security group"), options: options(groups), initial: groups.find((one) => one.name === "default")?.id },
       { name: "protocol", label: t("Protocol"), options: ["tcp", "udp", "icmp"].map((one) => [one, one]) },
-      { name: "ports", label: t("Ports"), placeholder: "8000-8080", pattern: "\\d+(-\\d+)?", hint: t("One port or one range. Empty: all."), optional: true },
-      { name: "remote_ip_prefix", label: t("From"), initial: "0.0.0.0/0" },
+      { name: "ports", label: t("Ports"), placeholder: "8000-8080", pattern: "\\d+(-\\d+)?", hint: t("Enter a port or a range, or leave this empty for all ports."), optional: true },
+      { name: "remote_ip_prefix", label: t("Source"), initial: "0.0.0.0/0" },
     ],
     run({ ports, ...rule }) {
       const [least, most = least] = ports && rule.protocol !== "icmp" ? ports.split("-").map(Number) : [null];
@@ -117,22 +117,22 @@ function Lists({ data }) {
   const range = ({ port_range_min: least, port_range_max: most }) => (least == null ? t("all") : least === most ? least : `${least}-${most}`);
   const networkColumns = [
     { title: t("Name"), cell: marked },
-    { title: t("Range"), cell: ({ id }) => subnets.filter((one) => one.network_id === id).map((one) => one.cidr).join(", ") },
+    { title: t("CIDR"), cell: ({ id }) => subnets.filter((one) => one.network_id === id).map((one) => one.cidr).join(", ") },
     may("member") && buttonsColumn((one) => [
       isOwn(one) && [t("Delete"), () => confirmDelete(t("Delete this network?"), nameOf(one), () => network.delete(`/networks/${one.id}`))],
     ]),
   ];
   const routerColumns = [
     { title: t("Name"), cell: nameOf },
-    { title: t("Joins"), class: "wide", cell: (one) => [one.external_gateway_info, ...interfacesOf(one)].filter(Boolean).map(({ network_id }) => named(networks, network_id)).join(", ") },
-    may("member") && buttonsColumn((one) => [[t("Join a subnet"), () => join(one, data)], [t("Delete"), () => removeRouter(one, interfacesOf(one))]]),
+    { title: t("Connected networks"), class: "wide", cell: (one) => [one.external_gateway_info, ...interfacesOf(one)].filter(Boolean).map(({ network_id }) => named(networks, network_id)).join(", ") },
+    may("member") && buttonsColumn((one) => [[t("Attach a subnet"), () => join(one, data)], [t("Delete"), () => removeRouter(one, interfacesOf(one))]]),
   ];
   const from = (one) => (one.remote_group_id ? named(groups, one.remote_group_id) : (one.remote_address_group_id ?? one.remote_ip_prefix ?? t("anywhere")));
   const ruleColumns = [
     { title: t("Security group"), cell: (one) => named(groups, one.security_group_id) },
     { title: t("Protocol"), cell: (one) => `${one.protocol ?? t("all")} (${one.ethertype})` },
     { title: t("Ports"), cell: range },
-    { title: t("From"), cell: from },
+    { title: t("Source"), cell: from },
     may("member") && buttonsColumn((one) => [[t("Delete"), () =>
       confirmDelete(t("Delete this rule?"), `${one.protocol ?? t("all")}, ${range(one)}, ${from(one)}`, () => network.delete(`/security-group-rules/${one.id}`))]]),
   ];
@@ -144,8 +144,8 @@ function Lists({ data }) {
         <${Table} label=${t("Routers")} columns=${routerColumns} rows=${routers} empty=${t("None")} />
       <//>
     </div>
-    <${Card} title=${t("What may come in")} actions=${button(t("Let traffic in"), addRule)}>
-      <${Table} label=${t("What may come in")} columns=${ruleColumns} rows=${rules} empty=${t("Nothing.")} />
+    <${Card} title=${t("Inbound rules")} actions=${button(t("Add an inbound rule"), addRule)}>
+      <${Table} label=${t("Inbound rules")} columns=${ruleColumns} rows=${rules} empty=${t("No issues.")} />
     <//>`;
 }
 

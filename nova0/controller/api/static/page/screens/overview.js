@@ -5,6 +5,7 @@ import { events, servers, useData } from "../live.js";
 import { html } from "../view.js";
 import { Card, loaded, Meter, Screen } from "../widgets.js";
 import { hypervisors } from "./admin/hypervisors.js";
+import { eventLabel } from "./server/action_labels.js";
 import { neverStarted, ServerLink, Status, taskOf } from "./server/status.js";
 
 const MOST = 8; // lines of a card
@@ -39,7 +40,7 @@ function Quota({ absolute: of }) {
 
 function remedyOf(server) {
   if (server.status === "UNKNOWN") return server.fault?.details;
-  return neverStarted(server) ? t("It never started: delete it, and launch another.") : t("Restart it hard, rebuild it, or delete it.");
+  return neverStarted(server) ? t("The server never started. Delete it and launch a new one.") : t("Hard restart, rebuild or delete the server.");
 }
 
 function wrong(all, hosts, troubles, platforms) {
@@ -48,7 +49,7 @@ function wrong(all, hosts, troubles, platforms) {
   const host = (name) => html`<a href="#/hosts">${name}</a>`;
   return [
     ...hosts.filter((one) => one.state !== "up").map((one) =>
-      line(host(one.name), t("down"), t("Start the machine, or `nova0 up` on it. If it is dead: `nova0 evacuate-host {name}`.", one))),
+      line(host(one.name), t("down"), t("Start the host, or run `nova0 up` on it. If it cannot be recovered, run `nova0 evacuate-host {name}`.", one))),
     ...troubles.map((one) => {
       const server = all.find(({ id }) => id === one.server);
       return line(server ? link(server) : host(one.host), one.what, one.remedy);
@@ -66,26 +67,26 @@ export default function Overview() {
   const hosts = useData(["hosts", "servers"], async () => (may("admin") ? hypervisors() : []));
   const troubles = useData(["hosts", "servers"], () => nova0.get("/troubles")).data?.troubles ?? [];
   const platforms = useData(["hosts"], () => nova0.get("/platforms")).data?.platforms ?? [];
-  const lately = events.use().filter((one) => one.name && !one.type.endsWith(".start")).slice(0, MOST);
+  const lately = events.use().filter((one) => one.serverId && !one.type.endsWith(".start")).slice(0, MOST);
   const launch = may("member") && html`<a class="button primary" href="#/launch">${t("Launch a server")}</a>`;
   const line = (one) => html`<li key=${one.id}><${ServerLink} server=${one} /><${Status} server=${one} /></li>`;
   return html`<${Screen} title=${t("Overview")} actions=${launch} same=${SAME}>
     <div class="cards">
-      ${may("admin") && html`<${Card} title=${t("The cloud")}>${loaded(hosts, (data) => html`<${Capacity} hosts=${data} />`)}<//>`}
+      ${may("admin") && html`<${Card} title=${t("Cloud capacity")}>${loaded(hosts, (data) => html`<${Capacity} hosts=${data} />`)}<//>`}
       <${Card} title=${t("This project")}>${loaded(limits, (data) => html`<${Quota} ...${data.limits} />`)}<//>
-      <${Card} title=${t("What is wrong")}>
-        ${loaded(state, (all) => html`<${Lines} items=${wrong(all, hosts.data ?? [], troubles, platforms)} empty=${t("Nothing.")} />`)}
+      <${Card} title=${t("Health issues")}>
+        ${loaded(state, (all) => html`<${Lines} items=${wrong(all, hosts.data ?? [], troubles, platforms)} empty=${t("No issues.")} />`)}
       <//>
     </div>
     <div class="cards">
-      <${Card} title=${t("Servers now")}>
+      <${Card} title=${t("Current servers")}>
         ${state.data && html`<${Lines} empty=${t("No servers yet.")}
           items=${[...state.data.filter(taskOf), ...state.data.filter((one) => !taskOf(one))].map(line)} />`}
       <//>
-      <${Card} title=${t("Lately")}>
+      <${Card} title=${t("Recent activity")}>
         <${Lines} empty=${t("Nothing yet.")} items=${lately.map((one) => html`<li key=${one.id}>
           <a href="#/servers/${one.serverId}/history/${one.requestId}">${one.name}</a>
-          <span>${one.type.replace(/^instance\.|\.end$/g, "")}</span><small>${time(one.at)}</small>
+          <span>${eventLabel(one)}</span><small>${time(one.at)}</small>
         </li>`)} />
       <//>
     </div>

@@ -47,7 +47,7 @@ export async function editQuotas(project) {
   const found = await read(project.id);
   ask({
     title: t("Quotas of {name}", project),
-    text: t("-1 is no limit. What is in use stays."),
+    text: t("Enter -1 for no limit. Existing resources are not affected."),
     fields: found.flatMap(({ labels, quotas }) => Object.entries(labels).map(([name, label]) =>
       ({ name, label: IN_MIB.includes(name) ? `${label} (MiB)` : label, type: "number", min: -1, initial: quotas[name].limit }))),
     confirm: t("Save"),
@@ -72,9 +72,9 @@ export default function Quotas() {
   const meter = (quotas) => ([name, label]) => html`<${Meter} label=${label} used=${quotas[name].in_use ?? quotas[name].used}
     limit=${quotas[name].limit} show=${IN_MIB.includes(name) ? mib : String} />`;
   const limits = ({ key_pairs, metadata_items, server_group_members }) => [
-    [t("Keys of a user"), key_pairs.limit],
-    [t("Properties of a server"), metadata_items.limit],
-    [t("Servers in a group"), server_group_members.limit],
+    [t("Key pairs per user"), key_pairs.limit],
+    [t("Properties per server"), metadata_items.limit],
+    [t("Servers per group"), server_group_members.limit],
   ].map(([label, limit]) => [label, limit < 0 ? t("no limit") : limit]);
   return html`<${Screen} title=${t("Quotas")} actions=${actions} same=${same}>
     ${loaded(state, (found) => html`<div class="cards tiles">

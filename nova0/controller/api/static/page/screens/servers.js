@@ -34,9 +34,9 @@ function List({ all }) {
   const columns = [
     may("member") && {
       class: "tick",
-      title: html`<label><span class="unseen">${t("Choose all")}</span><input type="checkbox" checked=${isAll}
+      title: html`<label><span class="unseen">${t("Select all")}</span><input type="checkbox" checked=${isAll}
         onChange=${() => setTicked(new Set(isAll ? [] : rows.map((one) => one.id)))} /></label>`,
-      cell: (one) => html`<input type="checkbox" aria-label=${t("Choose {name}", one)} checked=${ticked.has(one.id)} onChange=${() => tick(one.id)} />`,
+      cell: (one) => html`<input type="checkbox" aria-label=${t("Select {name}", one)} checked=${ticked.has(one.id)} onChange=${() => tick(one.id)} />`,
     },
     { title: t("Name"), cell: (one) => html`<${ServerLink} server=${one} />` },
     { title: t("Status"), cell: (one) => html`<${Status} server=${one} />` },
@@ -48,8 +48,8 @@ function List({ all }) {
   ];
   return html`<div class="heading">
       <input type="search" aria-label=${t("Search")} placeholder=${t("Search")} value=${search} onInput=${(event) => setSearch(event.target.value)} />
-      <span class="muted">${t("{shown} of {all}, chosen: {chosen}", { shown: rows.length, all: all.length, chosen: chosen.length })}</span>
-      <div class="buttons">${offeredForAll(chosen).map(([label, run]) => html`<button key=${label} disabled=${!run} onClick=${run}>${label}</button>`)}</div>
+      <span class="muted">${t("{shown} of {all} shown, {chosen} selected", { shown: rows.length, all: all.length, chosen: chosen.length })}</span>
+      <div class="buttons">${offeredForAll(chosen).map(([label, run, tone]) => html`<button key=${label} class=${tone} disabled=${!run} onClick=${run}>${label}</button>`)}</div>
     </div>
     <${Table} label=${t("Servers")} columns=${columns} rows=${rows} empty=${all.length ? t("Nothing matches.") : t("No servers yet.")} />`;
 }

@@ -37,7 +37,7 @@ async function add() {
 function detach(one, serverId) {
   ask({
     title: t("Detach"),
-    text: t("Unmount {name} in the guest first. It keeps what is on it.", { name: nameOf(one) }),
+    text: t("Unmount {name} in the guest first. The volume keeps its data.", { name: nameOf(one) }),
     run: () => compute.delete(`/servers/${serverId}/os-volume_attachments/${one.id}`),
   });
 }
@@ -59,13 +59,13 @@ function buttonsOf(one, own, backups) {
       fields: [
         { name: "name", label: t("Name"), initial: `${nameOf(one)}-${new Date().toISOString().slice(0, 10)}` },
         backups.some((backup) => backup.volume_id === one.id && backup.status === "available")
-          && { name: "incremental", label: t("Only what its last backup lacks"), type: "checkbox" },
+          && { name: "incremental", label: t("Incremental (changes since the last backup)"), type: "checkbox" },
       ],
       run: ({ name, incremental }) => volume.post("/backups", { backup: { name, volume_id: one.id, force: true, incremental: Boolean(incremental) } }),
     }),
     (rests || one.status === "in-use") && title(t("Extend"), { fields: [sizeField(one.size + 1, one.size + 1)], run: ({ size }) => act(one, "os-extend", { new_size: Number(size) }) }),
     !one.attachments.length && title(t("Delete"), {
-      text: t("What is on {name} is lost.", { name: nameOf(one) }),
+      text: t("All data on {name} will be lost.", { name: nameOf(one) }),
       danger: true,
       run: () => volume.delete(`/volumes/${one.id}`),
     }),
@@ -75,13 +75,13 @@ function buttonsOf(one, own, backups) {
 function Snapshots({ snapshots, volumes }) {
   const volumeOf = (one) => volumes.find(({ id }) => id === one.volume_id) ?? { id: one.volume_id };
   const copy = (one) => ask({
-    title: t("Make a volume of it"),
+    title: t("Create a volume"),
     fields: [{ name: "name", label: t("Name") }],
     run: ({ name }) => volume.post("/volumes", { volume: { name, snapshot_id: one.id } }),
   });
   const revert = (one) => ask({
     title: t("Revert"),
-    text: t("What was written to {name} since this snapshot is lost.", { name: nameOf(volumeOf(one)) }),
+    text: t("Data written to {name} since this snapshot will be lost.", { name: nameOf(volumeOf(one)) }),
     danger: true,
     run: () => act(volumeOf(one), "revert", { snapshot_id: one.id, "nova0:keep_size": true }),
   });
@@ -92,7 +92,7 @@ function Snapshots({ snapshots, volumes }) {
     { title: t("Volume"), cell: (one) => nameOf(volumeOf(one)) },
     { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
     may("member") && buttonsColumn((one) => [
-      one.status === "available" && [t("Make a volume of it"), () => copy(one)],
+      one.status === "available" && [t("Create a volume"), () => copy(one)],
       one.status === "available" && volumeOf(one).status === "available" && [t("Revert"), () => revert(one)],
       [t("Delete"), () => remove(one)],
     ]),
@@ -105,10 +105,10 @@ function Snapshots({ snapshots, volumes }) {
 function Backups({ backups, volumes }) {
   const volumeOf = (one) => volumes.find(({ id }) => id === one.volume_id);
   const restore = (one, wanted) => volume.post(`/backups/${one.id}/restore`, { restore: wanted });
-  const copy = (one) => ask({ title: t("Make a volume of it"), fields: [{ name: "name", label: t("Name") }], run: ({ name }) => restore(one, { name }) });
+  const copy = (one) => ask({ title: t("Create a volume"), fields: [{ name: "name", label: t("Name") }], run: ({ name }) => restore(one, { name }) });
   const overwrite = (one) => ask({
     title: t("Restore"),
-    text: t("What is on {name} is lost.", { name: nameOf(volumeOf(one)) }),
+    text: t("All data on {name} will be lost.", { name: nameOf(volumeOf(one)) }),
     danger: true,
     run: () => restore(one, { volume_id: one.volume_id }),
   });
@@ -118,13 +118,13 @@ function Backups({ backups, volumes }) {
     { title: t("Volume"), class: "wide", cell: (one) => volumeOf(one) && nameOf(volumeOf(one)) },
     { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
     may("member") && buttonsColumn((one) => [
-      one.status === "available" && [t("Make a volume of it"), () => copy(one)],
+      one.status === "available" && [t("Create a volume"), () => copy(one)],
       one.status === "available" && ["available", "error_restoring"].includes(volumeOf(one)?.status) && [t("Restore"), () => overwrite(one)],
       ["available", "error"].includes(one.status) && !one.has_dependent_backups && [t("Delete"), () => remove(one)],
     ]),
   ];
   return html`<${Card} title=${t("Backups")}>
-    <${Table} label=${t("Backups")} columns=${columns} rows=${backups} empty=${t("No backups yet. A backup outlives its volume.")} />
+    <${Table} label=${t("Backups")} columns=${columns} rows=${backups} empty=${t("No backups yet. Backups are kept when their volume is deleted.")} />
   <//>`;
 }
 

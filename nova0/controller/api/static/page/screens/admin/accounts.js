@@ -30,13 +30,13 @@ export function newPassword() {
 }
 
 export function showPassword(name, password) {
-  ask({ title: t("The password of {name}", { name }), text: html`<pre>${password}</pre><p>${t("It is shown only now.")}</p>` });
+  ask({ title: t("Password for {name}", { name }), text: html`<pre>${password}</pre><p>${t("This password will not be shown again.")}</p>` });
 }
 
 export function resetPassword(user) {
   ask({
     title: t("New password"),
-    text: t("{name} gets a new password, and the old one ends.", user),
+    text: t("{name} gets a new password, and the old one stops working.", user),
     async run() {
       const password = newPassword();
       await update("user", user, { password });

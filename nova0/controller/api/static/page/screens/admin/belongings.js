@@ -28,7 +28,7 @@ async function deleteServers(project_id) {
   for (const { id } of servers) await compute.post(`/servers/${id}/action`, { forceDelete: null }).catch(unlessGone);
   const timeout = sleep(GONE_WITHIN_MS).then(() => true);
   for (const server of servers) {
-    if (await Promise.race([serverWhen(server.id, () => false), timeout])) throw new Error(t("{name} is not gone yet. Try again later.", server));
+    if (await Promise.race([serverWhen(server.id, () => false), timeout])) throw new Error(t("{name} is still being deleted. Try again later.", server));
   }
 }
 
@@ -39,7 +39,7 @@ async function deleteVolumes(project_id) {
   let left = await listed();
   for (const { id } of left) await volume.delete(`/volumes/${id}`, { cascade: true, force: true }).catch(unlessGone);
   while (left.length) {
-    if (performance.now() > until) throw new Error(t("{name} is not gone yet. Try again later.", { name: left[0].name || left[0].id }));
+    if (performance.now() > until) throw new Error(t("{name} is still being deleted. Try again later.", { name: left[0].name || left[0].id }));
     await sleep(LOOK_MS);
     left = await listed();
   }

@@ -22,7 +22,7 @@ const work = new Shared(null); // {label, done, all}
 
 /** `step` for each of `things`, behind a bar, after the dialog has closed. It stops at the first that fails. */
 function start(label, things, step, finish) {
-  if (work.value) throw new Error(t("Wait until this has ended: {label}", work.value));
+  if (work.value) throw new Error(t("Wait for this task to finish: {label}", work.value));
   attempt(() => holding(async () => {
     try {
       for (const [done, thing] of things.entries()) {
@@ -31,7 +31,7 @@ function start(label, things, step, finish) {
       }
       toast(t("{label}: done.", { label }));
     } catch (error) {
-      throw new Error(t("{label} stopped: {message} The same again goes on from there.", { label, message: error.message }));
+      throw new Error(t("{label} stopped: {message} Repeat the action to continue.", { label, message: error.message }));
     } finally {
       work.set(null);
       finish?.();
@@ -42,14 +42,14 @@ function start(label, things, step, finish) {
 /** Reads the list, and shows the accounts for confirmation. Throws if a name is invalid or belongs to somebody else. */
 async function preview(values) {
   const { name, count, names } = values;
-  if (!NAME.test(name)) throw new Error(t("{name}: a name has up to 64 letters, digits and . _ - + @, with a letter or digit first.", { name }));
+  if (!NAME.test(name)) throw new Error(t("{name}: a name must start with a letter or digit, and can contain up to 64 letters, digits and . _ - + @ characters.", { name }));
   const numbered = Array.from({ length: count }, (_, at) => `${name}-${String(at + 1).padStart(2, "0")}`);
   const { students, notes } = await nova0.post("/class-lists/preview", { text: names.trim() ? names : numbered.join("\n") });
-  if (students.length > MOST) throw new Error(t("At most {count} at a time.", { count: MOST }));
+  if (students.length > MOST) throw new Error(t("You can create at most {count} at a time.", { count: MOST }));
   const accounts = await readAccounts();
   const listed = (kind) => accounts[`${kind}s`].filter((one) => students.some((student) => student[kind] === one.name));
   const taken = [...listed("user"), ...listed("project")].find((one) => one.domain_id === "default" && one[CLASS] !== name);
-  if (taken) throw new Error(t("{name} is there already, and not of this class. Nothing was made.", taken));
+  if (taken) throw new Error(t("{name} already exists outside this class. Nothing was created.", taken));
   for (const one of students) one.expires ??= values.day ? endOf(values.day) : null;
   const columns = [
     { title: t("Student"), cell: (one) => one.user },
@@ -61,7 +61,7 @@ async function preview(values) {
     title: t("Create these accounts?"),
     text: html`${notes.map((note) => html`<p class="problem">${note}</p>`)}
       <${Table} label=${name} columns=${columns} rows=${students.map((one) => ({ id: one.user, ...one }))} />`,
-    confirm: t("Make a class"),
+    confirm: t("Create a class"),
     run: () => make(values, students, accounts),
   });
 }
@@ -119,28 +119,28 @@ function make(values, students, accounts) {
     const isLocal = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname);
     ask({
       title: t("The students' passwords"),
-      text: html`<p>${t("They are shown only now. Students sign in at {address}", { address: location.href.split("#")[0] })}</p>
+      text: html`<p>${t("These passwords will not be shown again. Students sign in at {address}", { address: location.href.split("#")[0] })}</p>
         ${isLocal && html`<p class="problem">${t("This address works only on this machine. For other machines, start the cloud with `nova0 up --public ADDRESS`.")}</p>`}
         <pre class="passwords" tabindex="0">${list}</pre>`,
       confirm: t("Download"),
       run: save,
     });
   }
-  start(t("Making {name}", values), students, step, handOut);
+  start(t("Creating {name}", values), students, step, handOut);
 }
 
 function add() {
   const number = (name, label, initial, least = -1) => ({ name, label, initial, type: "number", min: least });
   ask({
-    title: t("Make a class"),
-    text: t("Each student gets a project with a network. The same class's name again adds students, and changes no password. Those who are there and are named again get these quotas, too."),
+    title: t("Create a class"),
+    text: t("Each student gets a project with a network. To add students to a class, enter its name. Existing students keep their passwords, and get these quotas if you list them again."),
     fields: [
       { name: "name", label: t("Name"), placeholder: "os101" },
       { ...number("count", t("Students"), 30, 1), max: MOST },
-      { name: "names", label: t("Their names, instead of numbers"), type: "textarea", rows: 3, optional: true, hint: t("Enter one user name per line, or paste a table with a column named user.") },
-      number("instances", t("Servers for each"), 2),
-      number("cores", t("vCPUs for each"), 4),
-      number("ram", t("Memory for each (MiB)"), 4096),
+      { name: "names", label: t("Student names (instead of numbers)"), type: "textarea", rows: 3, optional: true, hint: t("Enter one user name per line, or paste a table with a column named user.") },
+      number("instances", t("Servers per student"), 2),
+      number("cores", t("vCPUs per student"), 4),
+      number("ram", t("Memory per student (MiB)"), 4096),
       { name: "day", label: t("Last day"), type: "date", min: new Date().toLocaleDateString("sv"), optional: true },
     ],
     run: preview,
@@ -153,7 +153,7 @@ const expire = (when) => ([kind, one]) => update(kind, one, { [EXPIRES_AT]: when
 function setLastDay(members) {
   ask({
     title: t("Set the last day"),
-    fields: [{ name: "day", label: t("Last day"), type: "date", hint: t("Empty: it never expires."), optional: true }],
+    fields: [{ name: "day", label: t("Last day"), type: "date", hint: t("Leave this empty for no expiry."), optional: true }],
     confirm: t("Save"),
     run: ({ day }) => start(t("Set the last day"), everybody(members), expire(endOf(day))),
   });
@@ -162,7 +162,7 @@ function setLastDay(members) {
 function expireNow(members) {
   ask({
     title: t("Expire now"),
-    text: t("Nobody of {name} can sign in any more, and their servers are stopped. Nothing is deleted.", members),
+    text: t("The students of {name} can no longer sign in, and their servers are stopped. Nothing is deleted.", members),
     danger: true,
     run: () => start(t("Expire now"), everybody(members), expire(expiry(new Date(Date.now() - 60_000)))),
   });
@@ -171,7 +171,7 @@ function expireNow(members) {
 function reset(name, projects) {
   ask({
     title: t("Reset {name}", { name }),
-    text: t("Servers, volumes, images and networks are deleted in: {names}. Each gets a new network. Users, passwords and quotas stay.", { names: projects.map((one) => one.name).join(", ") }),
+    text: t("All servers, volumes, images and networks are deleted in these projects: {names}. Each project gets a new network. Users, passwords and quotas are kept.", { names: projects.map((one) => one.name).join(", ") }),
     confirm: t("Reset"),
     danger: true,
     run: () => start(t("Reset {name}", { name }), projects, async ({ id }) => {
@@ -190,11 +190,11 @@ function remove(members) {
   ask({
     title: t("Delete this class?"),
     text: t("The users and projects of {name} are deleted, with all their servers, volumes, images and networks.", members),
-    fields: [{ name: "name", label: t("Type its name") }],
+    fields: [{ name: "name", label: t("Type the name to confirm") }],
     confirm: t("Delete"),
     danger: true,
     run({ name }) {
-      if (name !== members.name) throw new Error(t("That is not its name."));
+      if (name !== members.name) throw new Error(t("The name does not match."));
       start(t("Deleting {name}", members), steps, (step) => step());
     },
   });
@@ -218,7 +218,7 @@ function Class({ members, owned }) {
     [t("Reset all"), () => reset(members.name, members.projects)],
     [t("Delete"), () => remove(members)],
   ];
-  return html`<${Card} title=${members.name} actions=${html`<${Menu} label=${t("The whole class")} items=${items} />`}>
+  return html`<${Card} title=${members.name} actions=${html`<${Menu} label=${t("Class actions")} items=${items} />`}>
     <${Table} label=${members.name} columns=${columns} rows=${members.users} empty=${t("None")} />
   <//>`;
 }
@@ -234,7 +234,7 @@ export default function Classes() {
   const state = useData(["identity"], async () => classesOf(await readAccounts()));
   const owned = Map.groupBy(servers.use().data ?? [], (one) => one.tenant_id);
   const now = work.use();
-  return html`<${Screen} title=${t("Classes")} actions=${html`<button class="primary" onClick=${add}>${t("Make a class")}</button>`} same=${SAME}>
+  return html`<${Screen} title=${t("Classes")} actions=${html`<button class="primary" onClick=${add}>${t("Create a class")}</button>`} same=${SAME}>
     ${now && html`<div class="card"><${Meter} label=${now.label} used=${now.done} limit=${now.all} isProgress /></div>`}
     ${loaded(state, (classes) => classes.length
       ? classes.map((one) => html`<${Class} key=${one.name} members=${one} owned=${owned} />`)

@@ -28,8 +28,8 @@ function Checks({ host }) {
     </li>`)}
   </ul>`;
   const isWrong = (one) => ["warning", "failed"].includes(one.state);
-  return html`<${Card} title=${host.name} actions=${html`<button onClick=${() => setRound(round + 1)}>${t("Examine again")}</button>`}>
-    ${loaded(state, ({ checks }) => html`${checks.some(isWrong) ? lines(checks.filter(isWrong)) : html`<p>${t("Nothing is wrong.")}</p>`}
+  return html`<${Card} title=${host.name} actions=${html`<button onClick=${() => setRound(round + 1)}>${t("Run checks again")}</button>`}>
+    ${loaded(state, ({ checks }) => html`${checks.some(isWrong) ? lines(checks.filter(isWrong)) : html`<p>${t("All checks passed.")}</p>`}
       <details><summary>${t("All checks: {count}", { count: checks.length })}</summary>${lines(checks)}</details>`)}
   <//>`;
 }

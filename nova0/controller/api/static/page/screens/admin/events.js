@@ -13,8 +13,8 @@ const SAME = {
 export default function Events() {
   const columns = [
     { title: t("Time"), cell: (one) => time(one.at) },
-    { title: t("Event"), cell: (one) => (one.failed ? html`<${Badge} tone="bad">${one.type}<//>` : one.type) },
-    { title: t("Server"), cell: (one) => one.name && html`<a href="#/servers/${one.serverId}/history/${one.requestId}">${one.name}</a>` },
+    { title: t("Event"), class: "literal", cell: (one) => (one.failed ? html`<${Badge} tone="bad">${one.type}<//>` : one.type) },
+    { title: t("Name"), cell: (one) => (one.serverId ? html`<a href="#/servers/${one.serverId}/history/${one.requestId}">${one.name}</a>` : one.name) },
     { title: t("Host"), class: "wide", cell: (one) => one.host },
     { title: t("Request"), class: "wide", cell: (one) => html`<code>${one.requestId}</code>` },
   ];

@@ -39,10 +39,10 @@ async function moveAway(id, hostName) {
   if (!server || hostOf(server) !== hostName) return;
   if (server.status === "SHELVED") await act(server, "shelveOffload");
   else if (MOVABLE.includes(server.status)) await startMove(server);
-  else throw new Error(t("it is {status}", server));
+  else throw new Error(t("the status is {status}", server));
   const moved = await atRest(id);
   if (moved?.status === "VERIFY_RESIZE" && !movesLive(server)) await act(server, "confirmResize");
-  if (moved && hostOf(moved) === hostName) throw new Error(t("the move failed; its actions say why"));
+  if (moved && hostOf(moved) === hostName) throw new Error(t("the migration failed; see the server's Actions tab"));
 }
 
 /** One server after the other, until none is left that was not tried, or the host is enabled again. */
@@ -53,8 +53,8 @@ async function empty(host) {
     const there = await compute.list("/servers", "servers", { all_tenants: true, host: host.name });
     const next = there.find((one) => !tried.has(one.id));
     const count = next ? 0 : (await volumesOn(host)).length;
-    if (count) stay.push(t("Volumes that it keeps: {count}. `nova0 drain {name}` moves them.", { count, name: host.name }));
-    if (!next && stay.length) throw new Error([t("{name} is not empty, and takes no new servers:", host), ...stay].join("\n"));
+    if (count) stay.push(t("Volumes stored on this host: {count}. Run `nova0 drain {name}` to migrate them.", { count, name: host.name }));
+    if (!next && stay.length) throw new Error([t("{name} is disabled, but was not fully drained:", host), ...stay].join("\n"));
     if (!next) return toast(t("{name} is empty.", host));
     tried.add(next.id);
     await moveAway(next.id, host.name).catch((error) => stay.push(`${next.name}: ${error.message}`));
@@ -66,7 +66,7 @@ const endDrain = (host) => draining.set(draining.value.filter((name) => name !==
 function drain(host) {
   ask({
     title: t("Drain {name}", host),
-    text: t("It takes no new servers, and those that it has move to other hosts, one after the other. Keep this tab open; if you close it, drain again to go on."),
+    text: t("The host is disabled, and its servers are migrated one at a time. Keep this tab open. If you close it, drain the host again to continue."),
     confirm: t("Drain"),
     async run() {
       if (host.status === "enabled") await setService(host, { status: "disabled", disabled_reason: DRAINED });
@@ -94,14 +94,14 @@ function Host({ host, guests }) {
       <div class="buttons"><${Menu} label=${t("More")} items=${items.filter(Boolean)} /></div>
     </div>
     <small>${[host.host_ip, host.hypervisor_type, host.service.disabled_reason].filter(Boolean).join(" · ")}</small>
-    ${!isUp && html`<p class="problem">${t("Start the machine, or `nova0 up` on it. If it is dead: `nova0 evacuate-host {name}`.", host)}</p>`}
+    ${!isUp && html`<p class="problem">${t("Start the host, or run `nova0 up` on it. If it cannot be recovered, run `nova0 evacuate-host {name}`.", host)}</p>`}
     <${Meter} label=${t("vCPUs")} used=${host.vcpus_used} limit=${host.vcpus} />
     <${Meter} label=${t("Memory")} used=${host.memory_mb_used} limit=${host.memory_mb} show=${mib} />
     <${Meter} label=${t("Disk")} used=${host.local_gb_used} limit=${host.local_gb} show=${gib} />
     <ul class="lines">
       ${guests.slice(0, shown).map((one) => html`<li key=${one.id}>
         <${ServerLink} server=${one} /><${Status} server=${one} />
-        ${canMove(one) && html`<button aria-label=${t("Move {name}", one)} onClick=${attempt(() => move([one]))}>${t("Move")}</button>`}
+        ${canMove(one) && html`<button aria-label=${t("Migrate {name}", one)} onClick=${attempt(() => move([one]))}>${t("Migrate")}</button>`}
       </li>`)}
       ${guests.length > shown && html`<li><button onClick=${() => setShown(shown + 100)}>${t("and {count} more", { count: guests.length - shown })}</button></li>`}
     </ul>
@@ -114,6 +114,6 @@ export default function Hosts() {
   return html`<${Screen} title=${t("Hosts")} same=${SAME}>
     ${loaded(state, (hosts) => hosts.length
       ? html`<div class="cards tiles">${hosts.map((one) => html`<${Host} key=${one.id} host=${one} guests=${guests.get(one.name) ?? []} />`)}</div>`
-      : html`<p class="empty">${t("No hosts yet. `nova0 token` prints the line with which a machine joins.")}</p>`)}
+      : html`<p class="empty">${t("No hosts yet. Run `nova0 token` to get the command that adds one.")}</p>`)}
   <//>`;
 }

@@ -34,7 +34,7 @@ function Graph({ nodes, links }) {
     </g>`;
   }
   return html`<figure class="picture" tabindex="0">
-    <svg width=${2 * middleX} height=${2 * middleY} role="img" aria-label=${t("Nodes and their links. The table below has the same.")}>
+    <svg width=${2 * middleX} height=${2 * middleY} role="img" aria-label=${t("Nodes and their connections. The table below contains the same data.")}>
       ${links.map(drawLink)}${nodes.map(drawNode)}
     </svg>
   </figure>`;
@@ -58,7 +58,7 @@ export default function Mesh() {
       const columns = [
         { title: t("Node"), cell: (one) => one.node },
         { title: t("Status"), cell: (one) => html`<${Badge} tone=${TONES[one.status] ?? "idle"}>${one.status}<//>` },
-        { title: t("Has dialled"), cell: (one) => one.error ?? peers(one) },
+        { title: t("Outgoing connections"), cell: (one) => one.error ?? peers(one) },
       ];
       return html`<${Graph} nodes=${nodes} links=${links} /><${Table} label=${t("Mesh")} columns=${columns} rows=${nodes} />`;
     })}

@@ -17,7 +17,7 @@ const SAME = {
 function add() {
   ask({
     title: t("Add a project"),
-    text: t("It gets a network, and rules that let ssh and ping in."),
+    text: t("The project gets a network, and security group rules that allow SSH and ping."),
     fields: [{ name: "name", label: t("Name") }, { name: "description", label: t("Description"), optional: true }],
     run: async (values) => seedProject((await identity.post("/projects", { project: { ...values, domain_id: "default" } })).project.id),
   });
@@ -27,13 +27,13 @@ function remove(project) {
   ask({
     title: t("Delete this project?"),
     text: t("All servers, volumes, images and networks of {name} are deleted with it.", project),
-    fields: [{ name: "name", label: t("Type its name") }],
+    fields: [{ name: "name", label: t("Type the name to confirm") }],
     confirm: t("Delete"),
     danger: true,
     run: ({ name }) => holding(async () => {
-      if (name !== project.name) throw new Error(t("That is not its name."));
+      if (name !== project.name) throw new Error(t("The name does not match."));
       const children = await identity.list("/projects", "projects", { parent_id: project.id });
-      if (children.length || project.options?.immutable) throw new Error(t("It is immutable, or has projects below it. Nothing was deleted."));
+      if (children.length || project.options?.immutable) throw new Error(t("The project is immutable or has subprojects. Nothing was deleted."));
       await emptyProject(project.id);
       await identity.delete(`/projects/${project.id}`);
     }),

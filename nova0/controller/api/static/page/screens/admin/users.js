@@ -41,7 +41,7 @@ function add(data) {
 function setRole(user, data) {
   ask({
     title: t("Role of {name}", user),
-    text: t("It replaces the roles that were given in that project."),
+    text: t("This role replaces the user's current roles in that project."),
     fields: roleFields(data, [["none", t("None")]]),
     confirm: t("Save"),
     async run({ projectId, roleId }) {
@@ -55,7 +55,7 @@ function setRole(user, data) {
 function remove(user) {
   ask({
     title: t("Delete this user?"),
-    text: t("{name}: servers belong to projects, and stay.", user),
+    text: t("Servers that {name} created are kept, because they belong to projects.", user),
     confirm: t("Delete"),
     danger: true,
     run: () => identity.delete(`/users/${user.id}`),

@@ -7,7 +7,7 @@ export const isDisk = (one) => !["aki", "ari"].includes(one.disk_format);
 export const isOwn = (one) => (one.owner ?? one.project_id) === session.value?.project.id;
 
 /** Anybody may give an image or a network the name of another. */
-export const marked = (one) => (isOwn(one) || one.visibility === "public" ? nameOf(one) : t("{name} (another project's)", { name: nameOf(one) }));
+export const marked = (one) => (isOwn(one) || one.visibility === "public" ? nameOf(one) : t("{name} (from another project)", { name: nameOf(one) }));
 
 /** Those that are listed, and the one that is `meant` if it can be had. */
 export async function bootableImages(meant = "") {
@@ -18,4 +18,4 @@ export async function bootableImages(meant = "") {
 }
 
 export const imageOptions = (images) =>
-  images.map((one) => [one.id, one.disk_format === "iso" ? t("{name} (ISO, to install from)", { name: marked(one) }) : marked(one)]);
+  images.map((one) => [one.id, one.disk_format === "iso" ? t("{name} (installer ISO)", { name: marked(one) }) : marked(one)]);

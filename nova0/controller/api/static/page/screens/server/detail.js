@@ -8,6 +8,7 @@ import { useData } from "../../live.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
 import { buttonsColumn, Card, Facts, loaded, Menu, Screen, Table, Tabs } from "../../widgets.js";
 import { ServerVolumes } from "../volumes.js";
+import { actionLabel } from "./action_labels.js";
 import { bootableImages, marked } from "./choices.js";
 import { History } from "./history.js";
 import { Metrics } from "./metrics.js";
@@ -35,14 +36,14 @@ function CdDrive({ server }) {
   });
   const medium = data.image_id && nameOf(data.isos.find((one) => one.id === data.image_id) ?? { id: data.image_id });
   return html`<${Card} title=${t("CD drive")}>
-    <${Facts} facts=${[[t("Holds"), medium || t("nothing")], [t("Boot order"), fromCd ? t("CD, then disk") : t("disk, then CD")]]} />
+    <${Facts} facts=${[[t("Media"), medium || t("nothing")], [t("Boot order"), fromCd ? t("CD, then disk") : t("disk, then CD")]]} />
     ${may("member") && html`<div class="buttons">
       <button onClick=${insert} disabled=${!data.isos.length}>${t("Insert")}</button>
       <button onClick=${attempt(() => set({ image_id: null }))} disabled=${!data.image_id}>${t("Eject")}</button>
       <button onClick=${attempt(() => set({ boot_order: data.boot_order.toReversed() }))}>
         ${fromCd ? t("Boot from the disk first") : t("Boot from the CD first")}
       </button>
-    </div><small>${t("The boot order counts from the next start or hard restart.")}</small>`}
+    </div><small>${t("A new boot order applies at the next start or hard restart.")}</small>`}
   <//>`;
 }
 
@@ -95,7 +96,7 @@ function Log({ server }) {
     if (box.current && follows.current) box.current.scrollTop = box.current.scrollHeight;
   }, [state.data]);
   const scrolled = ({ target }) => (follows.current = target.scrollHeight - target.scrollTop - target.clientHeight < 20);
-  return loaded(state, (text) => html`<pre class="log" tabindex="0" ref=${box} onScroll=${scrolled}>${text || t("It has written nothing yet.")}</pre>`);
+  return loaded(state, (text) => html`<pre class="log" tabindex="0" ref=${box} onScroll=${scrolled}>${text || t("The console log is empty.")}</pre>`);
 }
 
 function Snapshots({ server }) {
@@ -105,7 +106,7 @@ function Snapshots({ server }) {
     { title: t("Status"), cell: (one) => one.status },
     { title: t("Size"), class: "wide", cell: (one) => bytes(one.size) },
     { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
-    buttonsColumn((one) => [may("member") && one.status === "active" && [t("Rebuild from it"), attempt(() => rebuild([server], one.id))]]),
+    buttonsColumn((one) => [may("member") && one.status === "active" && [t("Rebuild from snapshot"), attempt(() => rebuild([server], one.id))]]),
   ];
   return html`${may("member") && html`<div class="buttons"><button onClick=${() => snapshot([server])}>${t("Take a snapshot")}</button></div>`}
     ${loaded(state, (rows) => html`<${Table} label=${t("Snapshots")} columns=${columns} rows=${rows} empty=${t("No snapshots yet.")} />`)}`;
@@ -116,7 +117,7 @@ function LastFailure({ id }) {
   const state = useData([{ kind: "servers", id }], () => compute.get(`/servers/${id}/os-instance-actions`, { limit: 1 }));
   const last = state.data?.instanceActions[0];
   return last?.message && html`<p class="problem" role="alert">
-    <a href="#/servers/${id}/history/${last.request_id}">${t("The last action has failed: {action}", last)}</a>
+    <a href="#/servers/${id}/history/${last.request_id}">${t("The last action failed: {action}", { action: actionLabel(last.action) })}</a>
   </p>`;
 }
 
@@ -125,12 +126,12 @@ function tabsOf(id) {
   const own = (path) => `print(cloud.session.get(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1${path}").json())`;
   return {
     "": [t("Summary"), Summary, same(`openstack server show ${id}`, "nova0 ps", `print(cloud.compute.get_server("${id}"))`)],
-    screen: may("member") && [t("Screen"), Console, same(`openstack console url show ${id}`, `nova0 vnc ${id} --url`, `print(cloud.compute.create_console("${id}", "novnc"))`)],
+    screen: may("member") && [t("VNC console"), Console, same(`openstack console url show ${id}`, `nova0 vnc ${id} --url`, `print(cloud.compute.create_console("${id}", "novnc"))`)],
     serial: may("member") && [t("Serial console"), Console, same(`openstack console url show --serial ${id}`, `# nova0 console ${id}`, `print(cloud.compute.create_console("${id}", "serial"))`)],
     log: may("member") && [t("Log"), Log, same(`openstack console log show ${id}`, `nova0 log ${id}`, `print(cloud.compute.get_server_console_output("${id}"))`)],
     history: [t("Actions"), History, same(`openstack server event list ${id}`, `nova0 trace ${id}`, `print(list(cloud.compute.server_actions("${id}")))`)],
     metrics: [t("Metrics"), Metrics, same(null, null, own(`/servers/${id}/metrics`))],
-    ports: [t("Ports"), Ports, same(`openstack port list --server ${id}`, null, `print(list(cloud.network.ports(device_id="${id}")))`)],
+    ports: [t("Interfaces"), Ports, same(`openstack port list --server ${id}`, null, `print(list(cloud.network.ports(device_id="${id}")))`)],
     volumes: [t("Volumes"), ServerVolumes, same(`openstack server volume list ${id}`, "nova0 volume list", `print(list(cloud.compute.volume_attachments("${id}")))`)],
     snapshots: [t("Snapshots"), Snapshots, same(`openstack server image create --name NAME ${id}`, `nova0 snapshot ${id} NAME`, `cloud.compute.create_server_image("${id}", "NAME")`)],
   };
@@ -142,18 +143,18 @@ export function Server({ id, words: [tab = "", ...words] }) {
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
   return loaded(state, (found) => {
     if (!found) {
-      return html`<h1>${t("No such server")}</h1><p>${t("It was deleted, or belongs to another project.")} <a href="#/servers">${t("Servers")}</a></p>`;
+      return html`<h1>${t("Server not found")}</h1><p>${t("The server was deleted or belongs to another project.")} <a href="#/servers">${t("Servers")}</a></p>`;
     }
     const { server } = found;
     const tabs = Object.entries(tabsOf(id)).filter(([, offered]) => offered);
     const [current, [, Tab, same]] = tabs.find(([word]) => word === tab) ?? tabs[0];
     const { first, more } = offeredFor(server);
-    const actions = html`${first.map(([label, run]) => html`<button key=${label} onClick=${run}>${label}</button>`)}
+    const actions = html`${first.map(([label, run, tone]) => html`<button key=${label} class=${tone} onClick=${run}>${label}</button>`)}
       <${Menu} label=${t("More")} items=${more} />`;
     return html`<${Screen} title=${server.name} beside=${html`<${Status} server=${server} />`} actions=${actions} same=${same}>
       ${server.fault ? html`<p class="problem">${server.fault.message}</p>` : html`<${LastFailure} id=${id} />`}
       ${troubles.filter((one) => one.server === id).map((one) => html`<p class="problem">${one.what}: ${one.remedy}</p>`)}
-      <${Tabs} label=${t("Of this server")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
+      <${Tabs} label=${t("Server details")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
       <${Tab} key=${current} kind=${current} server=${server} words=${words} />
     <//>`;
   });

@@ -5,6 +5,7 @@ import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html, useEffect, useState } from "../../view.js";
 import { Badge, Card, loaded, Table, Tabs } from "../../widgets.js";
+import { actionLabel } from "./action_labels.js";
 
 function Steps({ server, requestId }) {
   const path = `/servers/${server.id}/os-instance-actions/${requestId}`;
@@ -12,20 +13,20 @@ function Steps({ server, requestId }) {
   const tones = { Success: "good", Error: "bad" };
   const columns = [
     { title: t("Step"), cell: (one) => one.event },
-    { title: t("Result"), cell: (one) => html`<${Badge} tone=${tones[one.result] ?? "busy"}>${one.result ?? t("under way")}<//>` },
-    { title: t("Took"), cell: (one) => one.finish_time && duration(date(one.finish_time) - date(one.start_time)) },
+    { title: t("Result"), cell: (one) => html`<${Badge} tone=${tones[one.result] ?? "busy"}>${one.result ?? t("in progress")}<//>` },
+    { title: t("Duration"), cell: (one) => one.finish_time && duration(date(one.finish_time) - date(one.start_time)) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
     { title: t("Details"), class: "prose", cell: (one) => one.details },
   ];
   return loaded(state, ({ instanceAction: { events } }) =>
-    html`<${Table} label=${t("Steps")} columns=${columns} rows=${events.toReversed()} empty=${t("It took no steps.")} />`);
+    html`<${Table} label=${t("Steps")} columns=${columns} rows=${events.toReversed()} empty=${t("This action has no recorded steps.")} />`);
 }
 
 /** As a picture, in which nothing can run. */
 function Diagram({ svg }) {
   const [url, setUrl] = useState();
   useEffect(() => setUrl(`data:image/svg+xml;charset=utf-8,${encodeURIComponent(svg)}`), [svg]);
-  return html`<figure class="picture" tabindex="0"><img src=${url} alt=${t("The request's path as a sequence diagram. The table below has the same steps.")} /></figure>`;
+  return html`<figure class="picture" tabindex="0"><img src=${url} alt=${t("Sequence diagram of the request. The table below contains the same steps.")} /></figure>`;
 }
 
 function Path({ server, requestId }) {
@@ -34,15 +35,15 @@ function Path({ server, requestId }) {
     svg: await (await send("GET", `nova0/v1/traces/${requestId}/diagram`, { headers: { Accept: "image/svg+xml" } })).text(),
   }));
   const columns = [
-    { title: t("At"), cell: (one) => duration(one.start_ms) },
-    { title: t("Way"), cell: (one) => `${one.from} → ${one.to}` },
+    { title: t("Started"), cell: (one) => duration(one.start_ms) },
+    { title: t("Direction"), cell: (one) => `${one.from} → ${one.to}` },
     { title: t("Step"), class: "prose", cell: (one) => (one.error ? `${one.name}: ${one.error}` : one.name) },
-    { title: t("Took"), cell: (one) => (one.duration_ms == null ? t("under way") : duration(one.duration_ms)) },
+    { title: t("Duration"), cell: (one) => (one.duration_ms == null ? t("in progress") : duration(one.duration_ms)) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
   ];
   return loaded(state, ({ svg, spans, missing }) => html`${missing.map((text) => html`<p class="note">${text}</p>`)}
     <${Diagram} svg=${svg} />
-    <details><summary>${t("As a table")}</summary><${Table} label=${t("Path")} columns=${columns} rows=${spans} /></details>`);
+    <details><summary>${t("Show as a table")}</summary><${Table} label=${t("Trace")} columns=${columns} rows=${spans} /></details>`);
 }
 
 export function History({ server, words: [requestId, view] }) {
@@ -50,7 +51,7 @@ export function History({ server, words: [requestId, view] }) {
   const state = useData([{ kind: "servers", id: server.id }], () => compute.get(path, { limit: 50 }));
   const link = (action) => `#/servers/${server.id}/history/${action.request_id}`;
   const columns = [
-    { title: t("Action"), cell: (one) => html`<a href=${link(one)}>${one.action}</a>` },
+    { title: t("Action"), cell: (one) => html`<a href=${link(one)}>${actionLabel(one.action)}</a>` },
     { title: t("Time"), cell: (one) => time(one.start_time) },
     { title: t("Result"), cell: (one) => one.message && html`<${Badge} tone="bad">${one.message}<//>` },
     { title: t("Request"), class: "wide", cell: (one) => html`<code>${one.request_id}</code>` },
@@ -58,8 +59,8 @@ export function History({ server, words: [requestId, view] }) {
   return loaded(state, ({ instanceActions: actions }) => {
     const open = actions.find((one) => one.request_id === requestId) ?? actions[0];
     const isPath = view === "path";
-    return html`${open && html`<${Card} title=${`${open.action}, ${time(open.start_time)}`}>
-        <${Tabs} label=${t("Of this action")} tabs=${[[link(open), t("Steps"), !isPath], [`${link(open)}/path`, t("Path"), isPath]]} />
+    return html`${open && html`<${Card} title=${`${actionLabel(open.action)}, ${time(open.start_time)}`}>
+        <${Tabs} label=${t("Action details")} tabs=${[[link(open), t("Steps"), !isPath], [`${link(open)}/path`, t("Trace"), isPath]]} />
         <${isPath ? Path : Steps} key=${open.request_id} server=${server} requestId=${open.request_id} />
       <//>`}
       <${Table} label=${t("Actions")} columns=${columns} rows=${actions} empty=${t("Nothing yet.")} />`;

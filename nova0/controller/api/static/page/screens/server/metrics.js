@@ -35,12 +35,12 @@ export function Metrics({ server }) {
   const state = useData(["metrics"], () => nova0.get(`/servers/${server.id}/metrics`));
   const rate = { least: 1024, show: (count) => `${bytes(count)}/s` };
   const charts = [
-    { title: t("Processor"), lines: [["cpu_percent", ""]], least: 100, show: (value) => `${Math.round(value)} %` },
+    { title: t("CPU"), lines: [["cpu_percent", ""]], least: 100, show: (value) => `${Math.round(value)} %` },
     { title: t("Memory"), lines: [["memory_mib", ""]], least: server.flavor.ram, show: mib },
     { title: t("Disk"), lines: [["disk_read_bytes_per_s", t("read")], ["disk_write_bytes_per_s", t("written")]], ...rate },
     { title: t("Network"), lines: [["net_rx_bytes_per_s", t("received")], ["net_tx_bytes_per_s", t("sent")]], ...rate },
   ];
   return loaded(state, ({ metrics }) => metrics.samples.length
     ? html`<div class="cards">${charts.map((one) => html`<${Chart} metrics=${metrics} ...${one} />`)}</div>`
-    : html`<p class="empty">${t("No samples yet. A running server gets one a minute; they are gone when the controller restarts.")}</p>`);
+    : html`<p class="empty">${t("No samples yet. Running servers are sampled once a minute. Samples are lost when the controller restarts.")}</p>`);
 }

@@ -35,8 +35,8 @@ function remove(servers) {
   ask({
     title: servers.length > 1 ? t("Delete {count} servers?", { count: servers.length }) : t("Delete this server?"),
     text: html`<p>${t("{names}: the disk is deleted, too.", { names: names(servers) })}</p>
-      ${volumes > 0 && html`<p class="problem">${t("Volumes that are deleted with them: {count}", { count: volumes })}</p>`}
-      ${count > 0 && html`<p class="problem">${t("Of other projects: {count}", { count })}</p>`}`,
+      ${volumes > 0 && html`<p class="problem">${t("Volumes that will also be deleted: {count}", { count: volumes })}</p>`}
+      ${count > 0 && html`<p class="problem">${t("Servers in other projects: {count}", { count })}</p>`}`,
     confirm: t("Delete"),
     danger: true,
     run: () => each(servers, (one) => compute.delete(`/servers/${one.id}`)),
@@ -46,7 +46,7 @@ function remove(servers) {
 function revert([server]) {
   ask({
     title: t("Revert"),
-    text: t("{name} gets its old disk back. What it has written since the resize or move is lost.", server),
+    text: t("{name} returns to its previous disk. Data written since the resize or migration will be lost.", server),
     danger: true,
     run: () => act(server, "revertResize"),
   });
@@ -73,7 +73,7 @@ async function resize([server]) {
   const options = others.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, one.disk < server.flavor.disk]);
   ask({
     title: t("Resize"),
-    text: t("The server is shut down and boots again. You then confirm the new size, or revert."),
+    text: t("The server will restart. Afterwards, confirm or revert the resize."),
     fields: [{ name: "flavorRef", label: t("Flavor"), options }],
     run: (values) => act(server, "resize", values),
   });
@@ -83,7 +83,7 @@ export async function rebuild([server], imageId = server.image.id) {
   const images = await bootableImages(imageId);
   ask({
     title: t("Rebuild"),
-    text: t("The disk of {name} is replaced by the image. What is on it now is lost.", server),
+    text: t("The disk of {name} will be replaced with the image. All data on the disk will be lost.", server),
     fields: [{ name: "imageRef", label: t("Image"), options: [["", ""], ...imageOptions(images)], initial: imageId }],
     danger: true,
     run: (values) => act(server, "rebuild", values),
@@ -93,7 +93,7 @@ export async function rebuild([server], imageId = server.image.id) {
 function setPassword([server]) {
   ask({
     title: t("Set a password"),
-    text: t("For logging in at its consoles. The guest must run QEMU's guest agent."),
+    text: t("Use this password to log in at the console. The guest must run the QEMU guest agent."),
     fields: [{ name: "adminPass", label: t("New password"), type: "password", autocomplete: "new-password" }],
     run: (values) => act(server, "changePassword", values),
   });
@@ -112,10 +112,10 @@ export async function move([server]) {
   const why = (one) => (one.state !== "up" ? t("down") : one.status !== "enabled" && t("disabled"));
   const options = hosts.map((one) => [one.host, why(one) ? `${one.host} (${why(one)})` : one.host, Boolean(why(one))]);
   ask({
-    title: t("Move {name}", server),
-    text: movesLive(server) ? t("It runs on while it moves.") : t("Its disk is copied. You then confirm the move, or revert."),
-    fields: [{ name: "host", label: t("To"), options: [["", t("The host that the scheduler chooses")], ...options], optional: true }],
-    confirm: t("Move"),
+    title: t("Migrate {name}", server),
+    text: movesLive(server) ? t("The server keeps running during the migration.") : t("The server's disk is copied. Afterwards, confirm or revert the migration."),
+    fields: [{ name: "host", label: t("Destination"), options: [["", t("Let the scheduler choose")], ...options], optional: true }],
+    confirm: t("Migrate"),
     run: ({ host }) => startMove(server, host || null),
   });
 }
@@ -143,11 +143,11 @@ function operations() {
     { label: t("Rebuild"), states: "ACTIVE ERROR SHUTOFF", run: rebuild },
     { label: t("Rescue"), states: "ACTIVE ERROR SHUTOFF", run: plain("rescue") },
     { label: t("Set a password"), states: "ACTIVE", run: setPassword },
-    may("admin") && { label: t("Move"), states: "ACTIVE PAUSED SHUTOFF", run: move },
+    may("admin") && { label: t("Migrate"), states: "ACTIVE PAUSED SHUTOFF", run: move },
     { label: t("Rename"), during: true, run: rename },
     { label: t("Lock"), during: true, when: (one) => !one.locked, run: plain("lock") },
     { label: t("Unlock"), during: true, when: (one) => one.locked, run: plain("unlock") },
-    { label: t("Delete"), during: true, bulk: true, run: remove },
+    { label: t("Delete"), during: true, bulk: true, tone: "destructive", run: remove },
   ].filter((one) => one && may("member"));
 }
 
@@ -156,25 +156,25 @@ function fits({ states, during, when }, server) {
   return (!states || states.split(" ").includes(server.status)) && (during || !taskOf(server)) && (when?.(server) ?? true);
 }
 
-/** [label, run] of what can be done to it now: {first: what deserves a button, more}. */
+/** [label, run, CSS class] of what can be done to it now: {first: what deserves a button, more}. */
 export function offeredFor(server) {
   const offered = operations().filter((one) => fits(one, server));
-  const pairs = (some) => some.map((one) => [one.label, attempt(() => one.run([server]))]);
+  const pairs = (some) => some.map((one) => [one.label, attempt(() => one.run([server])), one.tone]);
   return {
     first: pairs(offered.filter((one) => one.first || one.bulk)),
     more: pairs(offered.filter((one) => !one.first && !one.bulk)),
   };
 }
 
-/** [label, run] of the bulk actions; `run` is null where it fits none of them. */
+/** [label, run, CSS class] of the bulk actions; `run` is null where it fits none of them. */
 export function offeredForAll(servers) {
   return operations().filter((one) => one.bulk).map((operation) => {
     const fitting = servers.filter((one) => fits(operation, one));
     const count = servers.length - fitting.length;
     const run = attempt(async () => {
       await operation.run(fitting);
-      if (count) toast(t("Left as they are, for their state does not allow it: {count}", { count }));
+      if (count) toast(t("Servers skipped because of their status: {count}", { count }));
     });
-    return [operation.label, fitting.length ? run : null];
+    return [operation.label, fitting.length ? run : null, operation.tone];
   });
 }

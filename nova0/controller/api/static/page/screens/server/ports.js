@@ -28,7 +28,7 @@ export function Ports({ server }) {
     });
     const detach = (port) => ask({
       title: t("Detach"),
-      text: t("{name} loses this port and its addresses.", server),
+      text: t("This interface and its addresses will be removed from {name}.", server),
       danger: true,
       run: () => compute.delete(`/servers/${server.id}/os-interface/${port.id}`),
     });
@@ -55,6 +55,6 @@ export function Ports({ server }) {
       ]),
     ];
     return html`${may("member") && html`<div class="buttons"><button onClick=${attach}>${t("Attach a network")}</button></div>`}
-      <${Table} label=${t("Ports")} columns=${columns} rows=${ports} empty=${t("It is on no network.")} />`;
+      <${Table} label=${t("Interfaces")} columns=${columns} rows=${ports} empty=${t("The server has no network interfaces.")} />`;
   });
 }

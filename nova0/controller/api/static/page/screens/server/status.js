@@ -23,6 +23,6 @@ export function Status({ server }) {
   return html`<span class="status">
     <${Badge} tone=${toneOf(server)}>${server.status}<//>
     ${task && html`<progress key=${"value" in progress} max="100" aria-label=${task} ...${progress} /><small>${task}</small>`}
-    ${hostIsDown(server) && html`<small>${t("its host is down")}</small>`}
+    ${hostIsDown(server) && html`<small>${t("host is down")}</small>`}
   </span>`;
 }
