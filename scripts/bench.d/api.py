@@ -41,9 +41,9 @@ from tests.unit.conductor.conftest import ScriptedHost
 
 ROUNDS, IN_FLIGHT, LOAD_S, CROWD_ROUNDS = 3, 16, 2, 40
 READS = {  # -> its path, and the least share of the fixed answer's rate
-    "a list of 20": ("/v2.1/servers?limit=20", 0.27),
-    "100 in detail": ("/v2.1/servers/detail?limit=100", 0.033),
-    "a show": ("/v2.1/servers/{}", 0.3),
+    "list 20 servers": ("/v2.1/servers?limit=20", 0.27),
+    "list 100 servers in detail": ("/v2.1/servers/detail?limit=100", 0.033),
+    "show a server": ("/v2.1/servers/{}", 0.3),
 }
 
 
@@ -84,20 +84,20 @@ def reads(folder: Path) -> Figures:
             for name, (path, share) in READS.items():
                 found = rate(made, "GET", path.format(one))
                 if workers == 2:
-                    yield f"{name}: two workers, of one", "≥ 1.4", found / rates[name]
+                    yield f"{name}: throughput of two workers, relative to one", "≥ 1.4", found / rates[name]
                     continue
                 rates[name] = found
-                yield f"{name}, a second", "", found
-                yield f"{name}, of the fixed answer", f"≥ {share}", found / fixed
+                yield f"{name}, requests/s", "", found
+                yield f"{name}, relative to the version document", f"≥ {share}", found / fixed
             if workers == 1:
-                yield "a fixed answer (the version document), a second", "", fixed
+                yield "version document, requests/s", "", fixed
                 body = login("demo", "demo", (made.state / "secrets/demo.password").read_text().strip())
                 began, spent_s = time.monotonic(), processor_s(made.pid("controller"))
                 tokens = rate(made, "POST", "/identity/v3/auth/tokens", body) * (time.monotonic() - began)
                 per_core = tokens / (processor_s(made.pid("controller")) - spent_s)
-                yield "tokens by password, a second of processor time", "≥ 25", per_core
+                yield "password logins per CPU second", "≥ 25", per_core
                 body["auth"]["identity"] = {"methods": ["token"], "token": {"id": made.session.headers["X-Auth-Token"]}}
-                yield "tokens by token, a second", "≥ 500", rate(made, "POST", "/identity/v3/auth/tokens", body)
+                yield "token logins per second", "≥ 500", rate(made, "POST", "/identity/v3/auth/tokens", body)
 
 
 def crowded(folder: Path) -> Figures:
@@ -121,21 +121,25 @@ def crowded(folder: Path) -> Figures:
         for _ in range(CROWD_ROUNDS):
             few, many = map(_times_ms, clouds)
             for name, taken in many.items():
-                yield f"{name} with 10,000 servers on 1,000 hosts, of that with 100 on one", "≤ 1.3", taken / few[name]
+                yield (
+                    f"{name}: time with 10,000 servers on 1,000 hosts, relative to 100 on one",
+                    "≤ 1.3",
+                    taken / few[name],
+                )
 
 
 def _times_ms(demo) -> dict[str, float]:
     image, answers = demo.get("/image/v2/images?limit=1").json()["images"][0]["id"], []
     body = {"server": {"name": "s", "imageRef": image, "flavorRef": "1"}}
-    times = {"a create": timed_ms(lambda: answers.append(demo.post("/v2.1/servers", body)))}
+    times = {"create a server": timed_ms(lambda: answers.append(demo.post("/v2.1/servers", body)))}
     if not answers[0].ok:
         raise SystemExit(f"a boot: {answers[0].text}")
     path = f"/v2.1/servers/{answers[0].json()['server']['id']}"
     if '"ACTIVE"' not in demo.get(path).text:
-        raise SystemExit("a boot was not over in time: is the machine idle?")
-    times["a show"] = timed_ms(demo.get, path)
-    times["a page of 100"] = timed_ms(demo.get, "/v2.1/servers/detail?limit=100")
-    times["a delete"] = timed_ms(demo.delete, path)
+        raise SystemExit("a boot timed out: is the machine idle?")
+    times["show a server"] = timed_ms(demo.get, path)
+    times["list 100 servers"] = timed_ms(demo.get, "/v2.1/servers/detail?limit=100")
+    times["delete a server"] = timed_ms(demo.delete, path)
     while demo.get(path).ok:
         gevent.sleep(0.01)  # polling, as a client does
     return times

@@ -214,7 +214,7 @@ def fake() -> dict[str, str]:
     return {
         "memory of a controller (PSS)": f"{memory['controller']:.0f} MiB",
         "memory of a host's agents (PSS)": f"{memory['host']:.0f} MiB (fake driver)",
-        "`nova0 up` to the first answered call": f"{statistics.median(firsts):.2f} s",
+        "`nova0 up` to the first API response": f"{statistics.median(firsts):.2f} s",
         "POST to ACTIVE, median": f"{statistics.median(times) * 1000:.0f} ms",
         "boots": f"{rate:.0f} per second",
         "`nova0 ps`": f"{listing:.2f} s",

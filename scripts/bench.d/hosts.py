@@ -315,13 +315,13 @@ class Bench:
             if values:
                 self.figures[name] = {"p50": at(values, 0.5), "p99": at(values, 0.99), "max": max(values)}
         self.judge(
-            "from a host's report to a choice that sees it",
-            f"p50 {at(lags, 0.5):.3f} s, p99 {at(lags, 0.99):.3f} s, most {max(lags, default=0):.3f} s of {len(lags)}",
+            "delay until the scheduler sees a host's report",
+            f"p50 {at(lags, 0.5):.3f} s, p99 {at(lags, 0.99):.3f} s, max {max(lags, default=0):.3f} s of {len(lags)}",
             bool(lags) and max(lags) < STALE_S,
         )
         self.judge(
-            "oldest sign of life of a host taken for alive",
-            f"p50 {at(ages, 0.5):.3f} s, p99 {at(ages, 0.99):.3f} s, most {max(ages, default=0):.3f} s",
+            "oldest heartbeat of a host that counts as up",
+            f"p50 {at(ages, 0.5):.3f} s, p99 {at(ages, 0.99):.3f} s, max {max(ages, default=0):.3f} s",
             bool(ages) and max(ages) < STALE_S,
         )
 
@@ -344,13 +344,13 @@ class Bench:
             for host, memory_mb, used in self.rows("SELECT host, memory_mb, memory_mb_used FROM host")
         }
         wrong = [host for host, (_, used) in room.items() if used != sums[host]]
-        self.judge("hosts overbooked, by the store", f"{len(over)} of {len(room)}", not over and not wrong)
+        self.judge("overcommitted hosts, in the database", f"{len(over)} of {len(room)}", not over and not wrong)
         crowded = [host for host, (most_mb, _) in own.items() if most_mb > room[host][0]]
         held = {host: set(servers) for host, (_, servers) in own.items()}
         apart = [host for host in {*held, *claimed} if held.get(host) != claimed.get(host)]
         records = f"the two records differ on {len(apart)}: {apart[:5]}" if apart else "both records agree"
         self.judge(
-            "hosts overbooked, by their own records at any time",
+            "overcommitted hosts, in host records at any time",
             f"{len(crowded)} of {len(own)} that have servers; {records}",
             not crowded and not apart,
         )
@@ -363,7 +363,7 @@ class Bench:
         self.figures |= {"active": states.get("active", 0), "refused": refused}
         self.judge(
             "boots",
-            f"{asked} asked for, {states.get('active', 0)} active, {refused} had no room"
+            f"{asked} requested, {states.get('active', 0)} active, {refused} found no valid host"
             + (f" (and {rare_room} hosts have)" if refused and rare_room else ""),
             states.get("active", 0) + refused == asked and not (refused and rare_room),
         )
@@ -382,8 +382,8 @@ class Bench:
         )
         say(f"servers on a host -> hosts: {figures['spread']}; store read {figures['reads']} times for the hosts")
         say(
-            f"controller: {figures['cores'] * 100:.0f} % of a core ({figures['idle_cores'] * 100:.0f} % before boots), "
-            f"{figures['memory_mib']:.0f} MiB ({figures['memory_kib_a_host']:.0f} KiB a host), "
+            f"controller: {figures['cores'] * 100:.0f} % of a core ({figures['idle_cores'] * 100:.0f} % before "
+            f"boots), {figures['memory_mib']:.0f} MiB ({figures['memory_kib_a_host']:.0f} KiB per host), "
             f"{figures['descriptors']} descriptors"
         )
         say("of a core: " + shares(figures["parts"]))
@@ -405,30 +405,30 @@ def shown(figures: dict[str, Any]) -> str:
     judged = figures["judged"]
 
     def spread(values: dict[str, float]) -> str:
-        return f"p50 {values['p50']:.2f} s, p99 {values['p99']:.2f} s, most {values['max']:.2f} s"
+        return f"p50 {values['p50']:.2f} s, p99 {values['p99']:.2f} s, max {values['max']:.2f} s"
 
     cores, idle = figures["cores"] * 100, figures["idle_cores"] * 100
     full, hosts = figures["full_hosts"], figures["hosts"]
     whole = (
         "all"
         if full == hosts
-        else f"{full:,}; the others hold the link alone, which carries their heartbeats: descriptors end"
+        else f"{full:,}; the others have one connection each because of the file descriptor limit"
     )
     rows = {
-        "boots": f"{judged['boots']}; {figures['boots_a_second']:.1f} a second to the last ACTIVE",
-        "active after its request": spread(figures["active_after_s"]),
-        "hosts overbooked, by the store": judged["hosts overbooked, by the store"],
-        "hosts overbooked, by their own records": judged["hosts overbooked, by their own records at any time"],
-        "from a host's report to a choice that sees it (goal: under 2 s)": spread(figures["report_lag_s"]),
-        "oldest sign of life of a host taken for alive (goal: under 2 s)": spread(figures["life_age_s"]),
-        "controller, processor": f"{cores:.0f} % of a core; {idle:.0f} % before the boots",
-        "by part, of a core": shares(figures["parts"]),
-        "controller, memory": f"{figures['memory_mib']:.0f} MiB; {figures['memory_kib_a_host']:.0f} KiB a host",
-        "hosts with all connections of a real one": whole,
+        "boots": f"{judged['boots']}; {figures['boots_a_second']:.1f} per second",
+        "POST to ACTIVE": spread(figures["active_after_s"]),
+        "overcommitted hosts, in the database": judged["overcommitted hosts, in the database"],
+        "overcommitted hosts, in host records": judged["overcommitted hosts, in host records at any time"],
+        "delay until the scheduler sees a host's report (goal: under 2 s)": spread(figures["report_lag_s"]),
+        "oldest heartbeat of a host that counts as up (goal: under 2 s)": spread(figures["life_age_s"]),
+        "controller CPU": f"{cores:.0f} % of a core; {idle:.0f} % before the boots",
+        "CPU by component": shares(figures["parts"]),
+        "controller memory": f"{figures['memory_mib']:.0f} MiB; {figures['memory_kib_a_host']:.0f} KiB per host",
+        "hosts with a full set of connections": whole,
     }
-    head = f"{figures['hosts']:,} hosts, {figures['rate']} boots a second for {figures['seconds']} s"
+    head = f"{figures['hosts']:,} hosts, {figures['rate']} boots per second for {figures['seconds']} s"
     table = "\n".join(f"| {what} | {figure} |" for what, figure in rows.items() if figure)
-    return f"{measured()}, which controller, hosts and client share.\n\n| {head} | |\n|---|---|\n{table}"
+    return f"{measured()}, shared by the controller, hosts and client.\n\n| {head} | |\n|---|---|\n{table}"
 
 
 def shares(of: dict[str, float]) -> str:
@@ -508,7 +508,7 @@ def raise_limits() -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--hosts", type=int, default=HOSTS)
-    parser.add_argument("--rate", type=int, default=RATE, help="boots a second")
+    parser.add_argument("--rate", type=int, default=RATE, help="boots per second")
     parser.add_argument("--seconds", type=int, default=SECONDS)
     parser.add_argument("--no-profile", action="store_true", help="without py-spy beside it")
     parser.add_argument("--keep", action="store_true", help="leave folders and logs")

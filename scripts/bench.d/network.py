@@ -110,17 +110,17 @@ def throughput(switch: Switch, ended: ExitStack) -> Figures:
     for _ in range(ROUNDS):
         for index, way in ((1, "bridge"), (2, "VXLAN")):
             tcp = {kind: of(kind, index, udp=False) for kind in ("plain", "ours")}
-            yield f"TCP by {way}, Gbit/s", "", tcp["ours"] / 1e9
-            yield f"TCP, of a plain {way}", "≥ 0.9", tcp["ours"] / tcp["plain"]
+            yield f"TCP over {way}, Gbit/s", "", tcp["ours"] / 1e9
+            yield f"TCP, relative to a plain {way}", "≥ 0.9", tcp["ours"] / tcp["plain"]
             udp = {kind: of(kind, index, udp=True) for kind in guests}
-            yield f"64-byte UDP by {way}, thousands a second", "", udp["ours"] / 1000
-            yield f"UDP, of a plain {way}", "≥ 0.6", udp["ours"] / udp["plain"]
-            yield f"UDP, of a plain {way} with one conntrack rule", "≥ 0.9", udp["ours"] / udp["tracked"]
+            yield f"64-byte UDP over {way}, thousand packets/s", "", udp["ours"] / 1000
+            yield f"UDP, relative to a plain {way}", "≥ 0.6", udp["ours"] / udp["plain"]
+            yield f"UDP, relative to a plain {way} with one conntrack rule", "≥ 0.9", udp["ours"] / udp["tracked"]
         rates = []
         for rule in (many, few):
             lab.replace(network, ours[1], rule)
             rates.append(of("ours", 1, udp=True))
-        yield f"UDP with {MEMBERS:,} remote members, of that with one", "≥ 0.95", rates[0] / rates[1]
+        yield f"UDP with {MEMBERS:,} remote members, relative to one", "≥ 0.95", rates[0] / rates[1]
 
 
 _SENDS = """
@@ -221,11 +221,11 @@ def changes(switch: Switch, ended: ExitStack) -> Figures:
     floating = dict(floating_ip_address="10.77.0.200", port_id=receiver.port.id)
     cases = {  # -> who sends, to where; the change, and what takes it back by the change's result
         "a rule": (sender, receiver.port.ip, 7, rule, http.delete),
-        "a port that joins a remote group": (
+        "a new member of a remote group": (
             *(sender, receiver.port.ip, 7),
             *(partial(groups, *ports[0]["security_groups"]), lambda _: groups(other)),
         ),
-        "a floating address": (
+        "a floating IP": (
             *(switch, "10.77.0.200", 9),
             *(
                 partial(make_floating, http, outside, **floating),
@@ -247,7 +247,7 @@ def changes(switch: Switch, ended: ExitStack) -> Figures:
             times.append(max(arrived, Agent.fetched_at) - began)
             undo(made)
         sending.kill()
-        what = f"{name}, until its packet arrives and all {HOSTS} hosts know, s"
+        what = f"{name}: time to apply on {HOSTS} hosts, s"
         yield f"{what}: median", "", median(times)
         yield f"{what}: p99", "< 1", sorted(times)[len(times) * 99 // 100 - 1]
 

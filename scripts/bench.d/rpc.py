@@ -82,7 +82,7 @@ COLUMNS = (
     Figure("fanout.per_s", f"fan-out/s, {SUBSCRIBERS} subscribers", "{:,.0f}", True),
     Figure("65536.p50_us", "64 KiB call, µs", "{:,.0f}", False),
     Figure("1048576.p50_us", "1 MiB call, µs", "{:,.0f}", False),
-    Figure("memory.kib", "KiB a client", "{:,.0f}", False),
+    Figure("memory.kib", "KiB per client", "{:,.0f}", False),
     Figure("set_up.s", "set-up, s", "{:.2f}", False),
 )
 
@@ -99,29 +99,29 @@ class Goal(NamedTuple):
 
 
 GOALS = (
-    Goal("calls/s at 64 in flight, of raw without encryption", "many.per_s", "raw", least=1.2),
-    Goal("calls/s at 64 in flight, of oslo.messaging", "many.per_s", "oslo.messaging", least=80),
-    Goal("calls/s at 64 in flight, of the fastest other peer", "many.per_s", "", least=1.0),
-    Goal("p50 of one call, of raw", "call.p50_us", "raw", most=2.0),
-    Goal("p50 of one call, of raw (stretch)", "call.p50_us", "raw", most=1.6),
-    Goal("casts/s, of raw", "cast.per_s", "raw", least=2.0),
-    Goal("fan-out to 50, of NATS, with CURVE", "fanout.per_s", "nats-py", least=1.5),
+    Goal("calls/s at 64 in flight, relative to raw without encryption", "many.per_s", "raw", least=1.2),
+    Goal("calls/s at 64 in flight, relative to oslo.messaging", "many.per_s", "oslo.messaging", least=80),
+    Goal("calls/s at 64 in flight, relative to the fastest other library", "many.per_s", "", least=1.0),
+    Goal("p50 of one call, relative to raw", "call.p50_us", "raw", most=2.0),
+    Goal("p50 of one call, relative to raw (stretch)", "call.p50_us", "raw", most=1.6),
+    Goal("casts/s, relative to raw", "cast.per_s", "raw", least=2.0),
+    Goal("fan-out to 50, relative to NATS, with CURVE", "fanout.per_s", "nats-py", least=1.5),
     Goal(
-        "fan-out to 50, of NATS, without CURVE",
+        "fan-out to 50, relative to NATS, without CURVE",
         "fanout.per_s",
         "nats-py",
         least=3.0,
         who="nova0 casts without CURVE",
     ),
-    Goal("1 MiB call, of raw with CURVE", "1048576.p50_us", "raw with CURVE", most=2.0),
-    Goal("KiB for each connected client", "memory.kib", "", most=40),
+    Goal("1 MiB call, relative to raw with CURVE", "1048576.p50_us", "raw with CURVE", most=2.0),
+    Goal("KiB per connected client", "memory.kib", "", most=40),
     # not goals, shown because they are worse or because somebody will ask
-    Goal("64 KiB call, of raw with CURVE", "65536.p50_us", "raw with CURVE"),
-    Goal("1 MiB call, of raw without encryption", "1048576.p50_us", "raw"),
-    Goal("journaled: p50 of one call, of raw", "call.p50_us", "raw", who="nova0 journaled"),
-    Goal("journaled: calls/s at 64 in flight, of raw", "many.per_s", "raw", who="nova0 journaled"),
-    Goal("fan-out to 50, of raw with CURVE", "fanout.per_s", "raw with CURVE"),
-    Goal("set-up, of raw", "set_up.s", "raw"),
+    Goal("64 KiB call, relative to raw with CURVE", "65536.p50_us", "raw with CURVE"),
+    Goal("1 MiB call, relative to raw without encryption", "1048576.p50_us", "raw"),
+    Goal("journaled: p50 of one call, relative to raw", "call.p50_us", "raw", who="nova0 journaled"),
+    Goal("journaled: calls/s at 64 in flight, relative to raw", "many.per_s", "raw", who="nova0 journaled"),
+    Goal("fan-out to 50, relative to raw with CURVE", "fanout.per_s", "raw with CURVE"),
+    Goal("set-up, relative to raw", "set_up.s", "raw"),
 )
 
 
@@ -389,7 +389,7 @@ class Bench:
     def table(self) -> list[str]:
         """Markdown; each figure with its ratio to raw."""
         titles = [column.title.format(in_flight=self.options.in_flight) for column in COLUMNS]
-        lines = ["| medians (times raw) | " + " | ".join(titles) + " |", "|---" * (len(COLUMNS) + 1) + "|"]
+        lines = ["| median (relative to raw) | " + " | ".join(titles) + " |", "|---" * (len(COLUMNS) + 1) + "|"]
         for peer in self.peers:
             cells = []
             for column in COLUMNS:
@@ -426,7 +426,7 @@ class Bench:
         return rows
 
     def verdict_lines(self) -> list[str]:
-        lines = ["| nova0, whole layer | goal | measured | |", "|---|---|---|---|"]
+        lines = ["| nova0 RPC | goal | measured | |", "|---|---|---|---|"]
         for row in self.verdicts():
             measured = "-" if row["measured"] is None else f"{row['measured']:.3g}"
             word = {True: "met", False: "missed", None: ""}[row["met"]]

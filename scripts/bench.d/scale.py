@@ -37,9 +37,9 @@ WRITTEN_S = 600  # a shorter look is not written
 
 def table(found: dict[int, list[Row]], options: argparse.Namespace) -> str:
     """For docs/reference/performance.md."""
-    whole = "a whole controller process" if options.controller == "nova0" else "a controller's node"
-    lines = [f"{measured()}; agents in processes beside {whole}.", ""]
-    lines += ["| agents | promise | goal | measured | |", "|---|---|---|---|---|"]
+    whole = "a whole controller process" if options.controller == "nova0" else "a controller's mesh node"
+    lines = [f"{measured()}; simulated agents connect to {whole}.", ""]
+    lines += ["| agents | measurement | goal | measured | |", "|---|---|---|---|---|"]
     for agents, rows in found.items():
         for row in rows:
             verdict = "" if not row.goal else "met" if row.met else "missed"

@@ -155,8 +155,8 @@ def row(hosts: int, mine: dict[str, list[float]], others: dict[str, list[float]]
 
 def shown(table: list[dict[str, Any]], sizes: list[int]) -> str:
     lines = [
-        "| hosts | nova0, ms (p99) | with a filter of one's own, asked host by host | nova's classes, ms | "
-        "and its host states, made for each request | times faster |",
+        "| hosts | nova0, ms (p99) | with a custom per-host filter, ms | Nova, ms | Nova's host state setup, ms | "
+        "times faster |",
         "|---|---|---|---|---|---|",
     ]
     for one in table:
@@ -169,12 +169,12 @@ def shown(table: list[dict[str, Any]], sizes: list[int]) -> str:
         lines.append(f"| {one['hosts']:,} | {mine} | {other} |")
     by = {one["hosts"]: one for one in table}
     if 1000 in by and "ratio" in by[1000]:
-        lines += ["", f"Goal at 1,000 hosts: 50 times faster: {by[1000]['ratio']:.0f} times. "]
+        lines += ["", f"Speedup at 1,000 hosts (goal: 50): {by[1000]['ratio']:.0f} times. "]
     if 10_000 in by:
-        lines[-1] += f"At 10,000 under 5 ms: {by[10_000]['ours_ms']:.2f} ms. "
+        lines[-1] += f"Time at 10,000 hosts (goal: 5 ms): {by[10000]['ours_ms']:.2f} ms. "
         grown = by[10_000]["ours_ms"] / by[1000]["ours_ms"] if 1000 in by else 0
         lines[-1] += f"Ten times the hosts take {grown:.1f} times as long. "
-        lines[-1] += f"{IN_A_ROW:,} requests in a row, each consumed: {by[10_000]['in_a_row_s']:.2f} s at 10,000 hosts."
+        lines[-1] += f"{IN_A_ROW:,} requests at the median time take {by[10000]['in_a_row_s']:.2f} s at 10,000 hosts."
     return "\n".join(line.rstrip() for line in lines)
 
 

@@ -39,6 +39,7 @@ from tests.postgresql import children
 from tests.unit.conductor.conftest import ScriptedHost
 
 ROUNDS, PAGE_ROUNDS, BOOTS, IN_FLIGHT, LOAD_S = 3, 60, 50, 16, 4
+RELATIVE = ", relative to SQLite"  # The cloud and api benchmarks report the absolute values of these rows.
 Figures = Iterator[tuple[str, str, float]]  # what, its goal, one measurement
 
 
@@ -53,7 +54,7 @@ def pages(folder: Path) -> Figures:
     with closing(few.store), closing(many.store):
         for _, (name, (path, _)) in itertools.product(range(PAGE_ROUNDS), PAGES.items()):
             short, long = (timed_ms(one.ask, "GET", path.format(one.servers[0]) + "?limit=100") for one in (few, many))
-            yield f"a page of 100 of 10,000 {name}, of one of 100", "≤ 1.3", long / short
+            yield f"time to list 100 of 10,000 {name}, relative to 100 of 100", "≤ 1.3", long / short
 
         def commit_ms() -> float:
             gevent.sleep(0.01)  # most of the time is the list's
@@ -62,10 +63,10 @@ def pages(folder: Path) -> Figures:
         many.store.write(lambda: FactRow.put(name="bench", value=0))
         for _ in range(ROUNDS):
             for _ in range(50):
-                yield "a commit alone, ms", "", commit_ms()
+                yield "commit on an idle database, ms", "", commit_ms()
             listing = gevent.spawn(many.ask, "GET", "/network/v2.0/ports")
             while not listing.ready():
-                yield "a commit beside a list of 10,000 ports, ms", "< 2", commit_ms()
+                yield "commit during a list of 10,000 ports, ms", "< 2", commit_ms()
 
 
 def statements(folder: Path) -> Figures:
@@ -78,10 +79,10 @@ def statements(folder: Path) -> Figures:
             sent, mark = made.store.statements(), made.store.commit_mark()
             answer = made.demo.post("/v2.1/servers", {"server": {"name": "s", "imageRef": image, "flavorRef": "1"}})
             gevent.sleep(0.4)  # a look would be counted
-            yield "statements of a boot (on PostgreSQL: round trips)", "", made.store.statements() - sent
-            yield "commits of a boot", "", made.store.commit_mark() - mark
+            yield "statements per boot (on PostgreSQL: round trips)", "", made.store.statements() - sent
+            yield "commits per boot", "", made.store.commit_mark() - mark
             if '"ACTIVE"' not in made.demo.get(f"/v2.1/servers/{answer.json()['server']['id']}").text:
-                raise SystemExit("a boot was not over in time: is the machine idle?")
+                raise SystemExit("a boot timed out: is the machine idle?")
 
 
 def processor_s(pid: int) -> float:
@@ -115,14 +116,14 @@ def clouds(folder: Path) -> Figures:
         os.environ["NOVA0_API__API_WORKERS"] = str(workers)
         with cloud("--fake") as made:
             if not workers:
-                yield "`nova0 up` to the first answered call, s", "", made.first_call_s
-                yield "POST to ACTIVE, ms", "", median(made.active_after("one") for _ in range(BOOTS)) * 1000
-                yield "memory of a controller (PSS), MiB", "", made.pss_mib("controller")
+                yield "`nova0 up` to the first API response", "", made.first_call_s
+                yield "POST to ACTIVE", "", median(made.active_after("one") for _ in range(BOOTS)) * 1000
+                yield "memory of a controller (PSS)", "", made.pss_mib("controller")
             yield f"api_workers = {workers}: boots/s", "", made.crowd(2 * BOOTS)
             before, count = processor_s(made.pid("controller")), lists(made)
             spent_ms = (processor_s(made.pid("controller")) - before) * 1000
             yield f"api_workers = {workers}: lists of 20 servers/s, {IN_FLIGHT} in flight", "", count / LOAD_S
-            yield f"api_workers = {workers}: nova0's processor time for one, ms", "", spent_ms / count
+            yield f"api_workers = {workers}: nova0 CPU time per list", "", spent_ms / count
 
 
 def main() -> None:
@@ -137,10 +138,11 @@ def main() -> None:
         os.environ["NOVA0_TEST_STORE"] = kind
         with tempfile.TemporaryDirectory(prefix="nova0-bench-") as folder:
             for what, goal, value in parts[name](Path(folder)):
-                figures[what, goal][kind].append(value)
+                figures[what + RELATIVE * (name == "clouds"), goal][kind].append(value)
     lines = [f"{measured()}: medians.", "", "| | goal | SQLite | PostgreSQL |", "|---|---|---|---|"]
     for (what, goal), values in figures.items():
-        cells = (f"{float(f'{median(values[kind]):.3g}'):,g}" for kind in stores.KINDS)
+        unit = median(values["sqlite"]) if what.endswith(RELATIVE) else 1
+        cells = (f"{float(f'{median(values[kind]) / unit:.3g}'):,g}" for kind in stores.KINDS)
         lines.append(f"| {what} | {goal} | {' | '.join(cells)} |")
     print("\n".join(lines))
     if not only:

@@ -175,7 +175,7 @@ def percentiles(took: list[float]) -> str:
 
 def table(options: argparse.Namespace, rows: dict[str, list[tuple[float, float]]]) -> list[str]:
     """Medians of the rounds; each a row of (seconds, seconds of processor)."""
-    lines = ["| | MB/s | times plain pyzmq | ms of processor a MiB | goal | |", "|---|---|---|---|---|---|"]
+    lines = ["| | MB/s | relative to pyzmq | CPU ms per MiB | goal | |", "|---|---|---|---|---|---|"]
     for name, took in rows.items():
         pairs = list(zip(rows["plain pyzmq"], took, strict=True))
         ratio = statistics.median(base[0] / mine[0] for base, mine in pairs)
@@ -225,7 +225,7 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         lines = table(options, rows)
         lines += [
             "",
-            f"Calls with nothing else under way: {percentiles(quiet)}; to the node that sends, beside a stream at",
+            f"Call latency when idle: {percentiles(quiet)}; while the node sends a stream at",
         ]
         lines += [f"full speed: {percentiles(beside)}."]
         print("\n".join(lines))

@@ -31,7 +31,7 @@ def test_a_short_run_places_what_fits_and_leaves_nothing(near):
     assert ended.returncode in (0, 1), ended.stdout + ended.stderr  # 1: too slow here; what is right is seen below
     told = json.loads(ended.stdout[ended.stdout.index("\n{") : ended.stdout.rindex("}") + 1])
     assert told["active"] + told["refused"] == 30 and told["active"] >= 27  # 3 rare ones, where two fit at most
-    assert told["judged"]["hosts overbooked, by the store"] == "0 of 12"
-    assert "both records agree" in told["judged"]["hosts overbooked, by their own records at any time"]
+    assert told["judged"]["overcommitted hosts, in the database"] == "0 of 12"
+    assert "both records agree" in told["judged"]["overcommitted hosts, in host records at any time"]
     assert told["hosts_failed"] == {} and told["full_hosts"] == 12
     assert list(near.glob("nova0-scale-*")) == []

@@ -43,7 +43,7 @@ def test_a_short_run_compares_with_raw_and_leaves_nothing(tmp_path):
     assert told["troubles"] == {}
     for peer in ("nova0", "nova0 journaled", "raw"):
         assert told["medians"][peer]["call.p50_us"] > 0 and told["medians"][peer]["many.per_s"] > 0
-    ratio = next(row for row in told["goals"] if row["says"] == "p50 of one call, of raw")
+    ratio = next(row for row in told["goals"] if row["says"] == "p50 of one call, relative to raw")
     medians = told["medians"]
     assert ratio["measured"] == medians["nova0"]["call.p50_us"] / medians["raw"]["call.p50_us"]
     assert list(tmp_path.glob("nova0-bench-*")) == []

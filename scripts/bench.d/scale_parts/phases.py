@@ -178,16 +178,16 @@ class Bench:
         say("threads: " + ", ".join(f"{n} {v:.1f} %" for n, v in sorted(by_thread.items()) if v > 0.05))
         say(f"news to agents: {(sum(t.get('bytes heard', 0) for t in self.told) - heard) / took / 1024:.0f} KiB/s")
         self.note(
-            "a controller, all agents beating once a second",
+            "controller CPU, at one heartbeat per agent per second",
             f"{goal:.3g} % of a core",
-            f"{share:.1f} %: {burnt / took / self.most * 1e6:.0f} µs for each agent and second",
+            f"{share:.1f} %: {burnt / took / self.most * 1000000.0:.0f} µs per heartbeat",
             share < goal,
         )
         false = [c for host, e in self.eyes.items() for c in e.changes[marks[host] :] if c[3] in ("down", "suspect")]
         downs = [c for c in false if c[3] == "down"]
         for change in downs[:5]:
             say(f"false: {change}")
-        load = f", {options.load} core{'s' * (options.load > 1)} held by others" if options.load else ""
+        load = f", {options.load} core{'s' * (options.load > 1)} kept busy" if options.load else ""
         self.note(
             f'false "down" in {options.seconds} s{load}',
             "none",
@@ -221,7 +221,7 @@ class Bench:
         p99 = took[min(len(took) - 1, int(len(took) * 0.99))] if took else float("inf")
         seen = f"{p99:.2f} s, median {statistics.median(took):.2f}" if took else "never"
         self.note(
-            "a killed agent is down at all who listen to it, 99th percentile",
+            "time to detect a killed agent, p99",
             f"{DOWN_S:.0f} s",
             f"{seen}; {len(took)} times, {unseen} not seen",
             p99 < DOWN_S and not unseen,
@@ -248,7 +248,7 @@ class Bench:
         until(lambda: name in watch.called, 30, "the newcomer answers the controller")
         took = max(0.0, watch.called[name] - eye.ready_at)
         self.note(
-            "a new agent answers a call of the controller, from its process being ready",
+            "time until a new agent is callable",
             f"{CALLABLE_S:.0f} s",
             f"{took:.2f} s",
             took < CALLABLE_S,
@@ -271,19 +271,19 @@ class Bench:
         downs = sum(c[3] == "down" for c in said)
         peak = max(Counter(int(c[0]) for c in said if c[3] == "up").values())
         self.note(
-            "all agents back after kill -9 and a start of the controller",
+            "time to reconnect all agents after a controller crash",
             f"{BACK_S:.0f} s",
-            f"{took:.1f} s, at most {peak} in a second, {burnt / self.most * 1e3:.1f} ms of processor each",
+            f"{took:.1f} s, at most {peak} per second, {burnt / self.most * 1000.0:.1f} ms of CPU each",
             took < BACK_S,
         )
-        self.note('called "down" meanwhile', "none", str(downs), not downs)
+        self.note('agents marked "down" during the reconnection', "none", str(downs), not downs)
         self.settle()
         before = cpu_s(eye.pid)
         gevent.sleep(5)
         say(f"a while later: {(cpu_s(eye.pid) - before) * 20:.1f} % of a core")
         calls = self.asked() - asked
         self.note(
-            "asked of the agents meanwhile, but for the mesh's own",
+            "application calls during the reconnection",
             "",
             ", ".join(f"{name} {number} times" for name, number in calls.most_common()) or "nothing",
             True,
