@@ -150,7 +150,9 @@ def _refuse_renamed(files: list[str]) -> None:
         sections = config_file.parse(file).sections
         found |= {name: file for name in sections.get("DEFAULT", {}) if name in RENAMED}
     if found:
-        renamed = (f"{where} sets {name}, which is called {RENAMED[name]} now" for name, where in sorted(found.items()))
+        renamed = (
+            f"{where} sets {name}, which was renamed to {RENAMED[name]}" for name, where in sorted(found.items())
+        )
         raise cfg.ConfigFileValueError("; ".join(renamed))
 
 

@@ -133,7 +133,7 @@ give_libvirt() {
         "$1/bin/python" -c 'import libvirt' 2>/dev/null && return 0
         rm -f "$site"/libvirt*
     fi
-    say "  building libvirt's Python module (Debian's does not fit this Python)"
+    say "  building libvirt's Python module (Debian's is for another Python version)"
     install_packages libvirt-dev gcc libc6-dev pkg-config python3-dev
     pip_install "$1" libvirt-python
 }

@@ -63,7 +63,7 @@ class EphemeralCloud:
     def start(self) -> Self:
         """Returns when a server can be booted. Raises CloudError."""
         if self.process is not None:
-            raise CloudError("this cloud runs already")
+            raise CloudError("this cloud is already running")
         self.folder = Path(tempfile.mkdtemp(prefix="nova0-ephemeral-", dir=_in_memory()))
         try:
             self.facts = self._run()
@@ -99,7 +99,7 @@ class EphemeralCloud:
         try:
             return (self.folder / "log").read_text(errors="replace").splitlines()[-1]
         except (OSError, IndexError):
-            return "it left no log"
+            return "the process wrote no log"
 
     def _run(self) -> dict[str, Any]:
         owner = 0 if self._detached else os.getpid()
@@ -149,7 +149,7 @@ class EphemeralCloud:
             answer = connection.getresponse()
             return answer.status, answer.read().decode(errors="replace"), answer.getheader("X-Subject-Token")
         except (OSError, http.client.HTTPException) as error:
-            raise CloudError(f"{path.rpartition('/')[2]}: {self.url} does not answer: {error}") from error
+            raise CloudError(f"{path.rpartition('/')[2]}: {self.url} is unreachable: {error}") from error
         finally:
             connection.close()
 

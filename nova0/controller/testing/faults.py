@@ -17,7 +17,7 @@ KINDS = (*OF_BOOTS, "quota", "slow", "unavailable", "lost-request", "lost-answer
 MOST_SECONDS = 600
 MOST_ORDERED = 100
 MOST_BOOTS = 10_000  # requests whose boots are remembered
-BY_ORDER = "as a test has ordered"
+BY_ORDER = "because a test injected this fault"
 
 
 @dataclass(kw_only=True)
@@ -50,7 +50,7 @@ class Faults:
     def order(self, fault: Fault) -> None:
         """Raises Conflict."""
         if len(self.ordered) >= MOST_ORDERED:
-            raise Conflict(f"fault: {MOST_ORDERED} are waiting for their requests already: delete them first.")
+            raise Conflict(f"fault: {MOST_ORDERED} faults are already queued. Delete them first.")
         self.ordered.append(fault)
 
     def forget(self) -> None:
@@ -94,5 +94,5 @@ def _of_header(text: str) -> Fault:
     except ValueError:
         seconds = -1
     if kind not in KINDS or not 0 <= seconds <= MOST_SECONDS:
-        raise BadRequest(f"{HEADER}: it takes KIND or KIND=SECONDS (0 to {MOST_SECONDS}); kinds: {', '.join(KINDS)}.")
+        raise BadRequest(f"{HEADER}: expected KIND or KIND=SECONDS (0 to {MOST_SECONDS}); kinds: {', '.join(KINDS)}.")
     return Fault(kind=kind, seconds=seconds)

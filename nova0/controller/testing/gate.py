@@ -45,7 +45,7 @@ class Gate:
             self._listening.add(connection)
         answer = self._under_way.spawn(self._answer, environ, start_response, service, path).get()
         if isinstance(answer, gevent.GreenletExit):
-            answer = ApiError(503, "The cloud was reset while this request was under way.")
+            answer = ApiError(503, "The cloud was reset while this request was in progress.")
         if isinstance(answer, connections.GaveWay):
             raise answer
         if not isinstance(answer, ApiError):

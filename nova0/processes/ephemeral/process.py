@@ -53,7 +53,7 @@ class EphemeralProcess:
 
     def ready(self) -> None:
         """Wait until a server can be placed. How things stand then is what a reset goes back to."""
-        with gevent.Timeout(READY_WITHIN_S, TimeoutError("its host did not meet its controller")):
+        with gevent.Timeout(READY_WITHIN_S, TimeoutError("the host did not connect to the controller")):
             self._starting.get()
             assert self._host.machine is not None
             self._host.machine.adoption.adopted.wait()
