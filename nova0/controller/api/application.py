@@ -147,7 +147,7 @@ def known_apis(option: str, names: Iterable[str], known: Iterable[str]) -> list[
     """Of the names in an option. Others are logged and left out; Nova's `osapi_compute` is `compute`."""
     names = [name.removeprefix("osapi_") for name in names]
     for name in sorted(set(names) - set(known)):
-        LOG.warning("%s: there is no API %r here, only %s; it is left out", option, name, ", ".join(known))
+        LOG.warning("%s: ignoring unknown API %r; the available APIs are %s", option, name, ", ".join(known))
     return [name for name in names if name in known]
 
 
@@ -158,5 +158,5 @@ def _filtered(application: WsgiApp) -> WsgiApp:
         except Exception as error:
             raise ValueError(f"wsgi_filters: {name}: {error!r}: see docs/how-to/api-server.md") from error
         if not callable(application):
-            raise ValueError(f"wsgi_filters: {name} returns no WSGI application: see docs/how-to/api-server.md")
+            raise ValueError(f"wsgi_filters: {name} did not return a WSGI application: see docs/how-to/api-server.md")
     return application

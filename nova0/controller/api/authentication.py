@@ -83,12 +83,14 @@ def _judged(request: Request, account: str) -> Iterator[Attempt]:
         with request.services.extras["attempts"].judged(account, connection.address, connection.wait) as attempt:
             yield attempt
     except GaveWay:
-        raise ApiError(503, "Too many connections wait; send it again.", headers={"Retry-After": "1"}) from None
+        raise ApiError(
+            503, "Too many connections are waiting. Retry the request.", headers={"Retry-After": "1"}
+        ) from None
 
 
 def too_many(error: TooMany) -> ApiError:
     seconds = math.ceil(error.retry_after_s)
-    message = f"Too many attempts to log in are under way; try again in {seconds} s."
+    message = f"Too many login attempts are in progress; try again in {seconds} s."
     return ApiError(429, message, headers={"Retry-After": str(seconds)})
 
 

@@ -54,7 +54,7 @@ def sort_keys(
     if not keys:
         return default
     if len(keys) > SORT_KEYS_MOST:
-        raise ApiError(400, f"sort_key: {len(keys)} keys to sort by; at most {SORT_KEYS_MOST} are taken.")
+        raise ApiError(400, f"sort_key: {len(keys)} keys were given; at most {SORT_KEYS_MOST} are allowed.")
     for key in keys:
         if allowed is not None and key not in allowed:
             raise ApiError(

@@ -34,8 +34,8 @@ LOG = logging.getLogger(__name__)
 TARGET_MOST_BYTES = 8192  # path and query
 QUERY_MOST_FIELDS = 256
 DISK_FULL = (
-    "The controller can write nothing down now: its disk is full. Nothing was changed; once its operator has mended "
-    "that (free space there, or give state_path a larger disk) ask again."
+    "The controller cannot save changes: its disk is full. Nothing was changed. Retry after the operator has fixed "
+    "the problem (free space on the disk, or move state_path to a larger disk)."
 )
 
 
@@ -82,12 +82,12 @@ class Service:
             return start_response(status, [h for h in headers if h[0].lower() not in mine] + own_headers, exc_info)
 
         if len(environ["PATH_INFO"]) + len(environ.get("QUERY_STRING", "")) > TARGET_MOST_BYTES:
-            error = ApiError(414, f"The path and the query may have {TARGET_MOST_BYTES} bytes together.")
+            error = ApiError(414, f"The path and query must not exceed {TARGET_MOST_BYTES} bytes in total.")
             environ["nova0.unread"] = True
             return _plain(self._error(error), environ, start)
         try:
             if not self.is_enabled:
-                raise ApiError(404, f"The {self.name} API is not answered here: it is not among enabled_apis.")
+                raise ApiError(404, f"The {self.name} API is disabled: it is not listed in enabled_apis.")
             self._negotiate(environ, own_headers)
         except ApiError as error:
             return _plain(self._error(error), environ, start)
@@ -140,7 +140,7 @@ class Service:
             except OSError as error:
                 if not atomic_file.is_full(error):
                     return self._unexpected()
-                LOG.error("%s %s: the disk takes nothing: %s", environ["REQUEST_METHOD"], environ["PATH_INFO"], error)
+                LOG.error("%s %s: cannot write to disk: %s", environ["REQUEST_METHOD"], environ["PATH_INFO"], error)
                 return self._error(ApiError(507, DISK_FULL))
             except Exception:  # noqa: BLE001 - the client gets JSON, the log the trace
                 return self._unexpected()
@@ -255,7 +255,7 @@ class Service:
 
     def _unexpected(self) -> bottle.HTTPResponse:
         LOG.exception("unexpected error")
-        return self._error(ApiError(500, "Unexpected API error; the controller's log has it under this request id."))
+        return self._error(ApiError(500, "Unexpected API error. Search the controller's log for this request id."))
 
     def _routing_error(self, failed: bottle.HTTPError) -> bytes:
         """Bottle's own errors (no route, wrong verb) in the service's shape."""
@@ -316,7 +316,7 @@ def _choose(offered: list[Route], body: Any) -> tuple[Route, Any]:
     if plain:
         return plain[0], body
     if not isinstance(body, dict) or len(body) != 1:
-        raise ApiError(400, "Malformed request body: it must hold exactly one action.")
+        raise ApiError(400, "Malformed request body: it must contain exactly one action.")
     [(name, value)] = body.items()
     for one in offered:
         if one.action == name:

@@ -19,7 +19,7 @@ from nova0.controller.api.times import seconds_of
 from nova0.controller.errors import ApiError
 
 FORMATS = jsonschema.FormatChecker(formats=())
-_MEANT = {"name": "it takes printable characters, and no blank at either end"}
+_MEANT = {"name": "it must contain only printable characters, without leading or trailing whitespace"}
 
 # Values that come as text or as themselves, as OpenStack's schemas allow.
 BOOLEAN = {"enum": [True, "True", "TRUE", "true", "1", "ON", "On", "on", "YES", "Yes", "yes",
@@ -186,7 +186,7 @@ def message(error: Any, *, query: bool = False, brief: bool = False) -> str:
         return f"Invalid input for {where}. {_shortened(error.message)}"
     what = error.message
     if "missing" in error.schema:
-        what = f"nova0 has no {error.schema['missing']} yet"
+        what = f"nova0 does not support {error.schema['missing']} yet"
     elif error.validator == "format":
         what = f"{keywords.shown(error.instance)} is not a {error.validator_value!r}"
         if error.validator_value in _MEANT:

@@ -77,7 +77,7 @@ def set_metadata(request: Request, aggregate_id: str) -> dict[str, Any]:
 @route("POST", PATH + "/images", needs="admin", since="2.81", also=(501,))
 def cache_images(request: Request, aggregate_id: str) -> NoReturn:
     request.store.read(lambda: aggregates.get(aggregate_id))
-    raise Unimplemented("nova0 does not cache images ahead of a boot yet.")
+    raise Unimplemented("nova0 does not support image pre-caching yet.")
 
 
 def _bare(body: dict[str, Any], field: str) -> Any:

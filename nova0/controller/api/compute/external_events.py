@@ -59,9 +59,9 @@ def _act(context: RequestContext, event: dict[str, Any]) -> list[str]:
     """The networks that hosts are to look at again."""
     row, name, tag = instances.get(event["server_uuid"], context), event["name"], event.get("tag", "")
     if not row.host:
-        raise Conflict("it is on no host")
+        raise Conflict("the server is not assigned to a host")
     if not name.startswith("network-") and not (name == "power-update" and tag in _POWER):
-        raise BadRequest("it has no such volume, accelerator or power state")
+        raise BadRequest("the server has no such volume, accelerator or power state")
     if event["status"] == "completed" and name == "power-update":
         server_actions.begin(_POWER[tag], row.uuid, context)
     elif event["status"] == "completed" and name == "network-vif-deleted":

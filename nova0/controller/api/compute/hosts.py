@@ -65,7 +65,7 @@ def show(request: Request, name: str) -> dict[str, Any]:
 def switch(request: Request, name: str) -> NoReturn:
     if request.store.read(lambda: HostRow.get_or_none(HostRow.host == name)) is None:
         raise NotFound(f"Compute host {name} could not be found.")
-    raise Unimplemented("nova0 does not switch hosts on and off; disable a host with os-services.")
+    raise Unimplemented("nova0 does not support host power actions. Use os-services to disable a host.")
 
 
 def _line(host: str, project: str, amounts: list[int]) -> dict[str, Any]:

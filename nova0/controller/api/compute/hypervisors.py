@@ -109,7 +109,7 @@ def _servers(request: Request, rows: list[HostRow], *, always: bool = False) -> 
     """{host: {"servers": [...]}} where asked for; below 2.75 a host without servers has no such key."""
     asked = request.query.get("with_servers")
     if asked is not None and asked not in v.BOOLEAN["enum"]:
-        raise BadRequest(f"Invalid input for field/attribute with_servers. Value: {asked}. It is no boolean.")
+        raise BadRequest(f"Invalid input for field/attribute with_servers. Value: {asked}. It must be a boolean.")
     if not always and not (asked and v.truth(asked)):
         return {}
     hosts = [row.host for row in rows]

@@ -106,7 +106,7 @@ def _write(
         row.properties = kept(before)
         for name, value in new.items():
             if name in fields.CHECKS:
-                raise BadRequest(f"metadata: {name} is an attribute of an image: the image service changes it.")
+                raise BadRequest(f"metadata: {name} is an image attribute. Use the Image API to change it.")
             fields.set_field(request, row, name, value)
         fields.check_protected(request.context, before, row.properties)
         if len(row.properties) > len(before):

@@ -57,7 +57,7 @@ def _conditions(request: Request) -> list[Any]:
             try:
                 conditions.append(fits(table.updated_at, read(text)))
             except ValueError:
-                raise BadRequest(f"Invalid filter {name}: {text} is no ISO 8601 time.") from None
+                raise BadRequest(f"Invalid filter {name}: {text} is not an ISO 8601 time.") from None
     return conditions
 
 

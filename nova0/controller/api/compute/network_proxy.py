@@ -70,7 +70,7 @@ def project_show(request: Request, network_id: str) -> dict[str, Any]:
 @route("POST", "/os-tenant-networks", needs="member", also=(410,))
 @route("DELETE", "/os-tenant-networks/<network_id>", needs="member", also=(410,))
 def change(request: Request, network_id: str = "") -> NoReturn:
-    raise Gone("Networks are made and changed through the network service only (/network/v2.0).")
+    raise Gone("Networks can be created and updated only through the network service (/network/v2.0).")
 
 
 def _visible(request: Request) -> list[tuple[NetworkRow, str]]:

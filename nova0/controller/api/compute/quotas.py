@@ -128,7 +128,9 @@ def _check_for_user(project_id: str, user_id: str, wanted: dict[str, int], force
     quota = limits.limits_of(project_id)
     for name, limit in wanted.items():
         if name not in limits.OF_USERS and limit != quota[name]:
-            raise BadRequest(f"{name}: it is set for a whole project; a user has {', '.join(limits.OF_USERS)}.")
+            raise BadRequest(
+                f"{name}: this quota can be set only per project. Per-user quotas are {', '.join(limits.OF_USERS)}."
+            )
         if not forced and quota[name] != limits.UNLIMITED and not 0 <= limit <= quota[name]:
             raise BadRequest(f"Quota limit {limit} for {name} must be less than or equal to {quota[name]}.")
 

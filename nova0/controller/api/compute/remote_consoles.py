@@ -69,7 +69,7 @@ def show_token(request: Request, console_token: str) -> dict[str, Any]:
     if found is None:
         raise NotFound("Token not found")
     if not request.at_least("2.31"):
-        raise BadRequest("The requested console type details are not accessible: ask with microversion 2.31.")
+        raise BadRequest("The requested console type details are not accessible: use microversion 2.31 or later.")
     server = found[1]
     console = {"instance_uuid": server.uuid, "host": server.host, "port": 0, "internal_access_path": None}
     if request.at_least("2.99"):

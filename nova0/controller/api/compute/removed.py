@@ -26,8 +26,8 @@ def removed(request: Request, rest: str = "") -> NoReturn:
     collection = request.path.strip("/").split("/")[0]
     instead = _REMOVED.get(collection, "nothing")
     raise Gone(
-        f"{collection} was removed from this API; in its place: {instead}. "
-        "This resource is no longer available. No forwarding address is given."  # the words clients look for
+        f"{collection} was removed from this API and replaced by {instead}. This resource is no longer available. No "
+        "forwarding address is given."  # the words clients look for
     )
 
 
@@ -47,4 +47,4 @@ def virtual_interfaces(request: Request, server_id: str) -> NoReturn:
 @route("GET", "/servers/<server_id>/consoles/<console_id>", needs="any", also=(410,))
 @route("DELETE", "/servers/<server_id>/consoles/<console_id>", needs="any", also=(410,))
 def consoles(request: Request, server_id: str, console_id: str = "") -> NoReturn:
-    raise Gone("Consoles of this form were removed from this API; see remote-consoles.")
+    raise Gone("The legacy consoles API was removed; use remote-consoles.")

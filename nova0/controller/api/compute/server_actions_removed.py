@@ -12,9 +12,9 @@ from nova0.controller.errors import BadRequest, Gone
 
 @route("POST", PATH, action="resetNetwork", needs="member", also=(410,))
 def reset_network(request: Request, server_id: str) -> NoReturn:
-    raise Gone("resetNetwork was for a hypervisor Nova has removed.")
+    raise Gone("resetNetwork is not supported: Nova removed the only driver that implemented it.")
 
 
 @route("POST", PATH, action="os-getRDPConsole", needs="member")
 def rdp_console(request: Request, server_id: str) -> NoReturn:
-    raise BadRequest("RDP consoles are gone: Nova removed the only driver that had them.")
+    raise BadRequest("RDP consoles are not supported: Nova removed the only driver that provided them.")

@@ -67,14 +67,15 @@ def _wanted(request: Request) -> Wanted:
     if at_most > 1 and isinstance(networks, list) and any(one.get("port") or one.get("fixed_ip") for one in networks):
         raise BadRequest("Unable to launch multiple instances with a single configured port ID or fixed IP address.")
     if at_most > 1 and body.get("hostname"):
-        raise BadRequest("hostname: one host name cannot be given to several servers.")
+        raise BadRequest("hostname: a hostname cannot be specified when creating multiple servers.")
     if at_most > 1 and any(device.get("source_type") == "volume" for device in devices):
         raise BadRequest("Cannot attach one or more volumes to multiple instances.")
     hints = request.body.get("os:scheduler_hints") or request.body.get("OS-SCH-HNT:scheduler_hints") or {}
     for name in ("target_cell", "different_cell"):
         if name in hints:
             raise Unimplemented(
-                f"nova0 has one cell and no other cloud to place servers in yet: leave out the hint {name}."
+                f"The scheduler hint {name} is not supported, because nova0 has one cell and cannot place servers in "
+                "other clouds."
             )
     return Wanted(
         name=body["name"].strip(),
@@ -117,10 +118,12 @@ def _counts(body: dict[str, Any]) -> tuple[int, int]:
     if at_least > at_most:
         raise BadRequest("min_count must be <= max_count")
     if at_most > SERVERS_MOST:
-        raise BadRequest(f"max_count: {at_most} servers; at most {SERVERS_MOST} are made by one request.")
+        raise BadRequest(
+            f"max_count: {at_most} servers were requested, but one request can create at most {SERVERS_MOST}."
+        )
     if at_most * (len(body.get("metadata") or ()) + len(body.get("tags") or ())) > ITEMS_MOST:
         raise BadRequest(
-            f"max_count: one request makes at most {ITEMS_MOST} tags and items of metadata; ask for fewer."
+            f"max_count: one request can create at most {ITEMS_MOST} tags and metadata items. Request fewer servers."
         )
     return at_least, at_most
 
@@ -132,12 +135,13 @@ def _place(request: Request, body: dict[str, Any]) -> tuple[str | None, str | No
     host, node = body.get("host"), body.get("hypervisor_hostname")
     if (host or node) and not request.context.is_admin:
         raise Forbidden(
-            "Policy doesn't allow compute:servers:create:requested_destination to be performed: only admins name hosts."
+            "Policy doesn't allow compute:servers:create:requested_destination to be performed: only an admin can "
+            "specify a host."
         )
     if not text or ":" not in text:
         return text, None, host or node
     if host or node:
-        raise BadRequest("Destination host cannot be given by availability_zone and by host at once.")
+        raise BadRequest("The destination host cannot be specified in both availability_zone and host.")
     zone, *rest = text.split(":")
     if len(rest) > 2:
         raise BadRequest(f"Invalid availability_zone {text}: the form is zone:host:node.")

@@ -60,4 +60,4 @@ def share(request: Request, server_id: str, share_id: str) -> NoReturn:
 @route("POST", "/servers/<server_id>/shares", needs="member", since="2.97", also=(501,))
 def attach_share(request: Request, server_id: str) -> NoReturn:
     _server(request, server_id)
-    raise Unimplemented("nova0 does not attach shared file systems.")
+    raise Unimplemented("nova0 does not support attaching shared file systems.")

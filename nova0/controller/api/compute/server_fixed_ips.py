@@ -38,7 +38,7 @@ def _add(server: str, context: RequestContext, network_id: str) -> list[str]:
     if port is None:
         raise BadRequest(f"Network {network_id} could not be found for instance {server}: it has no port there.")
     if len(own_ports.held_by(port.id)) >= MOST:
-        raise BadRequest(f"Port {port.id} has {MOST} addresses: no more fit.")
+        raise BadRequest(f"Port {port.id} already has the maximum of {MOST} addresses.")
     try:
         own_ports.give_ipv4(port)
     except Conflict as error:
@@ -51,7 +51,9 @@ def _remove(server: str, context: RequestContext, address: str) -> list[str]:
     for port in _ports("removeFixedIp", server, context):
         held = [one.ip for one in own_ports.held_by(port.id)]
         if held == [address]:
-            raise BadRequest(f"Fixed IP {address} is the last of port {port.id}: detach that interface instead.")
+            raise BadRequest(
+                f"Fixed IP {address} is the last address of port {port.id}: detach that interface instead."
+            )
         if address in held:
             table = FixedAddressRow
             table.delete().where(table.port_id == port.id, table.ip_address == address).execute()

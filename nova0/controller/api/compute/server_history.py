@@ -129,4 +129,6 @@ def _time(name: str, text: str, read: Callable[[str], float] = times.parse) -> f
     try:
         return read(text)
     except ValueError:
-        raise BadRequest(f"Invalid input for field/attribute {name}. Value: {text}. It is no ISO 8601 time.") from None
+        raise BadRequest(
+            f"Invalid input for field/attribute {name}. Value: {text}. It must be an ISO 8601 time."
+        ) from None

@@ -34,7 +34,7 @@ def listed(request: Request, server_id: str) -> dict[str, Any]:
 def show(request: Request, server_id: str, migration_id: str) -> dict[str, Any]:
     row = request.store.read(lambda: _find(request, server_id, migration_id))
     if not migrations.is_live_and_under_way(row):
-        raise NotFound(f"Migration {migration_id} for server {server_id} is no live migration in progress.")
+        raise NotFound(f"Migration {migration_id} for server {server_id} is not a live migration in progress.")
     return {"migration": _view(request, row)}
 
 
@@ -50,7 +50,9 @@ def abort(request: Request, server_id: str, migration_id: str) -> None:
                 continue
             forced = migration.wish == MigrationWish.FORCE_COMPLETE or (migration.progress or {}).get("by_post_copy")
             if forced and operation.data.get("post_copy"):
-                raise Conflict(f"Migration {migration_id} is past its point of no return: it goes on by post-copy.")
+                raise Conflict(
+                    f"Migration {migration_id} is past its point of no return: it has switched to post-copy."
+                )
             if not operation.past_return:
                 cancellation.cancel(operation.uuid, "it was aborted")
 
@@ -84,9 +86,11 @@ def _asked(request: Request, server_id: str, migration_id: str, action: str, rul
     migration = _find(request, server_id, migration_id)
     preconditions.check(action, rule, instances.get(server_id, request.context), request.context)
     if not migrations.is_live_and_under_way(migration):
-        raise BadRequest(f"Migration {migration_id} is {migration.status}: only a live one in progress takes that.")
+        raise BadRequest(
+            f"Migration {migration_id} is {migration.status}: this action requires a live migration in progress."
+        )
     if migration.status == "post-migrating":
-        raise Conflict(f"Migration {migration_id} is past its point of no return: it ends where its hosts say.")
+        raise Conflict(f"Migration {migration_id} is past its point of no return: wait for it to finish.")
     return migration
 
 

@@ -133,7 +133,7 @@ def _sort(request: Request) -> list[tuple[str, str]]:
         if key in _NOT_SORTED_BY and not request.at_least("2.75"):
             continue
         if key not in SORT_COLUMNS:
-            raise BadRequest(f"Invalid input for field/attribute sort_key. Value: {key}. It is no key to sort by.")
+            raise BadRequest(f"Invalid input for field/attribute sort_key. Value: {key}. It is not a valid sort key.")
         if key in ADMIN_SORT_COLUMNS and not request.context.is_admin:
             raise Forbidden(f"Only administrators can sort servers by {key}")
         known.append((key, way))
@@ -228,20 +228,20 @@ def _metadata(text: str) -> dict[str, str]:
         return msgspec.json.decode(text, type=Annotated[dict[str, str], msgspec.Meta(max_length=_METADATA_MOST)])
     except msgspec.DecodeError:
         raise BadRequest(
-            f"Invalid filter metadata: {text} is no JSON object of up to {_METADATA_MOST} texts."
+            f"Invalid filter metadata: {text} is not a JSON object of at most {_METADATA_MOST} strings."
         ) from None
 
 
 def _boolean(name: str, text: str) -> bool:
     if text not in v.BOOLEAN["enum"] and text.lower() not in ("true", "false", "yes", "no", "on", "off", "t", "f"):
-        raise BadRequest(f"Invalid filter {name}: {text} is no boolean.")
+        raise BadRequest(f"Invalid filter {name}: {text} is not a boolean.")
     return v.truth(text) or text.lower() == "t"
 
 
 def _number(name: str, text: str) -> int:
     number = signed(text)
     if number is None:
-        raise BadRequest(f"Invalid filter {name}: {text} is no number.")
+        raise BadRequest(f"Invalid filter {name}: {text} is not a number.")
     return number
 
 
@@ -249,4 +249,4 @@ def _time(name: str, text: str, read: Callable[[str], float] = times.parse) -> f
     try:
         return read(text)
     except ValueError:
-        raise BadRequest(f"Invalid filter {name}: {text} is no ISO 8601 time.") from None
+        raise BadRequest(f"Invalid filter {name}: {text} is not an ISO 8601 time.") from None

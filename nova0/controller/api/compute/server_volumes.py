@@ -110,7 +110,9 @@ def detach(request: Request, server_id: str, volume_id: str) -> None:
 def _check_shelved(request: Request, server_id: str, action: str) -> None:
     state = instances.get(server_id, request.context).vm_state
     if state in (VmState.SHELVED, VmState.SHELVED_OFFLOADED) and not request.at_least("2.20"):
-        raise Conflict(f"Cannot '{action}' instance {server_id} while it is in vm_state {state}: that needs 2.20")
+        raise Conflict(
+            f"Cannot '{action}' instance {server_id} while it is in vm_state {state}: use microversion 2.20 or later"
+        )
 
 
 def _view(request: Request, row: VolumeAttachmentRow) -> dict[str, Any]:

@@ -109,10 +109,14 @@ def _check_pin(row: InstanceRow, zone: str) -> None:
     if row.spec.zone:
         raise Conflict(f"pinned_availability_zone: instance {row.uuid} is pinned to {row.spec.zone}: unpin it first.")
     if zone != row.availability_zone or not row.host:
-        where = f"in {row.availability_zone}" if row.host else "on no host"
-        raise Conflict(f"pinned_availability_zone: instance {row.uuid} is {where}: it is pinned only to where it is.")
+        where = f"in {row.availability_zone}" if row.host else "not assigned to a host"
+        raise Conflict(
+            f"pinned_availability_zone: instance {row.uuid} is {where}: it can be pinned only to its current zone."
+        )
     if row.task_state is not None or migrations.unconfirmed(row.uuid):
-        raise Conflict(f"pinned_availability_zone: instance {row.uuid} may be moving: ask again when that has ended.")
+        raise Conflict(
+            f"pinned_availability_zone: instance {row.uuid} may be migrating. Retry when its operation has finished."
+        )
 
 
 def _page(

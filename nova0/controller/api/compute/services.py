@@ -77,7 +77,7 @@ def delete(request: Request, service_id: str) -> None:
     if request.at_least("2.53"):
         _check_uuid(service_id)
     elif whole(service_id) is None:
-        raise BadRequest(f"Invalid input for service id: {service_id} is no integer.")
+        raise BadRequest(f"Invalid input for service id: {service_id} is not an integer.")
     request.store.write(
         lambda: compute_services.remove(compute_services.host_of_service(service_id), request.services.hosts)
     )

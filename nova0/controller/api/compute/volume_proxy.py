@@ -112,9 +112,9 @@ def assist_delete(request: Request, snapshot_id: str) -> NoReturn:
     try:
         volume_id = str(json.loads(request.query.get("delete_info") or "")["volume_id"])
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise BadRequest("delete_info: give JSON with a volume_id.") from None
+        raise BadRequest("delete_info must be a JSON object with a volume_id.") from None
     if not volume_id.isprintable():
-        raise BadRequest("delete_info: volume_id is no id.")
+        raise BadRequest("delete_info: volume_id is not a valid ID.")
     _refuse_help(request, volume_id, NotFound)
 
 
@@ -122,7 +122,7 @@ def _refuse_help(request: Request, volume_id: str, unattached: type[BadRequest |
     """No back end here leaves its files to a guest's QEMU, and to say that it was done would be untrue."""
     if not any(map(attachments.is_a_guests, request.store.read(lambda: attachments.of_volume(volume_id)))):
         raise unattached(f"No volume Block Device Mapping with id {volume_id}.")
-    raise BadRequest(f"The back end of volume {volume_id} needs no help with snapshots: use the Block Storage API.")
+    raise BadRequest(f"The backend of volume {volume_id} does not use assisted snapshots: use the Block Storage API.")
 
 
 def _within_quota(request: Request, closure: Callable[[], dict[str, Any]]) -> dict[str, Any]:

@@ -33,7 +33,7 @@ class AccessLog:
         left_out = 0 if connection.known else self._left_out(connection.address)
         if left_out < 0:
             return
-        more = f" ({left_out} more from there are left out)" if left_out else ""
+        more = f" ({left_out} more from this client were not logged)" if left_out else ""
         line = shown(request_line)
         LOG.info('%s "%s" %d %d bytes %.1f ms%s', connection.address, line, status, size, took_ms, more)
 

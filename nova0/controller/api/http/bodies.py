@@ -53,8 +53,8 @@ def read_json(
     length = declared_length(environ)
     if length is not None and length > most:
         environ["nova0.unread"] = True  # the server closes rather than reading on
-        without = "" if most == JSON_MOST_BYTES else f", and {most} without a token"
-        raise ApiError(413, f"The body has {length} bytes; a JSON body may have at most {JSON_MOST_BYTES}{without}.")
+        without = "" if most == JSON_MOST_BYTES else f", or {most} without a token"
+        raise ApiError(413, f"The body is {length} bytes, but the limit for a JSON body is {JSON_MOST_BYTES}{without}.")
     if not length and not is_chunked(environ):
         return None
     kind = (environ.get("CONTENT_TYPE") or "").split(";")[0].strip().lower()
@@ -79,7 +79,7 @@ def read_json(
 def _refuse_nul(value: Any, name: str) -> None:
     """PostgreSQL keeps none in a text, and both databases answer alike."""
     if isinstance(value, str) and "\0" in value:
-        raise ApiError(400, f"Invalid input for field/attribute {name[:80]}. It holds the control character NUL.")
+        raise ApiError(400, f"Invalid input for field/attribute {name[:80]}. It contains the control character NUL.")
     for one in value if isinstance(value, dict | list) else ():
         _refuse_nul(one, name)
         if isinstance(value, dict):
@@ -93,7 +93,7 @@ def _check_tokens(raw: bytes) -> None:
     most = 3 * JSON_MOST_VALUES  # a value may have a name, and a sign before it
     for count, _ in enumerate(_TOKEN.finditer(raw)):
         if count > most:
-            raise ApiError(400, f"The JSON body holds more than {JSON_MOST_VALUES} values.")
+            raise ApiError(400, f"The JSON body contains more than {JSON_MOST_VALUES} values.")
 
 
 def check_size(value: Any) -> None:
@@ -108,7 +108,7 @@ def check_size(value: Any) -> None:
                 below += one
         values += len(below)
         if values > JSON_MOST_VALUES:
-            raise ApiError(400, f"The JSON body holds more than {JSON_MOST_VALUES} values.")
+            raise ApiError(400, f"The JSON body contains more than {JSON_MOST_VALUES} values.")
         if not below:
             return
         level = below
@@ -118,7 +118,7 @@ def check_size(value: Any) -> None:
 def _whole(environ: dict[str, Any], length: int | None, most: int) -> bytes:
     connection, source = connections.of(environ), environ["wsgi.input"]
     began, got = time.monotonic(), bytearray()
-    late = ApiError(408, f"The body was not whole within {JSON_WITHIN_S:.0f} s.")
+    late = ApiError(408, f"The complete request body was not received within {JSON_WITHIN_S:.0f} s.")
     try:
         with gevent.Timeout(JSON_WITHIN_S, late):
             while length is None or len(got) < length:
@@ -147,7 +147,9 @@ def _whole(environ: dict[str, Any], length: int | None, most: int) -> bytes:
 
 def _cut(connection: connections.Connection, error: Exception) -> ApiError:
     if connection.gone.is_set() or isinstance(error, (GaveWay, NoRoom)):
-        return ApiError(503, "Too many bodies are under way; send it again.", headers={"Retry-After": "1"})
+        return ApiError(
+            503, "Too many request bodies are being received. Retry the request.", headers={"Retry-After": "1"}
+        )
     return ApiError(400, f"The body was cut short: {error}")  # connection gone, timed out, or a broken chunk
 
 

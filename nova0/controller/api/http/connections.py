@@ -49,7 +49,7 @@ class Connection:
     def waiting(self, since: float | None = None, *, between_requests: bool = False) -> Iterator[None]:
         """While it holds, the client is waited for (`since`: has been, since that moment of time.monotonic)."""
         if self.gone.is_set() and not self.last_words:
-            raise GaveWay("gave way to others")
+            raise GaveWay("closed to free capacity for other connections")
         self.waits_since, self.between_requests = since or time.monotonic(), between_requests
         try:
             yield
@@ -62,7 +62,7 @@ class Connection:
         with self.waiting():
             gevent.wait(awaited, timeout=seconds, count=1)
         if self.gone.is_set():
-            raise GaveWay("gave way to others")
+            raise GaveWay("closed to free capacity for other connections")
         return event is not None and event.is_set()
 
     def take_body(self, count: int) -> None:
@@ -107,9 +107,9 @@ class Connections:
         place = place_of(address)
         mine = self._by_address.get(place, {})
         if len(mine) >= self.per_address and not _end_one(mine):
-            raise NoRoom(f"{place} has {len(mine)} connections, all at work")
+            raise NoRoom(f"{place} has {len(mine)} connections, all busy")
         if self.count >= self.most and not self.end_one():
-            raise NoRoom(f"{self.count} connections, all at work")
+            raise NoRoom(f"all {self.count} connections are busy")
         made = Connection(self, place, transport)
         self._by_address.setdefault(place, {})[made] = None
         self.count += 1
@@ -134,12 +134,12 @@ class Connections:
         """Count `count` more for `who`; others give way where it is needed. With `alone` one may pass the bound when
         nobody else can give way, otherwise that raises NoRoom."""
         if who.gone.is_set():
-            raise GaveWay("gave way to others")
+            raise GaveWay("closed to free capacity for other connections")
         while getattr(self, kind) + count > most:
             if not _end_one([one for one in self._all() if one is not who and getattr(one, kind)]):
                 if alone:
                     break
-                raise NoRoom("all the room for bodies is taken")
+                raise NoRoom("the memory limit for request bodies was reached")
         setattr(self, kind, getattr(self, kind) + count)
         setattr(who, kind, getattr(who, kind) + count)
 

@@ -70,18 +70,18 @@ class Body:
     def _next_chunk(self) -> bool:
         """Read a chunk's size; False after the last one and its trailers."""
         if self._between and self._source.read(2) != b"\r\n":
-            raise BadBody("a chunk is longer than its size")
+            raise BadBody("a chunk is longer than its declared size")
         self._between = False
         found = _SIZE.fullmatch(self._line())
         if not found:
-            raise BadBody("the size of a chunk is none")
+            raise BadBody("a chunk size is invalid")
         self._spend(len(found[2] or b""))
         self._left = int(found[1], 16)
         if self._left:
             return True
         while (line := self._line()) != b"\r\n":
             if not _TRAILER.fullmatch(line):
-                raise BadBody("a trailer is none")
+                raise BadBody("a trailer is invalid")
             self._spend(len(line))
         return False
 

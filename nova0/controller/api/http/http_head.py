@@ -74,7 +74,7 @@ def read_head(request_line: str, lines: BinaryIO) -> Head:
 
 def _request_line(line: str) -> Head:
     if len(line) >= LINE_MOST_BYTES and not line.endswith("\n"):
-        raise BadRequest(414, f"The request line, with its path and query, may have {LINE_MOST_BYTES} bytes.")
+        raise BadRequest(414, f"The request line, including path and query, must not exceed {LINE_MOST_BYTES} bytes.")
     if not line.endswith("\r\n"):
         raise BadRequest(400, "The request line must end in CRLF.")
     words = line[:-2].split(" ")
@@ -84,7 +84,7 @@ def _request_line(line: str) -> Head:
     if not _VERSION.fullmatch(version):
         raise BadRequest(400, "The version in the request line must be HTTP/1.1 or HTTP/1.0.")
     if version not in ("HTTP/1.1", "HTTP/1.0"):
-        raise BadRequest(505, "Only HTTP/1.1 and HTTP/1.0 are spoken here.")
+        raise BadRequest(505, "Only HTTP/1.1 and HTTP/1.0 are supported.")
     if not target or _NOT_IN_TARGET.search(target):
         raise BadRequest(400, "The request target has characters that must be percent-encoded.")
     if target == "*" and method == "OPTIONS":
@@ -104,7 +104,7 @@ def _absolute(target: str) -> tuple[str, str]:
     end = min((at for at in (rest.find("/"), rest.find("?")) if at >= 0), default=len(rest))
     authority, target = rest[:end], rest[end:]
     if not _is_authority(authority):
-        raise BadRequest(400, "The host in the request target is none.")
+        raise BadRequest(400, "The host in the request target is invalid.")
     return authority, target if target.startswith("/") else "/" + target
 
 
@@ -125,7 +125,7 @@ def _fields(lines: BinaryIO) -> list[tuple[str, str]]:
         raw = lines.readline(left + 1)
         left -= len(raw)
         if left < 0 or len(found) > FIELDS_MOST:
-            raise BadRequest(431, f"Headers may have {HEAD_MOST_BYTES} bytes and {FIELDS_MOST} fields.")
+            raise BadRequest(431, f"Headers must not exceed {HEAD_MOST_BYTES} bytes or {FIELDS_MOST} fields.")
         if raw == b"\r\n":
             return found
         if not raw.endswith(b"\r\n"):
@@ -142,9 +142,9 @@ def _fields(lines: BinaryIO) -> list[tuple[str, str]]:
 def _host(head: Head, sent: list[str]) -> None:
     """Exactly one good Host in HTTP/1.1; that of an absolute target counts in its place."""
     if not sent and head.version == "HTTP/1.1":
-        raise BadRequest(400, "An HTTP/1.1 request needs the header Host.")
+        raise BadRequest(400, "An HTTP/1.1 request requires a Host header.")
     if sent and not _is_authority(sent[0]):
-        raise BadRequest(400, "The header Host must be a name or address, with a port or without.")
+        raise BadRequest(400, "The Host header must be a name or address with an optional port.")
     if head.authority is not None:
         head.fields = [(name, head.authority if name == "host" else value) for name, value in head.fields]
 
@@ -154,11 +154,11 @@ def _framing(head: Head, lengths: list[str], codings: list[str]) -> None:
         if lengths:
             raise BadRequest(400, "Content-Length and Transfer-Encoding contradict each other: send one.")
         if head.version != "HTTP/1.1":
-            raise BadRequest(400, "HTTP/1.0 has no Transfer-Encoding.")
+            raise BadRequest(400, "HTTP/1.0 does not support Transfer-Encoding.")
         words = [word.strip().lower() for word in codings[0].split(",")]
         if words != ["chunked"]:
             known = set(words) <= {"chunked", "identity", ""}
-            raise BadRequest(400 if known else 501, "Transfer-Encoding can only be chunked, once.")
+            raise BadRequest(400 if known else 501, "Transfer-Encoding must have the single value chunked.")
         head.chunked = True
     elif lengths:
         text = lengths[0]

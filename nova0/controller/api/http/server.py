@@ -81,7 +81,7 @@ class _Handler(WSGIHandler):
         gevent.sleep(0)  # requests sent in one go are answered in turn with those of others
         with (
             self.connection.waiting(between_requests=True),
-            gevent.Timeout(IDLE_S, TimeoutError("no request came")),
+            gevent.Timeout(IDLE_S, TimeoutError("timed out waiting for a request")),
         ):
             line = self.rfile.readline(LINE_MOST_BYTES)
             if line == b"\r\n":  # some clients end a body with one too many
@@ -153,7 +153,7 @@ class _Handler(WSGIHandler):
         try:
             with (
                 self.connection.waiting(),
-                gevent.Timeout(DISCARD_WITHIN_S, TimeoutError("the rest of a body did not come")),
+                gevent.Timeout(DISCARD_WITHIN_S, TimeoutError("timed out reading the request body")),
             ):
                 while self.wsgi_input.read(SEND_BYTES):
                     pass
@@ -221,7 +221,7 @@ class _Handler(WSGIHandler):
         if isinstance(v, OSError):  # the client went away, stood still or gave way; or the answer's source broke
             self.close_connection = True
             if not isinstance(v, GaveWay):
-                LOG.info("%s: the answer was cut: %s", self.client_address, v)
+                LOG.info("%s: the response was interrupted: %s", self.client_address, v)
         else:
             super().handle_error(t, v, tb)
 
@@ -268,7 +268,7 @@ class _Server(WSGIServer):
         except OSError as error:
             if error.errno not in _SPENT:
                 raise
-        LOG.warning("no descriptor for another connection: raise LimitNOFILE of the service")
+        LOG.warning("cannot accept a connection: out of file descriptors; raise the service's LimitNOFILE")
         self.connections.end_one()
         self.stop_accepting()
         self._timer = self.loop.timer(LOOK_AGAIN_S)
@@ -301,7 +301,7 @@ class _Server(WSGIServer):
         client_socket.settimeout(HEADERS_WITHIN_S)
         wrapped = None
         try:
-            with gevent.Timeout(HEADERS_WITHIN_S, TimeoutError("no handshake")):
+            with gevent.Timeout(HEADERS_WITHIN_S, TimeoutError("the TLS handshake timed out")):
                 wrapped = self.wrap_socket(client_socket, do_handshake_on_connect=False, **self.ssl_args)
                 address.connection.transport = wrapped  # it may have to give way before it has said anything
                 wrapped.do_handshake()
@@ -374,7 +374,9 @@ def _most() -> int:
     may_have = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     if may_have == resource.RLIM_INFINITY or may_have >= 2 * CONNECTIONS_MOST:
         return CONNECTIONS_MOST
-    LOG.warning("the API takes %d connections at most: this process may have %d descriptors", may_have // 2, may_have)
+    LOG.warning(
+        "the API is limited to %d connections, because the file descriptor limit is %d", may_have // 2, may_have
+    )
     return may_have // 2
 
 
@@ -399,11 +401,9 @@ def listen(host: str, port: int, option: str = "osapi_listen_port") -> socket.so
         listener.close()
         if error.errno == errno.EADDRINUSE:
             raise PortTaken(
-                f"port {port} on {host} is taken{_holder(port)}: stop that, or choose another: [api] {option}"
+                f"port {port} on {host} is in use{_holder(port)}: stop that process, or change [api] {option}"
             ) from None
-        raise PortTaken(
-            f"can't listen on {host} port {port}: {error.strerror}: choose another: [api] {option}"
-        ) from None
+        raise PortTaken(f"can't listen on {host} port {port}: {error.strerror}: change [api] {option}") from None
     listener.setblocking(False)
     return listener
 

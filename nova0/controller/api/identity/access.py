@@ -18,7 +18,7 @@ from nova0.controller.identity import assignments
 
 OF_MANAGERS = ("reader", "member", "manager")  # the roles that they give
 MOST_IN_DOMAIN = 1000  # users, groups, projects: each
-_ASK = " It has roles that a manager can't give: ask an administrator."
+_ASK = " The target has roles that a manager cannot grant: ask an administrator."
 
 
 def refuse(action: str, why: str = "") -> NoReturn:
@@ -75,7 +75,7 @@ def only_self(request: Request, user_id: str, action: str) -> None:
 def not_delegated(request: Request, action: str) -> None:
     """ApiError 403 for a token whose bounds this would be a way around."""
     if request.who.claims.is_delegated:
-        refuse(action, " It needs a token of the user's own, not one of an application credential, EC2 key or trust.")
+        refuse(action, " This action is not allowed with a token from an application credential, EC2 key or trust.")
 
 
 def is_of_managers(role: RoleRow | None) -> bool:
@@ -107,16 +107,20 @@ def may_set_expiry(request: Request, kind: str, row: Any, wanted: dict[str, Any]
     if wanted.get(expiry.EXPIRES_AT, before) == before:
         return
     if not request.context.is_admin:
-        raise errors.Forbidden(f"{kind}: {expiry.EXPIRES_AT} is an administrator's to set.")
+        raise errors.Forbidden(f"{kind}: only an administrator can set {expiry.EXPIRES_AT}.")
     expiry.check(kind, wanted)
     if wanted[expiry.EXPIRES_AT] and row.id in (request.context.user_id, request.context.project_id):
-        raise errors.BadRequest(f"{kind}: {expiry.EXPIRES_AT} would lock you out: it is the {kind} of your token.")
+        raise errors.BadRequest(
+            f"{kind}: {expiry.EXPIRES_AT} would lock you out, because your token belongs to this {kind}."
+        )
 
 
 def room_in_domain(request: Request, table: Any, domain_id: str, what: str) -> None:
     """In a closure: ApiError 403 where a manager has filled its domain."""
     if not request.context.is_admin and table.select().where(table.domain_id == domain_id).count() >= MOST_IN_DOMAIN:
-        raise errors.Forbidden(f"A manager makes up to {MOST_IN_DOMAIN} {what} in a domain; an administrator more.")
+        raise errors.Forbidden(
+            f"A manager can create at most {MOST_IN_DOMAIN} {what} in a domain. Ask an administrator to create more."
+        )
 
 
 def _lie_in(held: Iterable[AssignmentRow], domain_id: str) -> bool:

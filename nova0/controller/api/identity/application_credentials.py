@@ -68,7 +68,9 @@ def _may_change(request: Request, user_id: str, action: str) -> None:
     if credential is None:
         access.not_delegated(request, action)
     elif not credential.unrestricted or credential.access_rules:
-        raise errors.Forbidden("This application credential is restricted: it can't make or remove others.")
+        raise errors.Forbidden(
+            "This application credential is restricted: it cannot create or delete application credentials."
+        )
 
 
 @route("GET", "/users/<user_id>/application_credentials", needs="any", query=filters("name"))
@@ -89,10 +91,10 @@ def show(request: Request, user_id: str, id: str) -> dict[str, Any]:
 def create(request: Request, user_id: str) -> dict[str, Any]:
     _may_change(request, user_id, "create_application_credential")
     if not request.context.project_id:
-        raise errors.BadRequest("An application credential is made with a token scoped to its project.")
+        raise errors.BadRequest("Creating an application credential requires a project-scoped token.")
     wanted = request.body["application_credential"]
     if wanted.get("project_id", request.context.project_id) != request.context.project_id:
-        raise errors.BadRequest("project_id: a credential is for the project of the token that makes it.")
+        raise errors.BadRequest("project_id must match the project of the token that creates the credential.")
     expires_at = future(wanted.get("expires_at"))
     room = partial(room_for_one, ApplicationCredentialRow.user_id, user_id, CREDENTIALS_MOST, "application credentials")
     request.store.read(room)
@@ -124,7 +126,7 @@ def _roles(request: Request, wanted: list[dict[str, str]] | None) -> list[dict[s
     """The roles to give: those asked for, which the token must have, else all of the token's."""
     given = chosen(request.who.roles, wanted) if wanted else request.who.roles
     if given is None:
-        raise errors.BadRequest("roles: an application credential can't have a role its maker lacks.")
+        raise errors.BadRequest("roles: an application credential cannot have a role that its creator lacks.")
     return [{"id": id, "name": name, "domain_id": None} for id, name in given]
 
 
@@ -152,7 +154,9 @@ def _access_rule(user_id: str, wanted: dict[str, str]) -> AccessRuleRow:
     if "id" in wanted:
         return _get_rule(user_id, wanted["id"])
     if len(wanted) < len(_CALL):
-        raise errors.BadRequest("access_rules: each has service, method and path, or the id of one that there is.")
+        raise errors.BadRequest(
+            "access_rules: each rule must have service, method and path, or the id of an existing rule."
+        )
     if row := AccessRuleRow.get_or_none(user_id=user_id, **wanted):
         return row
     room_for_one(AccessRuleRow.user_id, user_id, RULES_MOST, "access rules")
@@ -182,7 +186,7 @@ def delete_access_rule(request: Request, user_id: str, id: str) -> None:
         for row in ApplicationCredentialRow.where("user_id = ?", user_id):
             if any(rule["id"] == id for rule in row.access_rules):
                 raise errors.Forbidden(
-                    f"The application credential {row.name} has this access rule: delete that first."
+                    f"The application credential {row.name} uses this access rule: delete the credential first."
                 )
 
     request.store.write(closure)

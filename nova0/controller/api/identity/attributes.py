@@ -28,14 +28,18 @@ def take(row: Any, kind: str, wanted: dict[str, Any], fields: Collection[str], m
     A thing sent back whole, with its own id and links, is taken.
     """
     if wanted.get("id", row.id) != row.id:
-        raise errors.BadRequest(f"{kind}.id: it is given by this service and never changes; leave it out.")
+        raise errors.BadRequest(f"{kind}.id is assigned by the service and cannot be set.")
     more = {name: value for name, value in wanted.items() if name not in fields and name not in ("id", "links")}
     extra = row.extra | more
     if len(extra) > v.MOST_PROPERTIES:
-        raise errors.BadRequest(f"{kind}: {len(extra)} attributes of its own; at most {v.MOST_PROPERTIES} are kept.")
+        raise errors.BadRequest(
+            f"{kind}: {len(extra)} extra attributes were given, but at most {v.MOST_PROPERTIES} are allowed."
+        )
     size = len(msgspec.json.encode(extra)) if more else 0
     if size > most_bytes:
-        raise errors.BadRequest(f"{kind}: its own attributes have {size} bytes as JSON, at most {most_bytes} are kept")
+        raise errors.BadRequest(
+            f"{kind}: the extra attributes are {size} bytes of JSON, but at most {most_bytes} are allowed"
+        )
     row.extra = extra
     if "options" in fields:
         options = row.options | wanted.get("options", {})
@@ -51,11 +55,13 @@ def may_change(row: Kept, kind: str, wanted: dict[str, Any]) -> None:
     ends = set(wanted) == {"options"} and wanted["options"].get("immutable", True) in (False, None)
     if is_immutable(row) and not ends:
         raise errors.Forbidden(
-            f"The {kind} {row.id} is immutable. Set its option immutable to false first, and nothing else with it."
+            f"The {kind} {row.id} is immutable. First set its immutable option to false in a separate request."
         )
 
 
 def may_delete(row: Kept, kind: str) -> None:
     """ApiError 403 where `row` is immutable."""
     if is_immutable(row):
-        raise errors.Forbidden(f"The {kind} {row.id} is immutable and stays. Set its option immutable to false first.")
+        raise errors.Forbidden(
+            f"The {kind} {row.id} is immutable and cannot be deleted. Set its immutable option to false first."
+        )

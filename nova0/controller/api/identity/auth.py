@@ -165,9 +165,11 @@ def issue(request: Request) -> Answer:
     request.body.clear()  # the log-in may have to wait, and shall hold little
     for method in auth["identity"]["methods"]:
         if method in _UNBUILT:
-            raise errors.Unimplemented(f"nova0 has no log-in by {method}: use one of {', '.join(METHODS)}.")
+            raise errors.Unimplemented(
+                f"nova0 does not support the authentication method {method}: use one of {', '.join(METHODS)}."
+            )
         if method not in auth["identity"]:
-            raise errors.BadRequest(f"auth.identity.{method}: it is among the methods, and is missing.")
+            raise errors.BadRequest(f"auth.identity.{method} is required, because it is listed in methods.")
     try:
         text, identity = _tokens(request).issue(authentication.login(request).claims(auth, request.header(_RECEIPT)))
     except MoreProofNeeded as needed:
@@ -175,7 +177,7 @@ def issue(request: Request) -> Answer:
     except (PasswordExpired, AccountExpired) as error:
         raise authentication.unauthorized(request.services.public_url, str(error)) from None
     except (LoginRefused, TokenInvalid) as error:
-        LOG.info("log-in from %s refused: %s", request.environ.get("REMOTE_ADDR", "-"), error)
+        LOG.info("login from %s refused: %s", request.environ.get("REMOTE_ADDR", "-"), error)
         raise authentication.unauthorized(request.services.public_url) from None
     body = view(request, identity, with_catalog="nocatalog" not in request.query)
     return Answer(body, headers={"X-Subject-Token": text, "Vary": "X-Auth-Token"})
@@ -216,7 +218,9 @@ def check(request: Request) -> Answer:
         and identity.credential.access_rules
         and not request.header("OpenStack-Identity-Access-Rules")
     ):
-        raise ApiError(404, "This token has access rules, and is shown only to a service that says it heeds them.")
+        raise ApiError(
+            404, "This token has access rules. Only a service that declares support for them can validate it."
+        )
     body = view(request, identity, with_catalog="nocatalog" not in request.query)
     return Answer(body, headers={"X-Subject-Token": text, "Vary": "X-Auth-Token"})
 
@@ -230,7 +234,7 @@ def revoke(request: Request) -> None:
 @route("GET", "/auth/catalog", needs="any")
 def show_catalog(request: Request) -> dict[str, Any]:
     if not request.who.claims.scope:
-        raise errors.Forbidden("A token without a scope has no catalog.")
+        raise errors.Forbidden("An unscoped token has no catalog.")
     found = _catalog(request, request.who)
     return {"catalog": found, "links": {"self": f"{request.prefix}/auth/catalog", "previous": None, "next": None}}
 

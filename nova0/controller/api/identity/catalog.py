@@ -79,7 +79,9 @@ def _added(request: Request, kind: str, id: str) -> Any:
     """Inside a store closure: its row. ApiError 403, 404."""
     row = _TABLES[kind].one("id", id)
     if row is None and id in every(request, kind):
-        raise errors.Forbidden(f"The {kind} {id} is nova0's own: it follows from where the API listens.")
+        raise errors.Forbidden(
+            f"The {kind} {id} is built in and cannot be changed: it is derived from the API's address."
+        )
     return row or missing(kind, id)
 
 
@@ -102,7 +104,9 @@ def _write(
         saved(row, kind, id, new=new)
         for name, one in _TABLES.items():
             if one.select().count() > ADDED_MOST:
-                raise errors.Forbidden(f"The catalog takes {ADDED_MOST} {name}s: delete one that is not needed.")
+                raise errors.Forbidden(
+                    f"At most {ADDED_MOST} {name}s can be added to the catalog: delete one that is not needed."
+                )
         return every(request, kind)[id]
 
     return {kind: request.store.write(closure)}
@@ -158,7 +162,9 @@ def _check_endpoint(request: Request, row: EndpointRow) -> None:
     must_exist(request, "service", "endpoint.service_id", row.service_id)
     must_exist(request, "region", "endpoint.region_id", row.region_id)
     if re.search(r"[$%]\(", service_catalog.PLACEHOLDER.sub("", row.url)):
-        raise errors.BadRequest("endpoint.url: only $(project_id)s, $(tenant_id)s and $(user_id)s are filled in.")
+        raise errors.BadRequest(
+            "endpoint.url: only the substitutions $(project_id)s, $(tenant_id)s and $(user_id)s are supported."
+        )
 
 
 @route("POST", "/endpoints", needs="admin", success=201, body=_body("endpoint", "service_id", "interface", "url"))
@@ -193,7 +199,7 @@ def _within(region_id: str) -> set[str]:
 
 def _check_region(request: Request, row: RegionRow) -> None:
     if row.parent_region_id in _within(row.id):
-        raise errors.BadRequest("region.parent_region_id: it would lie in itself.")
+        raise errors.BadRequest("region.parent_region_id: a region cannot be its own ancestor.")
     if row.parent_region_id and row.parent_region_id not in every(request, "region"):
         raise errors.NotFound(f"region.parent_region_id: there is no region {row.parent_region_id}.")
 
@@ -219,7 +225,7 @@ def delete_region(request: Request, id: str) -> None:
     def closure() -> None:
         ids = _within(_added(request, "region", id).id)
         if EndpointRow.select().where(EndpointRow.region_id.in_(ids)).exists():
-            raise errors.Forbidden(f"The region {id}, or one in it, has endpoints: delete them first.")
+            raise errors.Forbidden(f"The region {id} or one of its child regions has endpoints: delete them first.")
         RegionRow.delete().where(RegionRow.id.in_(ids)).execute()
 
     request.store.write(closure)

@@ -92,7 +92,7 @@ def _id_for(wanted: dict[str, Any]) -> str | None:
     except ValueError as error:
         raise errors.BadRequest(f"credential.blob: {error}.") from None
     if not wanted.get("project_id"):
-        raise errors.BadRequest("credential.project_id: an EC2 key is for one project.")
+        raise errors.BadRequest("credential.project_id is required for an EC2 credential.")
     return credentials.ec2_id(key.access)
 
 
@@ -137,7 +137,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
     fixed = {key: getattr(before, key) for key in ("user_id", "project_id", "type")}
     for key, value in fixed.items():
         if wanted.get(key, value) != value:
-            raise errors.BadRequest(f"credential.{key} can't be changed: make another.")
+            raise errors.BadRequest(f"credential.{key} can't be changed: create a new credential.")
     sealed = None
     if "blob" in wanted:
         _id_for(wanted | fixed)
@@ -218,7 +218,7 @@ def _signed_in(request: Request, is_signed_with: Callable[[str], bool]) -> tuple
             text, identity = request.services.extras["tokens"].issue(claims)
             return text, auth.view(request, identity)
     raise authentication.unauthorized(
-        request.services.public_url, "The signature is wrong or stale, or its key is not good."
+        request.services.public_url, "The signature is incorrect or expired, or the access key is invalid."
     )
 
 

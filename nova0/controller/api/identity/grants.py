@@ -56,7 +56,7 @@ def _asked(request: Request, action: str, needs: str, ids: dict[str, str]) -> di
         if needs == "manager":
             access.not_delegated(request, action)
         if needs == "manager" and not access.is_of_managers(role):
-            access.refuse(action, f" A manager gives and takes only the roles {', '.join(access.OF_MANAGERS)}.")
+            access.refuse(action, f" A manager can grant and revoke only the roles {', '.join(access.OF_MANAGERS)}.")
     if actor is None:
         missing(actor_type, actor_id)
     if role_id and role is None:
@@ -65,7 +65,9 @@ def _asked(request: Request, action: str, needs: str, ids: dict[str, str]) -> di
         missing(target_type, target_id)
     on_projects = target_type != "domain" or inherited  # on another domain itself Keystone gives it
     if role and role.domain_id not in ("", domain_id) and on_projects:
-        raise errors.Forbidden(f"The role {role.name} is of the domain {role.domain_id}, and is given only there.")
+        raise errors.Forbidden(
+            f"The role {role.name} belongs to domain {role.domain_id} and can be granted only in that domain."
+        )
     where = {"target_type": target_type, "target_id": target_id, "inherited": inherited}
     return where | {"actor_type": actor_type, "actor_id": actor_id} | ({"role_id": role_id} if role_id else {})
 

@@ -22,7 +22,7 @@ _REGISTERED = _WHAT | {"default_limit": _VALUE, "description": DESCRIPTION}
 _CHANGED = {"resource_limit": _VALUE, "description": DESCRIPTION}
 _OWN = _WHAT | _CHANGED | {"project_id": REFERENCE, "domain_id": REFERENCE}
 _VALUES = {"registered_limit": "default_limit", "limit": "resource_limit"}  # by kind
-_MODEL = {"name": "flat", "description": "Each project has its limits, whatever lies above or below it."}
+_MODEL = {"name": "flat", "description": "Each project's limits are independent of the project hierarchy."}
 
 
 def _several(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
@@ -64,7 +64,7 @@ def _saved(request: Request, row: LimitRow, wanted: dict[str, Any], new: bool) -
     catalog.must_exist(request, "service", "service_id", row.service_id)
     catalog.must_exist(request, "region", "region_id", row.region_id)
     if row.service_id in UNIFIED and row.region_id not in ("", request.services.region):
-        raise errors.BadRequest(f"region_id: this service is in {request.services.region} alone.")
+        raise errors.BadRequest(f"region_id: this service exists only in {request.services.region}.")
     if row.owner_id and not _alike(row, registered=True):
         raise errors.Forbidden(f"There is no registered limit for {row.resource_name} of that service and region.")
     return _view(request, saved(row, _kind(row), row.resource_name, new=new))
@@ -154,7 +154,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
 def create(request: Request) -> dict[str, Any]:
     def made(wanted: dict[str, Any]) -> dict[str, Any]:
         if bool(wanted.get("project_id")) == bool(wanted.get("domain_id")):
-            raise errors.BadRequest("limits: each has a project_id or a domain_id, and not both.")
+            raise errors.BadRequest("limits: each limit must have exactly one of project_id and domain_id.")
         kind, table = ("project", ProjectRow) if wanted.get("project_id") else ("domain", DomainRow)
         if table.one("id", wanted[f"{kind}_id"]) is None:
             raise errors.BadRequest(f"{kind}_id: there is no {kind} {wanted[f'{kind}_id']}.")

@@ -99,7 +99,7 @@ def index(request: Request) -> dict[str, Any]:
     asked = {name: set(request.query.values.pop(name, [""])[-1].split(",")) - {""} for name in TAG_FILTERS}
     tagged = [ProjectRow.tags.tag_filter(name, tags) for name, tags in asked.items() if tags]
     if flag(request, "is_domain") and tagged:
-        raise errors.BadRequest("is_domain: domains are not found by their tags; list them all.")
+        raise errors.BadRequest("is_domain: domains cannot be filtered by tags.")
     rows = (
         domains.listed(request) if flag(request, "is_domain") else narrowed(request, ProjectRow, *tagged, within=within)
     )
@@ -158,7 +158,7 @@ def create(request: Request) -> dict[str, Any]:
         if wanted.get("is_domain"):
             access.require(request, "create_project", None, "admin")
             if wanted.get("domain_id") or wanted.get("parent_id"):
-                raise errors.BadRequest("is_domain: a domain lies in nothing: leave domain_id and parent_id out.")
+                raise errors.BadRequest("is_domain: a domain cannot have a parent. Omit domain_id and parent_id.")
             return domains.make(_of_a_domain(wanted))
         parent = ProjectRow.one("id", wanted.get("parent_id") or "")
         above = parent.domain_id if parent else wanted.get("parent_id")
@@ -168,9 +168,9 @@ def create(request: Request) -> dict[str, Any]:
             raise errors.BadRequest(f"parent_id {wanted['parent_id']}: there is no such project in that domain.")
         access.room_in_domain(request, ProjectRow, domains.get(domain_id).id, "projects")
         if parent and len(assignments.parents(parent)) + 2 > assignments.DEEPEST:
-            raise errors.Forbidden(f"parent_id: at most {assignments.DEEPEST} projects lie in one another.")
+            raise errors.Forbidden(f"parent_id: projects can be nested at most {assignments.DEEPEST} levels deep.")
         if parent and not parent.enabled:
-            raise errors.BadRequest(f"parent_id {parent.id}: it is disabled.")
+            raise errors.BadRequest(f"parent_id {parent.id}: the parent project is disabled.")
         return _saved(
             request, ProjectRow(id=uuid.uuid4().hex, domain_id=domain_id, parent_id=parent and parent.id), wanted, True
         )
@@ -194,7 +194,7 @@ def update(request: Request, project_id: str) -> dict[str, Any]:
         if wanted.get("enabled") is False or wanted.get("name", row.name) != row.name:
             access.may_shut(request, "update_project", row.id)
         if wanted.get("enabled") is False and ProjectRow.where("parent_id = ? AND enabled LIMIT 1", row.id):
-            raise errors.Forbidden(f"Cannot disable project {row.id}: disable those in it first.")
+            raise errors.Forbidden(f"Cannot disable project {row.id}: disable its child projects first.")
         if wanted.get("enabled") and row.parent_id and not get(row.parent_id).enabled:
             raise errors.Forbidden(f"Cannot enable project {row.id}: enable its parent first.")
         renamed = dns.project_renamed(row.id) if wanted.get("name", row.name) != row.name else []
@@ -230,7 +230,7 @@ def delete(request: Request, project_id: str) -> None:
         if isinstance(row, DomainRow):
             domains.remove(row)
         elif ProjectRow.where("parent_id = ? LIMIT 1", row.id):
-            raise errors.Forbidden(f"Cannot delete the project {row.id}: delete those in it first.")
+            raise errors.Forbidden(f"Cannot delete the project {row.id}: delete its child projects first.")
         else:
             access.may_shut(request, "delete_project", row.id)
             domains.remove_project(row)

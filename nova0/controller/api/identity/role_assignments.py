@@ -29,9 +29,9 @@ Found = tuple[AssignmentRow, Named, Named, str]  # what was given; and by that a
 def index(request: Request) -> dict[str, Any]:
     query, effective = request.query, flag(request, "effective")
     if query.get("group.id") and (query.get("user.id") or effective):
-        raise errors.BadRequest("group.id goes neither with user.id nor with effective.")
+        raise errors.BadRequest("group.id cannot be combined with user.id or effective.")
     if sum(bool(query.get(f"scope.{key}")) for key in ("project.id", "domain.id", "system")) > 1:
-        raise errors.BadRequest("scope: name a project, a domain or the system, and not two of them.")
+        raise errors.BadRequest("scope: specify only one of project, domain and system.")
     if flag(request, "include_subtree") and not query.get("scope.project.id"):
         raise errors.BadRequest("include_subtree needs scope.project.id.")
 
@@ -95,7 +95,9 @@ def _found(request: Request, effective: bool) -> Iterator[Found]:
         role_ids = [id for id in role_ids if role_id in (None, id)]
         steps += len(actors) * len(places) * len(role_ids)
         if effective and steps > MOST_STEPS:
-            raise errors.BadRequest("effective: they are too many at once: name a user.id or a scope.project.id.")
+            raise errors.BadRequest(
+                "effective: there are too many role assignments to list. Filter by user.id or scope.project.id."
+            )
         for one in product(actors, places, role_ids):
             if not effective or one not in seen:
                 seen.add(one)

@@ -114,7 +114,9 @@ def delete(request: Request, role_id: str) -> None:
 
 def _keep_built_in(row: RoleRow) -> None:
     if row.name in ROLES and not row.domain_id:
-        raise errors.Forbidden(f"The role {row.name} is built in: this cloud's rules name it. It stays as it is.")
+        raise errors.Forbidden(
+            f"The role {row.name} is built in and cannot be changed, because the cloud's policies refer to it."
+        )
 
 
 def _brief(request: Request, role_id: str) -> dict[str, Any]:
@@ -161,9 +163,9 @@ def add_inference(request: Request, role_id: str, implied_id: str) -> dict[str, 
     def closure() -> dict[str, Any]:
         prior, lower, implies = get(role_id), get(implied_id), Roles().implies
         if lower.name.lower() == "admin" and not lower.domain_id:
-            raise errors.Forbidden("The role admin can't be implied by another: assign it.")
+            raise errors.Forbidden("The role admin cannot be implied by another role: assign it directly.")
         if lower.domain_id and not prior.domain_id:
-            raise errors.Forbidden("A domain's role can't be implied by one that is no domain's.")
+            raise errors.Forbidden("A domain-specific role cannot be implied by a global role.")
         if role_id in reached([implied_id], lambda id: implies.get(id, ())):
             raise errors.BadRequest(f"The role {prior.name} would imply itself.")
         if implied_id not in implies.get(role_id, ()):
@@ -179,7 +181,7 @@ def remove_inference(request: Request, role_id: str, implied_id: str) -> None:
         _inference(request, role_id, implied_id)
         rule = ImplicationRow.get_or_none(prior_id=role_id, implied_id=implied_id)
         if rule is None:
-            raise errors.Forbidden("That rule is built in, and stays.")
+            raise errors.Forbidden("This role inference rule is built in and cannot be deleted.")
         rule.delete_instance()
 
     request.store.write(closure)

@@ -26,9 +26,9 @@ _FIELDS = {
     "impersonation": {"type": "boolean"},
     "expires_at": {"anyOf": [{"type": "null"}, v.TIME]},
     "remaining_uses": {"type": ["integer", "null"], "minimum": 1, "maximum": 0x7FFFFFFF},
-    "allow_redelegation": v.missing("trusts that are handed on", False),
-    "redelegation_count": v.missing("trusts that are handed on", 0),
-    "redelegated_trust_id": v.missing("trusts that are handed on"),
+    "allow_redelegation": v.missing("trust redelegation", False),
+    "redelegation_count": v.missing("trust redelegation", 0),
+    "redelegated_trust_id": v.missing("trust redelegation"),
 }
 _CREATE = v.wrapped("trust", _FIELDS, [*_PARTIES, "impersonation"], extra=True)
 
@@ -76,9 +76,9 @@ def create(request: Request) -> dict[str, Any]:
     wanted, trustor = request.body["trust"], request.context.user_id
     access.not_delegated(request, "create_trust")
     if wanted["trustor_user_id"] != trustor:
-        access.refuse("create_trust", " A trust is made by its trustor.")
+        access.refuse("create_trust", " Only the trustor can create a trust.")
     if bool(wanted.get("project_id")) != bool(wanted.get("roles")):
-        raise errors.Forbidden("project_id and roles: a trust has both, or neither.")
+        raise errors.Forbidden("project_id and roles must be specified together.")
     expires_at = future(wanted.get("expires_at"))
 
     def closure() -> dict[str, Any]:
@@ -87,7 +87,7 @@ def create(request: Request) -> dict[str, Any]:
         held = assignments.Roles().given_by(assignments.role_ids(trustor, project)) if project else []
         given = assignments.chosen(held, wanted.get("roles") or [])
         if given is None:
-            raise errors.NotFound("roles: the trustor does not have all of them on that project.")
+            raise errors.NotFound("roles: the trustor does not have all of these roles on the project.")
         TrustRow.delete().where(TrustRow.trustor_user_id == trustor, TrustRow.expires_at < time.time()).execute()
         room_for_one(TrustRow.trustor_user_id, trustor, TRUSTS_MOST, "trusts")
         row = TrustRow(id=uuid.uuid4().hex, project_id=project and project.id, expires_at=expires_at)

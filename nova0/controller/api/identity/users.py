@@ -94,7 +94,7 @@ def _changed(request: Request, action: str, user_id: str) -> UserRow:
     sets_password = bool(request.body and request.body["user"].get("password"))
     access.may_change_actor(request, action, user_id, by_trusts=sets_password)
     if sets_password and user_id == request.context.user_id and not request.context.is_admin:
-        access.refuse(action, " Your own password is changed with the old one: POST /users/{user_id}/password.")
+        access.refuse(action, " To change your own password, use POST /users/{user_id}/password with the old password.")
     return row
 
 
@@ -140,7 +140,7 @@ def update(request: Request, user_id: str) -> dict[str, Any]:
         if wanted.get("domain_id", row.domain_id) != row.domain_id:
             raise errors.BadRequest("domain_id of a user can't be changed.")
         if wanted.get("password") == "":
-            raise errors.BadRequest("password: it cannot be empty. Disable the user instead.")
+            raise errors.BadRequest("password cannot be empty. Disable the user instead.")
         if hashed or wanted.get("enabled") is False:
             void_all(row)
         if hashed or wanted.get("enabled"):
@@ -153,20 +153,26 @@ def update(request: Request, user_id: str) -> dict[str, Any]:
 def _hashed(request: Request, wanted: dict[str, Any]) -> str | None:
     """The password of a request that is acceptable."""
     if wanted.get("options") and not request.context.is_admin:
-        raise errors.Forbidden("user.options: they lift the operator's rules, and are an administrator's to set.")
+        raise errors.Forbidden(
+            "user.options: only an administrator can set user options, because they override security settings."
+        )
     if "original_password" in wanted:  # what is no field is kept and shown
-        raise errors.BadRequest("user.original_password: it goes with POST /users/{user_id}/password alone.")
+        raise errors.BadRequest("user.original_password is valid only in POST /users/{user_id}/password.")
     return passwords.hash_new(wanted["password"]) if wanted.get("password") else None
 
 
 def _saved(request: Request, row: UserRow, wanted: dict[str, Any], hashed: str | None, new: bool) -> UserRow:
     access.may_set_expiry(request, "user", row, wanted)
     if wanted.get("password_expires_at") not in (None, expiry(row.password_expires_at)):
-        raise errors.BadRequest("user.password_expires_at: it follows from the option password_expires_days.")
+        raise errors.BadRequest(
+            "user.password_expires_at is read-only: it is derived from the option password_expires_days."
+        )
     rules = [rule for rule in wanted.get("options", {}).get("multi_factor_auth_rules") or [] if rule]
     if rules and not any(set(rule) <= set(login.METHODS) for rule in rules):
         known = ", ".join(login.METHODS)
-        raise errors.BadRequest(f"user.options.multi_factor_auth_rules: none can be met; the methods are {known}.")
+        raise errors.BadRequest(
+            f"user.options.multi_factor_auth_rules: no rule can be satisfied; the supported methods are {known}."
+        )
     for key in ("description", "email", "default_project_id", "name", "enabled"):
         if key in wanted:
             setattr(row, key, wanted[key])

@@ -54,7 +54,7 @@ def check_protected(context: RequestContext, before: dict[str, Any], after: dict
     for pattern in () if context.is_admin else CONF.image.protected_properties:
         for name, _ in before.items() ^ after.items():
             if fnmatchcase(name, pattern):
-                raise errors.Forbidden(f"Property '{name}' is protected: only an admin changes it.")
+                raise errors.Forbidden(f"Property '{name}' is protected: only an admin can change it.")
 
 
 def set_field(request: Request, row: ImageRow, name: str, value: Any) -> None:
@@ -64,7 +64,9 @@ def set_field(request: Request, row: ImageRow, name: str, value: Any) -> None:
     if name.startswith("os_glance") or name in ("deleted", "deleted_at"):
         raise errors.Forbidden(f"Attribute '{name}' is reserved.")
     if name == "locations":
-        raise errors.Forbidden("locations: they are not changed here; POST /v2/images/ID/locations adds one.")
+        raise errors.Forbidden(
+            "locations cannot be changed by this request. Use POST /v2/images/ID/locations to add a location."
+        )
     if name not in CHECKS:
         v.check(_PROPERTY, {name: value})
         row.properties[name] = value
@@ -73,9 +75,9 @@ def set_field(request: Request, row: ImageRow, name: str, value: Any) -> None:
     v.check(_SCHEMAS[name], {name: value})
     admin = request.context.is_admin
     if name == "visibility" and value == "public" and row.visibility != "public" and not admin:
-        raise errors.Forbidden("visibility: only an admin makes an image public; use shared or community.")
+        raise errors.Forbidden("visibility: only an admin can make an image public; use shared or community.")
     if name == "owner" and not admin and value != request.context.project_id:
-        raise errors.Forbidden("owner: only an admin gives an image to another project.")
+        raise errors.Forbidden("owner: only an admin can assign an image to another project.")
     is_fixed = name in ("disk_format", "container_format") and row.status not in ("queued", "uploading")
     if is_fixed and getattr(row, name) != value:
         raise errors.Forbidden(f"Attribute {name} can be only replaced for a queued image, or a staged one.")

@@ -44,10 +44,10 @@ def stage(request: Request, image_id: str) -> None:
 def _take(request: Request, image_id: str, *, to_stage: bool) -> None:
     if request.content_type != "application/octet-stream":
         request.environ["nova0.unread"] = True
-        raise ApiError(415, "Image bytes are sent with Content-Type application/octet-stream.")
+        raise ApiError(415, "Image data must be sent with Content-Type application/octet-stream.")
     length = bodies.declared_length(request.environ)
     if length is None and not bodies.is_chunked(request.environ):
-        raise ApiError(411, "Image bytes need a Content-Length, or chunked transfer.")
+        raise ApiError(411, "Image data must be sent with a Content-Length or chunked transfer encoding.")
     try:
         with stores.unavailable():
             _receive(request, image_id, length, to_stage)
@@ -85,7 +85,7 @@ def _receive(request: Request, image_id: str, length: int | None, to_stage: bool
     except storage.UploadBusy:
         raise errors.Conflict(f"Image {image_id} is being uploaded by another request.") from None
     except storage.ImageGone:
-        raise ApiError(410, f"Image {image_id} was deleted while its bytes came.") from None
+        raise ApiError(410, f"Image {image_id} was deleted during the upload.") from None
     except storage.StorageFull as error:
         raise ApiError(413 if error.too_large else 507, str(error)) from None
     except BadFormat as error:
@@ -170,9 +170,11 @@ def download(request: Request, image_id: str) -> Answer:
             file = cache.file_of(request.services.state_dir, row)
         blocks: Any = storage.send(request.services.state_dir, file.name, start, stop)
     except storage.StorageFull:
-        raise ApiError(507, f"The controller has no room to fetch image {image_id} from its store.") from None
+        raise ApiError(
+            507, f"The controller does not have enough free space to fetch image {image_id} from its store."
+        ) from None
     except FileNotFoundError:
-        raise ApiError(404, f"The bytes of image {image_id} are missing on this controller.") from None
+        raise ApiError(404, f"The data of image {image_id} is missing on this controller.") from None
     return Answer(blocks, status=206 if partial else 200, headers=headers)
 
 

@@ -28,8 +28,8 @@ _IMPORT = v.obj(
     ["method"],
 )
 _REMEDIES = {
-    "web-download": " Its operator names hosts for it in download_hosts.",
-    "copy-image": " It has one store to write to.",
+    "web-download": " To enable it, the operator must set download_hosts.",
+    "copy-image": " This cloud has only one writable store.",
 }
 
 
@@ -44,7 +44,9 @@ def start(request: Request, image_id: str) -> Answer:
     name = body["method"]["name"]
     if name not in methods():
         remedy = _REMEDIES.get(name, "")
-        raise errors.BadRequest(f"method.name: this cloud has no {name}, only {' and '.join(methods())}.{remedy}")
+        raise errors.BadRequest(
+            f"method.name: {name} is not available. This cloud supports only {' and '.join(methods())}.{remedy}"
+        )
     names, is_copy = stores.asked(request, body), name == "copy-image"
     url = checked("method.uri", body["method"].get("uri") or "") if name == "web-download" else None
 
@@ -85,9 +87,9 @@ def awaiting(request: Request, image_id: str, status: str) -> ImageRow:
     row = views.own(request, image_id)
     if row.status != status:
         needed = "staged (uploading)" if status == "uploading" else status
-        raise errors.Conflict(f"Image {image_id} is {row.status}; this needs one that is {needed}.")
+        raise errors.Conflict(f"Image {image_id} is {row.status}, but must be {needed} for this operation.")
     if imports.is_under_way(image_id):
-        raise errors.Conflict(f"Image {image_id} is being copied: ask again when that has ended.")
+        raise errors.Conflict(f"Image {image_id} is being copied. Retry when the copy has finished.")
     if not row.disk_format or not row.container_format:
         raise errors.Conflict("Properties disk_format, container_format must be set prior to an import.")
     return row

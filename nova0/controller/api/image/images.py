@@ -30,7 +30,7 @@ def create(request: Request) -> Answer:
     _check_id(image_id)
     given = {name: value for name, value in wanted.items() if name not in fields.CHECKS}
     if len(given) > fields.PROPERTIES_AT_ONCE:
-        raise errors.ApiError(413, f"One request sets at most {fields.PROPERTIES_AT_ONCE} properties of an image.")
+        raise errors.ApiError(413, f"One request can set at most {fields.PROPERTIES_AT_ONCE} properties of an image.")
 
     def closure() -> dict[str, Any]:
         if ImageRow.get_or_none(ImageRow.id == image_id) is not None:
@@ -90,10 +90,10 @@ def delete(request: Request, image_id: str) -> None:
         shelved |= InstanceRow.vm_state.startswith("shelved")
         if InstanceRow.select().where(boots, shelved, InstanceRow.deleted_at.is_null()).exists():
             raise errors.Conflict(
-                f"Image {image_id} is what a shelved server boots with: unshelve or delete that first."
+                f"Image {image_id} is in use by a shelved server: unshelve or delete the server first."
             )
         if work.using_image(image_id):
-            raise errors.Conflict(f"Image {image_id} is being written to a volume: ask again when that is done.")
+            raise errors.Conflict(f"Image {image_id} is being written to a volume. Retry when that has finished.")
         catalogue.delete(image_id)
 
     request.store.write(closure)

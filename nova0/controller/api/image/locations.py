@@ -48,11 +48,11 @@ def add(request: Request, image_id: str) -> dict[str, Any]:
 
 def _digest(validation: dict[str, str]) -> imports.Digest:
     if set(validation) != set(_HASH):
-        raise errors.BadRequest("validation_data: os_hash_algo and os_hash_value are given together.")
+        raise errors.BadRequest("validation_data: os_hash_algo and os_hash_value must be specified together.")
     digest = imports.Digest(validation["os_hash_algo"], validation["os_hash_value"].lower())
     digits = 2 * hashlib.new(digest.algorithm).digest_size
     if len(digest.value) != digits:
-        raise errors.BadRequest(f"validation_data.os_hash_value: one of {digest.algorithm} has {digits} digits.")
+        raise errors.BadRequest(f"validation_data.os_hash_value: a {digest.algorithm} hash must have {digits} digits.")
     return digest
 
 

@@ -86,12 +86,12 @@ def add(request: Request, image_id: str) -> dict[str, Any]:
 def decide(request: Request, image_id: str, member_id: str) -> dict[str, Any]:
     """The member's word, not the owner's. Clients send its id in the body, too."""
     if request.body.get("member", member_id) != member_id:
-        raise errors.BadRequest(f"member: this is the membership of {member_id}.")
+        raise errors.BadRequest(f"member must match the member ID in the URL, {member_id}.")
 
     def closure() -> ImageMemberRow:
         row = _get(request, image_id, member_id)
         if member_id != request.context.project_id and not request.context.is_admin:
-            raise errors.Forbidden("Only the member itself accepts or rejects an image.")
+            raise errors.Forbidden("Only the member project can accept or reject an image.")
         table = ImageMemberRow
         table.update(status=request.body["status"], updated_at=now()).where(
             table.image_id == image_id, table.member_id == member_id

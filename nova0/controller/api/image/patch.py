@@ -56,7 +56,7 @@ def _changes(body: Any, *, old: bool) -> list[tuple[str, str, Any]]:
     if not isinstance(body, list):
         raise errors.BadRequest("Request body must be a JSON array of operation objects.")
     if len(body) > _MOST:
-        raise errors.BadRequest(f"Request body: {len(body)} operations; at most {_MOST} are done at once.")
+        raise errors.BadRequest(f"The request body has {len(body)} operations; at most {_MOST} are allowed.")
     found = []
     for index, one in enumerate(body):
         if not isinstance(one, dict):

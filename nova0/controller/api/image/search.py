@@ -72,10 +72,10 @@ def _visible(request: Request) -> Any:
     query, context = request.query, request.context
     asked = query.get("visibility")
     if asked is not None and asked not in _VISIBILITIES:
-        raise errors.BadRequest(f"visibility: {asked} is none of {', '.join(_VISIBILITIES)}.")
+        raise errors.BadRequest(f"visibility: {asked} is not one of {', '.join(_VISIBILITIES)}.")
     status = query.get("member_status") or "accepted"
     if status not in ("accepted", "pending", "rejected", "all"):
-        raise errors.BadRequest(f"member_status: {status} is none of accepted, pending, rejected, all.")
+        raise errors.BadRequest(f"member_status: {status} is not one of accepted, pending, rejected, all.")
     table = ImageRow
     hidden = _truth("os_hidden", query.get("os_hidden") or "false")
     selected = table.select().where(table.deleted_at.is_null(), table.hidden == hidden)
@@ -98,7 +98,7 @@ def _conditions(request: Request) -> list[Any]:
     query = request.query
     names = [name for name in query if name not in _CONTROLS]
     if len(names) > _FILTERS_MOST:
-        raise errors.BadRequest(f"{len(names)} filters; at most {_FILTERS_MOST} are taken.")
+        raise errors.BadRequest(f"The request has {len(names)} filters; at most {_FILTERS_MOST} are allowed.")
     each = {name: _one(name, query.get(name) or "") for name in names}
     found = [condition for condition in each.values() if condition is not None]
     if properties := {name: query.get(name) or "" for name in names if each[name] is None}:
@@ -149,7 +149,7 @@ def _listed(name: str, text: str) -> set[str]:
     try:
         return set(next(csv.reader([text]), []))
     except csv.Error as error:
-        raise errors.BadRequest(f"{name}: in:{text} is no list of values ({error}).") from None
+        raise errors.BadRequest(f"{name}: in:{text} is not a valid list of values ({error}).") from None
 
 
 def _time(name: str, wanted: str) -> Any:

@@ -23,12 +23,12 @@ def asked(request: Request, body: dict[str, Any] | None = None) -> list[str]:
     named, header = (body or {}).get("stores"), request.header(HEADER)
     if (body or {}).get("all_stores"):
         if named or header:
-            raise errors.BadRequest(f"all_stores: it can't be given with stores or {HEADER}.")
+            raise errors.BadRequest(f"all_stores cannot be combined with stores or {HEADER}.")
         return enabled.writable()
     for field, name in [*(("stores", name) for name in named or ()), *([(HEADER, header)] if header else [])]:
         if name not in enabled.writable():
             there = " and ".join(enabled.writable())
-            raise errors.BadRequest(f"{field}: there is no store {shown(name)} to write to, only {there}.")
+            raise errors.BadRequest(f"{field}: {shown(name)} is not a writable store. Writable stores: {there}.")
     return sorted(set(named or [header or enabled.default()]))
 
 
@@ -72,7 +72,7 @@ def remove(request: Request, store_id: str, image_id: str) -> None:
     def closure() -> None:
         row = views.own(request, image_id)
         if store_id not in row.stored_in():
-            raise errors.NotFound(f"Image {image_id} is not in a store {store_id}.")
+            raise errors.NotFound(f"Image {image_id} is not in store {store_id}.")
         if row.stored_in() == [store_id]:
             raise errors.Forbidden(f"Store {store_id} has the only copy of image {image_id}: delete the image instead.")
         if row.protected:

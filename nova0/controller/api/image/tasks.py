@@ -73,7 +73,7 @@ def show(request: Request, task_id: str) -> dict[str, Any]:
 @route("POST", "/tasks", needs="member")
 def create(request: Request) -> NoReturn:
     raise errors.BadRequest(
-        "type: nova0 has no tasks that are made here, which OpenStack has deprecated. Create an image and import it "
+        "type: nova0 does not support creating tasks, which OpenStack has deprecated. Create an image and import it "
         "(`openstack image import --method web-download`)."
     )
 

@@ -46,5 +46,5 @@ def metrics(request: Request) -> Answer:
     try:
         text = offload(render, msgspec.convert(families, list[Family]))
     except (ValueError, LookupError, TypeError) as error:  # an agent may say anything
-        raise ApiError(502, f"What the agent has counted cannot be shown: {error}") from error
+        raise ApiError(502, f"The agent's metrics cannot be displayed: {error}") from error
     return Answer(text, headers={"Content-Type": CONTENT_TYPE})

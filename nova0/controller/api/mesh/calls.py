@@ -70,7 +70,7 @@ def call(request: Request) -> Answer:
     try:
         body = msgspec.json.encode({"result": result})
     except (TypeError, ValueError, OverflowError) as error:
-        raise ApiError(502, f"{agent}.{wanted['method']}: its answer has no form in JSON: {error}") from None
+        raise ApiError(502, f"{agent}.{wanted['method']}: the result cannot be serialized as JSON: {error}") from None
     return Answer(body, headers={"Content-Type": "application/json"})
 
 
@@ -79,7 +79,7 @@ def _agent(wanted: dict[str, Any]) -> str:
     if ("agent" in wanted) == ("topic" in wanted) or ("agent" in wanted and "host" in wanted):
         raise ApiError(
             400,
-            "Say whom to ask: either agent (TOPIC, TOPIC@HOST or HOST/PROCESS), or topic and perhaps host.",
+            "Specify either agent (TOPIC, TOPIC@HOST or HOST/PROCESS), or topic with an optional host.",
             kind="BadArguments",
             data={"field": "agent"},
         )
@@ -91,7 +91,7 @@ def _agent(wanted: dict[str, Any]) -> str:
 def mesh_of(request: Request) -> Mesh:
     """ApiError 503 where this process has no node."""
     if request.services.mesh is None:
-        raise ApiError(503, "This API process has no node on the mesh.")
+        raise ApiError(503, "This API process is not connected to the mesh.")
     return request.services.mesh
 
 

@@ -23,8 +23,11 @@ RESOURCE = Resource(
     table=AddressGroupRow,
     quota=10,
     extensions={
-        "address-group": ("Address group", "Ranges under one name."),
-        "security-groups-remote-address-group": ("Remote address group id field", "Rules name address groups."),
+        "address-group": ("Address group", "Named sets of IP address ranges."),
+        "security-groups-remote-address-group": (
+            "Remote address group id field",
+            "Security group rules can refer to address groups.",
+        ),
     },
 )
 MOST_ADDRESSES = 500  # of a group: they are read and compared for every view that has one of its rules
@@ -89,7 +92,9 @@ def add_addresses(request: Request, id: str) -> dict[str, Any]:
             message = f"Addresses {there[:10]} already exist in the address group {id}."
             raise errors.BadRequest(message, "AddressesAlreadyExist")
         if len(has | sent) > MOST_ADDRESSES:
-            raise errors.BadRequest(f"addresses: a group has at most {MOST_ADDRESSES}.", "InvalidInput")
+            raise errors.BadRequest(
+                f"addresses: an address group can have at most {MOST_ADDRESSES} addresses.", "InvalidInput"
+            )
         return {"addresses": sorted(has | sent)}
 
     return {"address_group": _changed(request, id, change)}

@@ -19,7 +19,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.routing.tables import NetworkAgentRow
 
 RESOURCE = Resource(
-    name="agent", path="agents", title="Agent", extensions={"agent": ("agent", "Where hosts carry networks.")}
+    name="agent", path="agents", title="Agent", extensions={"agent": ("agent", "The network agents of hosts.")}
 )
 _SPACE = uuid.UUID("3d0e5cb9-1f0e-4a3a-9f6b-6e6f76613001")
 _UPDATE = v.obj({"description": v.or_null(v.TEXT), "admin_state_up": TRUTH})

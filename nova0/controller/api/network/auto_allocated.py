@@ -24,7 +24,7 @@ RESOURCE = Resource(
     name="auto_allocated_topology",
     path="auto-allocated-topology",
     title="Auto-allocated topology",
-    extensions={"auto-allocated-topology": ("Auto Allocated Topology Services", "A network for who has none.")},
+    extensions={"auto-allocated-topology": ("Auto Allocated Topology Services", "Allocates a project's network.")},
 )
 _PROJECT = v.obj({"project_id": listing.DESCRIBED["name"]})
 CIDR = "10.79.0.0/24"  # where there is no default pool: networks may have the same range

@@ -15,9 +15,9 @@ RESOURCE = Resource(
     title="Availability zone",
     extensions={
         "availability_zone": ("Availability Zone", "The availability zone extension."),
-        "availability_zone_filter": ("Availability Zone Filter", "Zones are found by name, resource and state."),
-        "network_availability_zone": ("Network Availability Zone", "Networks have zones, and hints for them."),
-        "router_availability_zone": ("Router Availability Zone", "Routers have zones, and hints for them."),
+        "availability_zone_filter": ("Availability Zone Filter", "Filters zones by name, resource and state."),
+        "network_availability_zone": ("Network Availability Zone", "Zones and zone hints for networks."),
+        "router_availability_zone": ("Router Availability Zone", "Zones and zone hints for routers."),
     },
 )
 

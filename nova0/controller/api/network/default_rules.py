@@ -19,7 +19,7 @@ RESOURCE = Resource(
     name="default_security_group_rule",
     path="default-security-group-rules",
     title="Default security group rule",
-    extensions={"security-groups-default-rules": ("Default rules for security groups", "What new groups start with.")},
+    extensions={"security-groups-default-rules": ("Default rules for security groups", "Initial rules of new groups.")},
 )
 MOST = 50  # half of the rules that a project may have
 _USES = {"used_in_default_sg": False, "used_in_non_default_sg": True}
@@ -27,8 +27,8 @@ _CREATE = v.obj(
     rules.ALLOWS
     | dict.fromkeys(_USES, TRUTH)
     | {
-        "remote_group_id": v.missing(f"default rules that name another group than {groups.PARENT}", groups.PARENT),
-        "remote_address_group_id": v.missing("default rules that name a project's address group"),
+        "remote_group_id": v.missing(f"default rules with a remote group other than {groups.PARENT}", groups.PARENT),
+        "remote_address_group_id": v.missing("default rules with a remote address group"),
     },
     ["direction"],
 )
@@ -71,7 +71,7 @@ def create(request: Request) -> dict[str, Any]:
                 message = f"Default security group rule already exists. Rule id is {other['id']}."
                 raise errors.Conflict(message, "DefaultSecurityGroupRuleExists")
         if len(others) >= MOST:
-            raise errors.Conflict(f"There are {MOST} default rules, and no more are taken.", "OverQuota")
+            raise errors.Conflict(f"The limit of {MOST} default rules has been reached.", "OverQuota")
         return DefaultRuleRow.create(**{name: (values | uses)[name] for name in _COLUMNS})
 
     return {"default_security_group_rule": view(request.store.write(closure))}

@@ -25,16 +25,16 @@ RESOURCE = Resource(
     extensions={
         "fip-port-details": ("Floating IP Port Details Extension", "A floating IP shows its port."),
         "floatingip-pools": ("Floating IP Pools Extension", "The subnets that floating IPs come from."),
-        "floating-ip-port-forwarding": ("Floating IP Port Forwarding", "Single TCP and UDP ports lead to guests."),
+        "floating-ip-port-forwarding": ("Floating IP Port Forwarding", "Forwards TCP and UDP ports to servers."),
         "floating-ip-port-forwarding-description": ("Port forwarding description", "Forwardings have descriptions."),
-        "expose-port-forwarding-in-fip": ("Expose Port Forwarding in Floating IP", "It shows its forwardings."),
+        "expose-port-forwarding-in-fip": ("Expose Port Forwarding in Floating IP", "Lists its port forwardings."),
     },
 )
 _CHANGEABLE = {
     "description": v.TEXT,
     "port_id": v.or_null(v.UUID),
     "fixed_ip_address": v.or_null(v.IP),
-    "qos_policy_id": v.missing("quality of service for floating addresses", ""),
+    "qos_policy_id": v.missing("QoS for floating IPs", ""),
 }
 _CREATE = v.obj(
     _CHANGEABLE
@@ -43,8 +43,8 @@ _CREATE = v.obj(
         "floating_network_id": v.UUID,
         "subnet_id": v.or_null(v.UUID),
         "floating_ip_address": v.or_null(v.IP),
-        "dns_domain": v.missing("names of floating addresses in a DNS service", ""),
-        "dns_name": v.missing("names of floating addresses in a DNS service", ""),
+        "dns_domain": v.missing("external DNS for floating IPs", ""),
+        "dns_name": v.missing("external DNS for floating IPs", ""),
     },
     ["floating_network_id"],
 )

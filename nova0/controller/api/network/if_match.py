@@ -32,5 +32,5 @@ def _number(header: str) -> int:
         text = text[1:-1]
     number = signed(text.removeprefix(_NAME)) if text.startswith(_NAME) else None
     if number is None:
-        raise errors.BadRequest(f"If-Match: {header[:80]!r} is no single revision_number=NUMBER.", "HTTPBadRequest")
+        raise errors.BadRequest(f"If-Match: {header[:80]!r} must be a single revision_number=NUMBER.", "HTTPBadRequest")
     return number

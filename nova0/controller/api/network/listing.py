@@ -65,7 +65,10 @@ def wanted(
     if not isinstance(items, list) or not items or not all(isinstance(one, dict) for one in items):
         raise errors.BadRequest(f"Unable to find '{name}' in request body", "HTTPBadRequest")
     if len(items) > BULK_MOST:
-        raise errors.BadRequest(f"{plural}: {len(items)} at once; at most {BULK_MOST} are made.", "HTTPBadRequest")
+        raise errors.BadRequest(
+            f"{plural}: {len(items)} were requested, but a bulk request can create at most {BULK_MOST}.",
+            "HTTPBadRequest",
+        )
     found = []
     for item in items:
         if many and item.keys() == {name} and isinstance(item[name], dict):
@@ -89,12 +92,12 @@ def owner(request: Request, item: View) -> str:
     """The project a new thing belongs to: the caller's own, or any an admin names. ApiError 403, 400."""
     asked = item.get("project_id") or item.get("tenant_id")
     if asked and item.get("tenant_id", asked) != asked:
-        raise errors.BadRequest("tenant_id: it is another project than project_id; they are one.", "HTTPBadRequest")
+        raise errors.BadRequest("tenant_id and project_id must match.", "HTTPBadRequest")
     if asked and asked != request.context.project_id and not request.context.is_admin:
-        raise errors.Forbidden("project_id: only an admin makes things for another project.")
+        raise errors.Forbidden("project_id: only an admin can create resources for another project.")
     found = asked or request.context.project_id
     if not found:
-        raise errors.BadRequest("project_id: use a token scoped to a project, or name one.")
+        raise errors.BadRequest("project_id: use a token scoped to a project, or specify a project.")
     return str(found)
 
 
@@ -197,7 +200,7 @@ def _order(request: Request, name: str, attributes: dict[str, Any]) -> Order:
         if isinstance(attributes.get(key), peewee.Node):
             keys.append((attributes[key], way))
         elif key not in attributes or callable(attributes[key]):
-            raise errors.BadRequest(f"sort_key: {key} is not an attribute that {name} are sorted by.", "HTTPBadRequest")
+            raise errors.BadRequest(f"sort_key: {key} is not a valid sort key for {name}.", "HTTPBadRequest")
     return Order(keys, attributes["id"])
 
 

@@ -31,7 +31,7 @@ RESOURCE = Resource(
         "dns-integration": ("DNS Integration", "Ports have names, and networks a domain, which guests resolve."),
         "net-mtu": ("Network MTU", "Networks have an MTU."),
         "net-mtu-writable": ("Network MTU (writable)", "The MTU of a network can be set."),
-        "provider": ("Provider Network", "Admins lay networks on physical ones, flat or in a VLAN."),
+        "provider": ("Provider Network", "Admins can map networks to flat or VLAN physical networks."),
     },
 )
 MIN_MTU = 576
@@ -52,14 +52,14 @@ _CREATE = v.obj(
     | {
         "mtu": {"type": "integer", "minimum": 0, "maximum": 9000},  # 0 selects the default.
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
-        "provider:network_type": v.missing("networks of other types than vxlan, flat and vlan", *segments.TYPES),
+        "provider:network_type": v.missing("network types other than vxlan, flat and vlan", *segments.TYPES),
         "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
         "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": making.LAST_VNI},
         "pvlan": v.missing("private VLANs", False),
-        "qinq": v.missing("networks that carry VLANs of their guests", False),
-        "segments": v.missing("networks of several segments", []),
-        "vlan_qinq": v.missing("networks that carry VLANs of their guests", False),
-        "vlan_transparent": v.missing("networks that carry VLANs of their guests", False),
+        "qinq": v.missing("guest VLAN tagging", False),
+        "segments": v.missing("multi-segment networks", []),
+        "vlan_qinq": v.missing("guest VLAN tagging", False),
+        "vlan_transparent": v.missing("guest VLAN tagging", False),
     }
 )
 _UPDATE = v.obj(_CHANGEABLE | {key: one for key, one in _CREATE["properties"].items() if key.startswith("provider:")})

@@ -24,8 +24,8 @@ from nova0.controller.network.physical import needs
 _FILTERS = ("host", "status", "vif_type", "vnic_type")
 _BINDING = {
     "host": v.NAME,
-    "vnic_type": v.missing("ports on cards of their hosts", "normal"),
-    "profile": v.missing("profiles of single bindings (a port has one)", {}),
+    "vnic_type": v.missing("vNIC types other than normal", "normal"),
+    "profile": v.missing("per-binding profiles", {}),
     **listing.OWNED,
 }
 _NEW = v.wrapped("binding", _BINDING, ["host"])
@@ -58,9 +58,11 @@ def _resting_server(request: Request, id: str) -> InstanceRow:
     port = listing.get(request, PortRow, id, "Port")
     server = InstanceRow.one("uuid", port.device_id) if port.device_owner.startswith("compute:") else None
     if server is None:
-        raise errors.BadRequest(f"Bad port request: Invalid port {id}. Only those of servers have bindings.")
+        raise errors.BadRequest(f"Bad port request: Invalid port {id}. Only server ports have bindings.")
     if not server.host or server_actions.unfinished(server.uuid) or migrations.unconfirmed(server.uuid):
-        message = f"Port {id} follows server {server.uuid}, which is not at rest on one host: ask again when it is."
+        message = (
+            f"Port {id} belongs to server {server.uuid}, which is busy or is not on exactly one host. Retry later."
+        )
         raise errors.Conflict(message, "PortBindingError")
     return server
 
@@ -98,7 +100,7 @@ def create(request: Request, id: str) -> dict[str, Any]:
         if HostRow.one("host", host) is None:
             raise errors.BadRequest(f"host: there is no host {host}; `nova0 agents` shows them.", "PortBindingError")
         if why := needs.of_ports([id]).refusal_of(host):
-            raise errors.Conflict(f"Port {id} can't be bound there: {why}.", "PortBindingError")
+            raise errors.Conflict(f"Port {id} can't be bound to that host: {why}.", "PortBindingError")
         PortBindingRow.create(port_id=id, host=host, generation=server.generation, active=False)
         return _on(request, id, host)
 
@@ -125,7 +127,7 @@ def delete(request: Request, id: str, host: str) -> None:
     def change() -> dict[str, Any]:
         before, server = _on(request, id, host), _resting_server(request, id)
         if host == server.host:
-            message = f"Host {host} has the guest of port {id}: migrate the server, or detach the port."
+            message = f"Port {id} is in use by a server on host {host}: migrate the server, or detach the port."
             raise errors.Conflict(message, "PortBindingError")
         if before["status"] == "ACTIVE":
             bindings.switch(id, str(server.host))

@@ -27,10 +27,10 @@ def not_a_servers(item: dict[str, Any], row: PortRow | None = None) -> None:
     if row is not None and (owner, device) == (row.device_owner, row.device_id):
         return
     if owner.startswith(("compute:", "network:")) and (row is None or owner != row.device_owner):
-        raise errors.Forbidden(f"device_owner: {owner} is set by the cloud itself.", "PolicyNotAuthorized")
+        raise errors.Forbidden(f"device_owner: {owner} is reserved for internal use.", "PolicyNotAuthorized")
     kept = row is not None and device == row.device_id
     if device and not kept and InstanceRow.one("uuid", device) is not None:
-        raise errors.BadRequest(f"device_id: {device} is a server; a port is given to it when it is booted.")
+        raise errors.BadRequest(f"device_id: {device} is a server. Use the Compute API to attach a port to it.")
 
 
 def own_network(request: Request, network: NetworkRow, item: dict[str, Any]) -> None:
@@ -88,8 +88,10 @@ def not_under_a_guest(row: PortRow, item: dict[str, Any]) -> None:
         if key in item and item[key] != now_is:
             raise errors.Conflict(f"{key}: port {row.id} is in use by server {row.device_id}.", "PortInUse")
     if item.get("fixed_ips") == []:
-        message = f"fixed_ips: port {row.id} is in use by server {row.device_id}, so it keeps one: detach it first."
+        message = (
+            f"fixed_ips: port {row.id} is in use by server {row.device_id} and must keep an address: detach it first."
+        )
         raise errors.Conflict(message, "PortInUse")
     if (host := item.get("binding:host_id")) and host != bindings.hosts_of([row.id]).get(row.id):
-        message = f"binding:host_id: port {row.id} is in use by server {row.device_id}, and follows it: migrate that."
+        message = f"binding:host_id: port {row.id} is in use by server {row.device_id}: migrate the server instead."
         raise errors.Conflict(message, "PortInUse")

@@ -35,14 +35,14 @@ def pairs(network: NetworkRow, own_mac: str, sent: list[dict[str, str]]) -> list
         address = addresses.canonical("allowed_address_pairs", one["ip_address"])
         mac = v.plain_mac(one.get("mac_address", "")) or own_mac
         if int(mac[:2], 16) & 1 or ip_network(address, strict=False).is_multicast:
-            message = f"allowed_address_pairs: nobody sends from a multicast address ({mac}, {address})."
+            message = f"allowed_address_pairs: a multicast address is not allowed ({mac}, {address})."
             raise errors.BadRequest(message, "InvalidInput")
         pair = {"ip_address": address, "mac_address": mac}
         if pair in kept:
             message = f"allowed_address_pairs: Request contains duplicate address pair: {mac} {address}."
             raise errors.BadRequest(message, "DuplicateAddressPairInRequest")
         if mac != own_mac and _is_clouds(network, mac):
-            raise errors.Conflict(f"allowed_address_pairs: {mac} is a gateway's or a router's.", "MacAddressInUse")
+            raise errors.Conflict(f"allowed_address_pairs: {mac} belongs to a gateway or a router.", "MacAddressInUse")
         kept.append(pair)
     return kept
 
@@ -61,8 +61,8 @@ def options(had: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[
             fields.checked(DhcpOption(name=name, value=value or ""))
         except msgspec.ValidationError:
             raise errors.BadRequest(
-                f"extra_dhcp_opts: {name!r}: opt_name takes 1 to 64 small letters, digits, - and _, opt_value "
-                'printable ASCII without ", # and \\.',
+                f"extra_dhcp_opts: {name!r}: opt_name must be 1 to 64 lowercase letters, digits, - and _, and "
+                'opt_value must be printable ASCII without ", # and \\.',
                 "InvalidInput",
             ) from None
         kept[name, int(one.get("ip_version", 4))] = value
@@ -72,5 +72,5 @@ def options(had: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[
         if value is not None
     ]
     if len(found) > MOST_OPTIONS:
-        raise errors.BadRequest(f"extra_dhcp_opts: a port has at most {MOST_OPTIONS}.", "InvalidInput")
+        raise errors.BadRequest(f"extra_dhcp_opts: a port can have at most {MOST_OPTIONS} options.", "InvalidInput")
     return found

@@ -23,8 +23,8 @@ _CHANGEABLE = {
     "internal_port": _NUMBER,
     "internal_port_id": v.UUID,
     "internal_ip_address": v.IP,
-    "external_port_range": v.missing("forwardings of ranges of ports"),
-    "internal_port_range": v.missing("forwardings of ranges of ports"),
+    "external_port_range": v.missing("forwarding port ranges"),
+    "internal_port_range": v.missing("forwarding port ranges"),
 }
 _CREATE = v.obj(
     _CHANGEABLE | listing.OWNED, ["external_port", "internal_port", "internal_port_id", "internal_ip_address"]

@@ -41,7 +41,7 @@ def delete(request: Request, id: str) -> None:
         if row is None:  # made for the server, so the detach has deleted it
             return []
         if _is_a_servers(row):
-            raise _in_use(row, "its host has not taken it from the guest yet. Ask again.")
+            raise _in_use(row, "the host has not detached it yet. Retry later.")
         own_ports.check_delete(row)
         return _remove(row)
 

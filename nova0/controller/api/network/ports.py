@@ -30,11 +30,11 @@ RESOURCE = Resource(
     table=PortRow,
     quota=500,
     extensions={
-        "allowed-address-pairs": ("Allowed Address Pairs", "A port may use more addresses, which others may, too."),
-        "extra_dhcp_opt": ("Neutron Extra DHCP options", "DHCP options of single ports."),
+        "allowed-address-pairs": ("Allowed Address Pairs", "A port can use additional, shared addresses."),
+        "extra_dhcp_opt": ("Neutron Extra DHCP options", "Per-port DHCP options."),
         "binding": ("Port Binding", "Where a port is bound."),
         "binding-extended": ("Port Bindings Extended", "A server's port is bound to several hosts, active on one."),
-        "ip-substring-filtering": ("IP address substring filtering", "Ports are found by a part of an address."),
+        "ip-substring-filtering": ("IP address substring filtering", "Filters ports by part of an IP address."),
         "port-security": ("Port Security", "Anti-spoofing that can be turned off for a port."),
     },
 )
@@ -52,27 +52,27 @@ _CHANGEABLE = {
     "device_owner": _PLAIN,
     "mac_address": v.or_null(v.MAC),  # Null generates a new address.
     "binding:host_id": v.or_null(_PLAIN),
-    "binding:vnic_type": v.missing("ports on cards of their hosts", "normal"),
+    "binding:vnic_type": v.missing("vNIC types other than normal", "normal"),
     "binding:profile": {**v.obj({}, extra=True), "type": ["object", "null"]},
     "allowed_address_pairs": port_extras.PAIRS,
-    "data_plane_status": v.missing("a port's state as others report it"),
+    "data_plane_status": v.missing("data plane status"),
     "device_profile": v.missing("accelerators"),
-    "dns_domain": v.missing("domains of single ports (a network has one)", ""),
+    "dns_domain": v.missing("per-port DNS domains", ""),
     "dns_name": v.TEXT,
     "extra_dhcp_opts": port_extras.OPTIONS,
-    "hints": v.missing("hints for ports", {}),
-    "mac_learning_enabled": v.missing("ports that learn addresses", False),
-    "numa_affinity_policy": v.missing("NUMA policies of ports"),
+    "hints": v.missing("port hints", {}),
+    "mac_learning_enabled": v.missing("MAC learning", False),
+    "numa_affinity_policy": v.missing("port NUMA affinity policies"),
     "qos_policy_id": v.or_null(v.TEXT),
-    "trusted": v.missing("ports on cards of their hosts", False),
+    "trusted": v.missing("trusted virtual functions", False),
 }
 _CREATE = v.obj(
     _CHANGEABLE
     | listing.OWNED
     | {
         "network_id": v.UUID,
-        "hardware_offload_type": v.missing("ports on cards of their hosts"),
-        "propagate_uplink_status": v.missing("ports that follow their host's card", False),
+        "hardware_offload_type": v.missing("hardware offload"),
+        "propagate_uplink_status": v.missing("uplink status propagation", False),
     },
     ["network_id"],
 )
@@ -92,7 +92,7 @@ def _as_kept(address: str) -> str:
 def _addressed(asked: list[str]) -> Any:
     """SQL: a port has all of ip_address=..., ip_address_substr=..., subnet_id=..."""
     if len(asked) > _ADDRESS_FILTERS_MOST:
-        raise errors.BadRequest(f"fixed_ips: at most {_ADDRESS_FILTERS_MOST} filters are taken.", "HTTPBadRequest")
+        raise errors.BadRequest(f"fixed_ips: at most {_ADDRESS_FILTERS_MOST} filters are allowed.", "HTTPBadRequest")
     table, conditions = FixedAddressRow, []
     for name, _, value in (one.partition("=") for one in asked):
         known = {

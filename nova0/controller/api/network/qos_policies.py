@@ -22,11 +22,11 @@ RESOURCE = Resource(
     title="QoS policy",
     table=QosPolicyRow,
     extensions={
-        "qos": ("Quality of Service", "Limits of bandwidth for ports and networks."),
-        "qos-bw-limit-direction": ("Direction for QoS bandwidth limit rule", "Limits both ways."),
+        "qos": ("Quality of Service", "Bandwidth limits for ports and networks."),
+        "qos-bw-limit-direction": ("Direction for QoS bandwidth limit rule", "Ingress and egress limits."),
         "qos-default": ("QoS default policy", "A project's new networks get its default policy."),
         "qos-port-network-policy": ("QoS port network policy", "A port shows the policy of its network."),
-        "qos-rule-type-details": ("Details of QoS rule types", "What a kind of rule takes."),
+        "qos-rule-type-details": ("Details of QoS rule types", "The parameters of each rule type."),
     },
 )
 RULE_TYPE = "bandwidth_limit"
@@ -61,7 +61,9 @@ def chosen(request: Request, item: dict[str, Any], had: str | None = None) -> st
     if wanted == had:
         return had
     if had and not _may_use(request, QosPolicyRow.known("id", had)):
-        raise errors.Forbidden(f"qos_policy_id: only an admin takes {had} away.", "PolicyRemoveAuthorizationError")
+        raise errors.Forbidden(
+            f"qos_policy_id: only an admin can remove QoS policy {had}.", "PolicyRemoveAuthorizationError"
+        )
     return get(request, wanted).id if wanted else None
 
 

@@ -44,7 +44,9 @@ def _write(request: Request, policy_id: str, change: Callable[[list[Rule]], None
         rules = list(row.rules)
         change(rules)
         if len({rule["direction"] for rule in rules}) < len(rules):
-            raise errors.Conflict(f"direction: policy {policy_id} has a limit that way already.", "QoSRulesConflict")
+            raise errors.Conflict(
+                f"direction: policy {policy_id} already has a bandwidth limit for this direction.", "QoSRulesConflict"
+            )
         row.rules, row.revision, row.updated_at = rules, row.revision + 1, now()
         row.save()
         return rules, qos.policy_changed(policy_id)
@@ -93,7 +95,7 @@ def rule_types(request: Request) -> dict[str, Any]:
 @route("GET", "/qos/rule-types/<name>", needs="admin")
 def rule_type(request: Request, name: str) -> dict[str, Any]:
     if name != RULE_TYPE:
-        raise errors.NotFound(f"nova0 has no QoS rules of type {name}, only of {RULE_TYPE}.", "HTTPNotFound")
+        raise errors.NotFound(f"nova0 does not support QoS rules of type {name}, only {RULE_TYPE}.", "HTTPNotFound")
     parameters: list[dict[str, Any]] = [
         {"parameter_name": one, "parameter_type": "range", "parameter_values": {"start": 0, "end": _MOST}}
         for one in ("max_kbps", "max_burst_kbps")

@@ -20,14 +20,14 @@ RESOURCE = Resource(
     title="Quota",
     extensions={
         "quotas": ("Quota management support", "Limits of each project."),
-        "quota-check-limit": ("Quota engine limit check", "check_limit: no limit below what is used."),
-        "quota_details": ("Quota details management support", "Limits and what is used of them."),
+        "quota-check-limit": ("Quota engine limit check", "check_limit rejects a limit below current usage."),
+        "quota_details": ("Quota details management support", "Quota limits and usage."),
     },
 )
 _LIMIT = {"type": "integer", "minimum": -1, "maximum": 2**31 - 1}
 _MISSING = {  # until a resource of that name is declared
-    "rbac_policy": v.missing("sharing with single projects"),
-    "subnetpool": v.missing("subnet pools"),
+    "rbac_policy": v.missing("RBAC policy quotas"),
+    "subnetpool": v.missing("subnet pool quotas"),
     "trunk": v.missing("trunks"),
 }
 
@@ -91,7 +91,7 @@ def update(request: Request, project_id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "quota", update_schema())
     for name in listing.OWNED:
         if item.get(name, project_id) != project_id:
-            raise errors.BadRequest(f"{name}: these are the quotas of project {project_id}.", "HTTPBadRequest")
+            raise errors.BadRequest(f"{name} must match the project in the URL, {project_id}.", "HTTPBadRequest")
 
     def closure() -> dict[str, int]:
         for one in declared():

@@ -24,7 +24,7 @@ RESOURCE = Resource(
     title="RBAC policy",
     table=RbacPolicyRow,
     quota=10,
-    extensions={"rbac-policies": ("RBAC Policies", "Networks and QoS policies are shared with single projects.")},
+    extensions={"rbac-policies": ("RBAC Policies", "Shares networks and QoS policies with specific projects.")},
 )
 _TARGET = {"target_tenant": {"type": "string", "minLength": 1, "maxLength": 255, "pattern": v.PRINTABLE}}
 _ACTIONS = {sharing.ACTION: sharing, external.ACTION: external}  # -> who has its `grant` and `revoke`
@@ -36,7 +36,7 @@ _CREATE = v.obj(
         "object_type": {
             "type": "string",
             "enum": ["network", "qos_policy"],
-            "missing": "policies on other things than networks and QoS policies",
+            "missing": "RBAC for objects other than networks and QoS policies",
         },
         "action": {"type": "string", "enum": list(_ACTIONS)},
     },
@@ -127,12 +127,12 @@ def _changed(
     resource = networks if object_type == "network" else qos_policies
     row = listing.own(request, resource.get(request, id), resource.RESOURCE.title)
     if sharing.EVERYBODY in targets and not request.context.is_admin:
-        raise errors.Forbidden("target_tenant: only an admin shares with all projects.", "PolicyNotAuthorized")
+        raise errors.Forbidden("target_tenant: only an admin can share with all projects.", "PolicyNotAuthorized")
     if object_type == "qos_policy":
         if action != sharing.ACTION:
             raise errors.BadRequest(f"action: a QoS policy supports only {sharing.ACTION}.", "InvalidActionForType")
         return qos_sharing, row
     if action == external.ACTION and not request.context.is_admin:
-        raise errors.Forbidden("action: only an admin makes a network external.", "PolicyNotAuthorized")
+        raise errors.Forbidden("action: only an admin can make a network external.", "PolicyNotAuthorized")
     revision.touch([id])
     return _ACTIONS[action], row

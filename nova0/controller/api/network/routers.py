@@ -40,15 +40,15 @@ _GATEWAY = {
     "network_id": v.UUID,
     "enable_snat": v.BOOLEAN,
     "external_fixed_ips": _FIXED,
-    "qos_policy_id": v.missing("quality of service for gateways", ""),
+    "qos_policy_id": v.missing("QoS for router gateways", ""),
 }
 _CHANGEABLE = {
     **listing.DESCRIBED,
     "admin_state_up": TRUTH,
     "external_gateway_info": v.or_null(v.obj(_GATEWAY)),
-    "distributed": v.missing("routers that run on one host alone", True),
-    "ha": v.missing("routers that no other host takes over", True),
-    "enable_ndp_proxy": v.missing("proxies for IPv6 neighbours", False),
+    "distributed": v.missing("centralized routers", True),
+    "ha": v.missing("non-HA routers", True),
+    "enable_ndp_proxy": v.missing("NDP proxies", False),
     "enable_default_route_bfd": v.missing("BFD for default routes", False),
     "enable_default_route_ecmp": v.missing("ECMP default routes", False),
 }
@@ -57,7 +57,7 @@ _CREATE = v.obj(
     | listing.OWNED
     | {
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
-        "flavor_id": v.missing("flavors of network services"),
+        "flavor_id": v.missing("network service flavors"),
     }
 )
 _UPDATE = v.obj(_CHANGEABLE | {"routes": _ROUTES})
@@ -153,7 +153,7 @@ def _change(request: Request, row: RouterRow, item: dict[str, Any], liveness: Li
 
 def _set_gateway(request: Request, row: RouterRow, info: dict[str, Any], liveness: Liveness) -> None:
     if "network_id" not in info:
-        raise errors.BadRequest("external_gateway_info: it needs a network_id.", "InvalidInput")
+        raise errors.BadRequest("external_gateway_info: network_id is required.", "InvalidInput")
     network = networks.get(request, info["network_id"])
     external.check_open(network, request.context, "router")
     fixed = [] if info.get("external_fixed_ips") in (None, [{}]) else info["external_fixed_ips"]

@@ -128,7 +128,9 @@ def _create(request: Request, item: dict[str, Any], known: dict[str, Known]) -> 
     group = listing.get(request, SecurityGroupRow, item["security_group_id"], "Security group")
     for name in listing.OWNED:
         if item.get(name, group.project_id) != group.project_id:
-            raise errors.BadRequest(f"{name}: a rule belongs to the project of its group, {group.project_id}.")
+            raise errors.BadRequest(
+                f"{name}: a rule must belong to the project of its security group, {group.project_id}."
+            )
     limits.check(RESOURCE, group.project_id)
     values = checked(item)
     if values["remote_group_id"]:
@@ -238,7 +240,9 @@ def _ports(protocol: str | None, low: Any, high: Any) -> tuple[int | None, int |
         if value is not None and not 0 <= value <= 65535:
             raise errors.BadRequest(f"{name}: Invalid value for port {value}", "SecurityGroupInvalidPortValue")
     if protocol is None:
-        raise errors.BadRequest("port_range_min: ports need a protocol.", "SecurityGroupProtocolRequiredWithPorts")
+        raise errors.BadRequest(
+            "port_range_min: a port range requires a protocol.", "SecurityGroupProtocolRequiredWithPorts"
+        )
     if _number(protocol) not in _WITH_PORTS:
         raise errors.BadRequest(
             f"port_range_min: protocol {protocol} has no ports.", "SecurityGroupInvalidProtocolForPort"

@@ -24,7 +24,7 @@ RESOURCE = Resource(
     quota=10,
     extensions={
         "security-group": ("security-group", "Security groups."),
-        "stateful-security-group": ("Stateful security group", "Groups that keep no track of connections."),
+        "stateful-security-group": ("Stateful security group", "Security groups can be stateful or stateless."),
     },
 )
 _FIELDS = {
@@ -124,7 +124,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
             raise errors.Conflict("Updating default security group not allowed.", "SecurityGroupCannotUpdateDefault")
         servers = revision.servers_in(id) if item.get("name", row.name) != row.name else []
         if item.get("stateful", row.stateful) != row.stateful and revision.count_in(id):
-            raise errors.Conflict(f"stateful: Security Group {id} in use: it can't change.", "SecurityGroupInUse")
+            raise errors.Conflict(f"stateful cannot be changed: Security Group {id} in use.", "SecurityGroupInUse")
         for key in _FIELDS:
             if key in item:
                 setattr(row, key, item[key])

@@ -13,7 +13,7 @@ RESOURCE = Resource(
     name="service_provider",
     path="service-providers",
     title="Service provider",
-    extensions={"service-type": ("Neutron Service Type Management", "Who provides routers.")},
+    extensions={"service-type": ("Neutron Service Type Management", "Lists router service providers.")},
 )
 _ROUTERS = {"service_type": "L3_ROUTER_NAT", "name": "nova0", "default": True}
 

@@ -23,8 +23,8 @@ RESOURCE = Resource(
     table=SubnetPoolRow,
     quota=100,
     extensions={
-        "subnet_allocation": ("Subnet Allocation", "Subnets are cut from pools."),
-        "default-subnetpools": ("Default Subnetpools", "One pool is for who names none."),
+        "subnet_allocation": ("Subnet Allocation", "Allocates subnets from pools."),
+        "default-subnetpools": ("Default Subnetpools", "A subnet pool can be the default."),
         "subnetpool-prefix-ops": ("Subnet Pool Prefix Operations", "Prefixes are added and removed."),
     },
 )
@@ -99,7 +99,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
         before = subnet_pools.merged(row.prefixes)
         _take(request, row, item)
         if not all(subnet_pools.covers(subnet_pools.merged(row.prefixes), one) for one in before):
-            message = "prefixes: those that it has must stay among them; remove_prefixes takes one away."
+            message = "prefixes must include all existing prefixes. Use remove_prefixes to remove one."
             raise errors.BadRequest(message, "IllegalSubnetPoolPrefixUpdate")
 
     return {"subnetpool": view(_changed(request, id, change))}
@@ -119,7 +119,7 @@ def remove_prefixes(request: Request, id: str) -> dict[str, Any]:
         left, used = subnet_pools.merged(row.prefixes), subnet_pools.taken(row)
         for gone in subnet_pools.merged(_checked(row, request.body["prefixes"])):
             if any(gone.overlaps(cidr) for cidr, _ in used):
-                message = f"prefixes: {gone} is in use by a subnet: delete that first."
+                message = f"prefixes: {gone} is in use by a subnet: delete the subnet first."
                 raise errors.Conflict(message, "IllegalSubnetPoolPrefixUpdate")
             left = [rest for one in left for rest in _without(one, gone)]
         _take(request, row, {"prefixes": list(map(str, left))})
@@ -163,14 +163,16 @@ def _take(request: Request, row: SubnetPoolRow, item: dict[str, Any]) -> None:
     for name in item.keys() & {*_COLUMNS, *listing.DESCRIBED}:
         setattr(row, name, item[name])
     if not row.min_prefixlen <= row.default_prefixlen <= row.max_prefixlen:
-        message = "min_prefixlen, default_prefixlen and max_prefixlen must not become smaller, in this order."
+        message = "Prefix lengths must satisfy min_prefixlen <= default_prefixlen <= max_prefixlen."
         raise errors.BadRequest(message, "IllegalSubnetPoolPrefixBounds")
     if row.ip_version == 4 and row.max_prefixlen > 32:
-        raise errors.BadRequest("max_prefixlen: a prefix of IPv4 has at most 32 bits.", "IllegalSubnetPoolPrefixBounds")
+        raise errors.BadRequest("max_prefixlen must be at most 32 for IPv4.", "IllegalSubnetPoolPrefixBounds")
     if "prefixes" in item:
         row.prefixes = [str(one) for one in subnet_pools.merged(_checked(row, item["prefixes"]))]
         if len(row.prefixes) > MOST_PREFIXES:
-            raise errors.BadRequest(f"prefixes: a pool has at most {MOST_PREFIXES}.", "InvalidInput")
+            raise errors.BadRequest(
+                f"prefixes: a subnet pool can have at most {MOST_PREFIXES} prefixes.", "InvalidInput"
+            )
 
 
 def _checked(row: SubnetPoolRow, prefixes: list[str]) -> list[str]:

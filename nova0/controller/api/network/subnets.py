@@ -37,9 +37,9 @@ _CHANGEABLE = {
     "host_routes": {
         "anyOf": [{"type": "array", "items": _ROUTE, "maxItems": 20, "uniqueItems": True}, {"type": "null"}]
     },
-    "segment_id": v.missing("networks of several segments"),
-    "service_types": v.missing("subnets for some kinds of ports", []),
-    "dns_publish_fixed_ip": v.missing("names of guests in a DNS service", False),
+    "segment_id": v.missing("multi-segment networks"),
+    "service_types": v.missing("subnet service types", []),
+    "dns_publish_fixed_ip": v.missing("external DNS for fixed IPs", False),
 }
 _CREATE = v.obj(
     _CHANGEABLE
@@ -190,7 +190,9 @@ def _check_modes(row: SubnetRow) -> None:
         if not row.enable_dhcp:
             raise errors.BadRequest(f"{name} cannot be set when enable_dhcp is set to False.", "InvalidInput")
         if mode in ipv6.AUTOMATIC and ip_network(row.cidr).prefixlen != ipv6.PREFIX:
-            raise errors.BadRequest(f"{name}: {mode} needs a prefix of /64, which {row.cidr} has not.", "InvalidInput")
+            raise errors.BadRequest(
+                f"{name}: {mode} requires a /64 prefix, but the subnet is {row.cidr}.", "InvalidInput"
+            )
     if len(set(modes.values())) > 1:
         raise errors.BadRequest("ipv6_ra_mode and ipv6_address_mode must be the same if both are set.", "InvalidInput")
 
@@ -203,7 +205,7 @@ def _range(request: Request, item: dict[str, Any], project_id: str) -> tuple[Ran
     pool = subnet_pools.get(request, item["subnetpool_id"]) if item.get("subnetpool_id") else None
     version = item.get("ip_version", 4)
     if item.get("use_default_subnetpool") and (pool or not (pool := subnet_pools.default(request, version))):
-        message = "use_default_subnetpool: it needs a default pool (an admin makes one), and no subnetpool_id."
+        message = "use_default_subnetpool requires a default subnet pool and cannot be combined with subnetpool_id."
         raise errors.BadRequest(message, "InvalidInput")
     if cidr and cidr.version != version:
         raise errors.BadRequest(f"cidr: {cidr} does not match the ip_version {version}.", "InvalidInput")
@@ -213,7 +215,7 @@ def _range(request: Request, item: dict[str, Any], project_id: str) -> tuple[Ran
     if pool:
         cidr = allocate(pool, project_id, cidr or item.get("prefixlen") or pool.default_prefixlen)
     if cidr is None:
-        raise errors.BadRequest("cidr: give one, or a subnetpool_id to cut it from.", "InvalidInput")
+        raise errors.BadRequest("cidr or subnetpool_id must be specified.", "InvalidInput")
     if not 8 <= cidr.prefixlen <= cidr.max_prefixlen - 2:
         raise errors.BadRequest(f"cidr: {cidr} must have a prefix of /8 to /{cidr.max_prefixlen - 2}.", "InvalidInput")
     return cidr, pool.id if pool else None
@@ -235,12 +237,14 @@ def _check_among_others(row: SubnetRow) -> None:
             )
         for one, beside in ((row, other), (other, row)):
             if one.gateway_ip != beside.gateway_ip and addresses.holds(beside.cidr, one.gateway_ip or ""):
-                message = f"gateway_ip: {one.gateway_ip} of {one.cidr} would be an address of guests in {beside.cidr}."
+                message = (
+                    f"gateway_ip: {one.gateway_ip} of {one.cidr} conflicts with the addresses of subnet {beside.cidr}."
+                )
                 raise errors.BadRequest(message, "InvalidInput")
     if any(len(others) + len(one.host_routes) > MOST_ROUTES for one in (row, *others)):
         raise errors.BadRequest(
-            f"host_routes: with one to each other subnet of network {row.network_id}, a subnet's guests would get more "
-            f"than the {MOST_ROUTES} routes that DHCP carries: use fewer routes, or another network.",
+            f"host_routes: including the routes to the other subnets of network {row.network_id}, a subnet would "
+            f"exceed the DHCP limit of {MOST_ROUTES} routes. Use fewer routes, or another network.",
             "InvalidInput",
         )
 
@@ -248,7 +252,9 @@ def _check_among_others(row: SubnetRow) -> None:
 def _of_family(field: str, cidr: Range, text: str) -> str:
     """An address or a range as it is kept. ApiError 400."""
     if (":" in text) != (cidr.version == 6):
-        raise errors.BadRequest(f"{field}: {text} is not of IPv{cidr.version}, as the subnet is.", "InvalidInput")
+        raise errors.BadRequest(
+            f"{field}: {text} does not match the subnet's IP version, IPv{cidr.version}.", "InvalidInput"
+        )
     return addresses.canonical(field, text)
 
 
@@ -270,7 +276,7 @@ def _check_gateway(cidr: Range, gateway: str | None) -> None:
     if cidr.version == 6 and address == cidr.network_address:
         return  # Neutron chooses this subnet-router anycast address by default.
     if (address in cidr or cidr.version == 6) and not addresses.is_host(cidr, gateway):
-        raise errors.BadRequest(f"gateway_ip: {gateway} is no host address of {cidr}.", "InvalidInput")
+        raise errors.BadRequest(f"gateway_ip: {gateway} is not a host address in {cidr}.", "InvalidInput")
 
 
 def _dns(cidr: Range, servers: list[str] | None) -> list[str]:
@@ -319,7 +325,7 @@ def _change_gateway(row: SubnetRow, cidr: Range, gateway: str | None, pools: lis
     old, new = (gateway_ports.holder(row.network_id, address) for address in (row.gateway_ip, gateway))
     if row.gateway_ip and addresses.is_taken(row, row.gateway_ip) and not gateway_ports.is_guest(old):
         raise errors.Conflict(
-            f"gateway_ip: the current one, {row.gateway_ip}, is in use by a router.", "GatewayIpInUse"
+            f"gateway_ip: the current gateway, {row.gateway_ip}, is in use by a router.", "GatewayIpInUse"
         )
     if gateway is not None:
         may_route = gateway_ports.is_guest(new) and not addresses.has_physical_gateway(row)

@@ -43,15 +43,17 @@ def create(request: Request) -> dict[str, Any]:
 
     def closure() -> dict[str, Any]:
         if server_id and instances.get(server_id, request.context).project_id != request.project_id:
-            raise BadRequest("server_id: it is of another project: use a token of that one.")
+            raise BadRequest("server_id: the server belongs to another project. Use a token scoped to that project.")
         if volume_id and volumes.get(volume_id, request.context).project_id != request.project_id:
-            raise BadRequest("volume_id: it is of another project: use a token of that one.")
+            raise BadRequest("volume_id: the volume belongs to another project. Use a token scoped to that project.")
         plans = _own(request)
         for plan in plans:
             if (plan.server_id, plan.tag, plan.volume_id, plan.period, plan.makes) == same:
-                raise Conflict(f"Backup plan {plan.id} does that already: remove it first.")
+                raise Conflict(f"An equivalent backup plan, {plan.id}, already exists: remove it first.")
         if len(plans) >= MOST:
-            raise Forbidden(f"A project has at most {MOST} backup plans: one for a tag covers many servers.")
+            raise Forbidden(
+                f"A project can have at most {MOST} backup plans. Use a tag to cover many servers with one plan."
+            )
         made = BackupPlanRow.create(project_id=request.project_id, user_id=request.context.user_id, **wanted)
         return _view(request, made)
 

@@ -46,6 +46,6 @@ def change(request: Request, server_id: str) -> None:
         if request.context.is_admin:
             raise
         raise Conflict(  # the reason names its host
-            f"The CD drive of instance {server_id} is as it was: its host could not change it. Try again, or give an "
-            f"administrator the request id {request.context.request_id}."
+            f"The host could not change the CD drive of instance {server_id}. Try again, or give an administrator the "
+            f"request id {request.context.request_id}."
         ) from None

@@ -59,17 +59,17 @@ def ca_pem(request: Request) -> Answer:
     """Under the name by which clouds.yaml knows it."""
     ca = _ca(request)
     if not ca:
-        raise NotFound("This cloud needs no CA of its own: it has no TLS, or a certificate that its operator gave it.")
+        raise NotFound("This cloud has no CA certificate: TLS is disabled, or the operator supplied the certificate.")
     return _file(_file_name(ca), ca)
 
 
 def _auth(request: Request) -> dict[str, str]:
     asked = {name: request.query.get(name) or "" for name in _WHO}
     if not asked["user"]:
-        raise BadRequest("user: say whose it shall be, as in ?user=alice&project=class.")
+        raise BadRequest("user is required, for example ?user=alice&project=class.")
     for name, value in asked.items():
         if not value.isprintable():
-            raise BadRequest(f"{name}: it has a character that no name has.")
+            raise BadRequest(f"{name} contains an invalid character.")
     return {
         "auth_url": request.services.url("/identity/v3"),
         "username": asked["user"],

@@ -33,7 +33,9 @@ def open_console(request: Request) -> Answer:
     refused without a body."""
     headers = websocket.headers_of_accepting(request.header)
     if headers is None:
-        why = "Ask for a WebSocket: 'Connection: Upgrade', 'Upgrade: websocket' and 'Sec-WebSocket-Version: 13'."
+        why = (
+            "A WebSocket is required: send 'Connection: Upgrade', 'Upgrade: websocket' and 'Sec-WebSocket-Version: 13'."
+        )
         raise ApiError(426, why, headers={"Upgrade": "websocket"})
     if "binary" in (one.strip() for one in (request.header("Sec-WebSocket-Protocol") or "").split(",")):
         headers["Sec-WebSocket-Protocol"] = "binary"
@@ -49,13 +51,13 @@ def open_console(request: Request) -> Answer:
 
 def _take_over(request: Request) -> None:
     if request.environ.get("nova0.foreign_server"):
-        raise Unimplemented("This web server carries no consoles: use the controller's own port.")
+        raise Unimplemented("This web server does not support consoles: connect directly to the controller's API port.")
     origin, connection = request.header("Origin"), connections.of(request.environ)
     given = request.query.get("token") or ""
     if origin is not None and not access.is_allowed(request.services, origin, request.header("Host") or ""):
         if request.store.read(lambda: tokens.find(given)):  # strangers have only the access log's few lines
-            LOG.info("a page of %.100r asks for a console: it is not among console.allowed_origins", origin)
-        raise Forbidden("Origin: pages of that site may not open consoles: see the option console.allowed_origins.")
+            LOG.info("rejected a console request from origin %.100r, which is not in console.allowed_origins", origin)
+        raise Forbidden("Origin: this origin is not allowed to open consoles. See the option console.allowed_origins.")
     guest, token = access.connect(request.services, given, connection.address)
     connection.known = True
     LOG.info("%s opens the %s console of server %s", connection.address, token.kind, token.server_id)

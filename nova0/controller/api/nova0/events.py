@@ -40,15 +40,15 @@ def stream(request: Request) -> Answer:
     is gone. With `changes` also which things to read again."""
     everyone = v.truth(request.query.get("all_projects"))
     if everyone and not request.context.is_admin:
-        raise Forbidden("all_projects: only an administrator reads the events of all projects.")
+        raise Forbidden("all_projects: only an administrator can read the events of all projects.")
     project_id = None if everyone else request.project_id
     oldest, newest = request.store.read(outbox.kept)
     text = request.header("Last-Event-ID") or request.query.get("after")
     last = newest if text is None else whole(text)
     if last is None:
-        raise BadRequest(f"after, Last-Event-ID: {text!s:.40} is no id of an event.")
+        raise BadRequest(f"after, Last-Event-ID: {text!s:.40} is not a valid event ID.")
     if last and not oldest <= last <= newest:
-        raise ApiError(410, f"What follows event {last} is not kept: list the servers, and go on with after=0.")
+        raise ApiError(410, f"The events after {last} are not available: list the servers, then continue with after=0.")
     headers = {"Content-Type": "text/event-stream", "Cache-Control": "no-store"}
     return Answer(_events(request, project_id, last or oldest, newest), headers=headers)
 

@@ -51,7 +51,7 @@ def create(request: Request) -> dict[str, Any]:
     """Answers when the host listens: the controller's machine if that is a host, else the one that has the server now;
     an administrator may name another. 409 the port is taken, 503 that host cannot listen."""
     if "host" in request.body["exposed_port"] and not request.context.is_admin:
-        raise Forbidden("host: only an administrator chooses the host that listens.")
+        raise Forbidden("host: only an administrator can choose the listening host.")
     services = request.services
     own = next((one.host for one in services.hosts.all() if one.is_own), None)
     barred = {urlsplit(url).port or 0 for url in (services.public_url, *services.own_urls.values())}
@@ -61,14 +61,16 @@ def create(request: Request) -> dict[str, Any]:
             is_listening = services.guests.expose(row.host, row.id)
         except Exception as error:
             why = services.redacted(request.context, getattr(error, "message", None) or str(error))
-            raise ApiError(503, f"Nothing is exposed: {why}") from error
+            raise ApiError(503, f"The port could not be exposed: {why}") from error
         finally:
             if not is_listening:
                 request.store.write(partial(exposed_ports.remove_all, "id", row.id))
         if is_listening:
             return {"exposed_port": request.store.read(partial(_views, request, [row], {row.host}))[0]}
         barred.add(row.host_port)
-    raise Conflict(f"Other programs have the first {TRIES} free ports of that host: name one.")
+    raise Conflict(
+        f"The first {TRIES} unallocated ports on the host are in use by other programs: specify a host port."
+    )
 
 
 @route("DELETE", "/exposed-ports/<exposed_id>", needs="member", success=204)
@@ -91,7 +93,7 @@ def _add(request: Request, own_host: str | None, barred: set[int]) -> ExposedPor
         raise Conflict(f"Instance {server.uuid} has no host or no IPv4 address yet.")
     host = wanted.get("host") or (own_host if own_host and HostRow.one("host", own_host) else server.host)
     if HostRow.one("host", host) is None:
-        raise BadRequest(f"host: {host} is no host: see `nova0 agents`.")
+        raise BadRequest(f"host: {host} could not be found. Run `nova0 agents` to list the hosts.")
     is_admin = request.context.is_admin
     return exposed_ports.add(server, wanted["port"], host, wanted.get("host_port"), barred, is_admin=is_admin)
 

@@ -18,7 +18,7 @@ _SET = v.obj({name: _LIMIT for name in images.RESOURCES})
 @route("GET", "/image-quotas/<project_id>", needs="reader")
 def show(request: Request, project_id: str) -> dict[str, Any]:
     if not request.context.can_see(project_id):
-        raise ApiError(403, "Only an administrator sees the quotas of other projects.")
+        raise ApiError(403, "Only an administrator can view the quotas of other projects.")
     return request.store.read(lambda: _view(project_id))
 
 

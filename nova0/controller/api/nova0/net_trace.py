@@ -60,11 +60,11 @@ def trace(request: Request) -> dict[str, Any]:
 def _address(text: str, version: int | None) -> str:
     address = ip_address(text)
     if version not in (None, address.version):
-        raise BadRequest(f"address: {address} is not of IPv{version}.")
+        raise BadRequest(f"address: {address} is not an IPv{version} address.")
     if not one_machines(text) or address.is_loopback or ("." in str(address) and address.version == 6):
-        raise BadRequest(f"address: {address} is not that of one other machine.")
+        raise BadRequest(f"address: {address} is not a unicast address of another machine.")
     if address.version == 6 and address.is_link_local and str(address) != METADATA6:
-        raise BadRequest(f"address: {address} is link-local, which is not traced: name a fixed address.")
+        raise BadRequest(f"address: {address} is link-local and cannot be traced: specify a fixed IP.")
     return str(address)
 
 
@@ -75,7 +75,7 @@ def _address_of(theirs: list[Port], own: list[Port], version: int | None) -> str
     four, six = [ip for port in ports for ip in port.ipv4], [ip for port in ports for ip in port.ipv6]
     found = {4: four, 6: six, None: four + six}[version]
     if not found:
-        raise Conflict(f"The server that it is for has no {f'IPv{version} ' if version else ''}address.")
+        raise Conflict(f"The destination server has no {f'IPv{version} ' if version else ''}address.")
     return found[0]
 
 
@@ -83,9 +83,11 @@ def _protocol(wanted: dict[str, Any], destination: str) -> int:
     name = wanted.get("protocol") or ("tcp" if "port" in wanted else "icmp")
     number = protocol_of(Rule(direction="egress", ethertype="IPv6" if ":" in destination else "IPv4", protocol=name))
     if number is None or number < 0:
-        raise BadRequest(f"protocol: {name} is none: say tcp, udp, icmp, another that rules take, or its number.")
+        raise BadRequest(
+            f"protocol: {name} is unknown. Use a security group protocol name, such as tcp, udp or icmp, or a number."
+        )
     if (number in WITH_PORTS) != ("port" in wanted):
-        raise BadRequest(f"port: {name} {'needs one' if number in WITH_PORTS else 'has none'}.")
+        raise BadRequest(f"port: {name} {'requires a port' if number in WITH_PORTS else 'does not use ports'}.")
     return number
 
 
@@ -94,7 +96,7 @@ def _sender(ports: list[Port], destination: str) -> tuple[Port, str]:
     six = ":" in destination
     own = [(port, one) for port in ports for one in port.addresses if (":" in one.ip) == six]
     if not own:
-        raise Conflict(f"The server has no IPv{6 if six else 4} address on a host to send from.")
+        raise Conflict(f"The source server has no host or no IPv{6 if six else 4} address.")
     port, address = min(
         own, key=lambda one: (not within(destination, [f"{one[1].ip}/{one[1].prefix_length}"]), not one[1].gateway)
     )

@@ -78,7 +78,7 @@ def _version(request: Request, api: Service) -> Version:
         return microversion.MINIMUM
     version = microversion.parse(request.query.get(api.name) or str(known.MAXIMUM))
     if not known.MINIMUM <= version <= known.MAXIMUM:
-        raise BadRequest(f"{api.name}: there are the microversions {known.MINIMUM} to {known.MAXIMUM}.")
+        raise BadRequest(f"{api.name}: the supported microversions are {known.MINIMUM} to {known.MAXIMUM}.")
     return version
 
 
@@ -137,7 +137,7 @@ def _portable(schema: Any) -> Any:
             value = re.sub(r"\\p([A-Z])", r"\\p{\1}", re.sub(r"\\x\{([0-9a-f]{2})\}", r"\\x\1", value))
             found["x-pattern" if r"\p{" in value else name] = f"^(?:{value})$"  # many readers know no \p
         elif name == "missing":
-            found["description"] = f"nova0 has no {value} yet."
+            found["description"] = f"nova0 does not support {value} yet."
         elif name == "format" and value in _OUR_FORMATS:
             found["x-format"] = value
         else:

@@ -39,9 +39,9 @@ def explain(request: Request) -> dict[str, Any]:
     """`server`: an existing one, as it would be placed today; else `flavor`, and what a boot could name."""
     wanted, services = request.body, request.services
     if bool(wanted.get("server")) == bool(wanted.get("flavor")):
-        raise BadRequest("Give 'server', or 'flavor' with what else a boot would name.")
+        raise BadRequest("Specify either 'server', or 'flavor' with any other boot parameters.")
     if services.placement is None:
-        raise ApiError(501, "This process has no scheduler: ask the controller.")
+        raise ApiError(501, "This process has no scheduler: send the request to the controller.")
     asked = request.store.read(lambda: _of_server(wanted["server"]) if wanted.get("server") else _what_if(request))
     try:
         trace = services.placement.explain(asked)

@@ -56,11 +56,11 @@ def delete_faults(request: Request) -> None:
 
 
 def _faults(request: Request) -> Faults:
-    return _ephemeral(request, "A fault on demand").faults
+    return _ephemeral(request, "Fault injection").faults
 
 
 def _ephemeral(request: Request, what: str) -> Ephemeral:
     found: Ephemeral | None = request.services.extras.get("testing")
     if found is None:
-        raise Forbidden(f"{what} is only for a cloud that was started for tests: `nova0 up --fake --ephemeral`.")
+        raise Forbidden(f"{what} is available only in a test cloud, started with `nova0 up --fake --ephemeral`.")
     return found

@@ -61,8 +61,7 @@ def _path(request: Request, request_id: str) -> RequestPath:
     path = traces.path(request_id, request.context) if traces else None
     if path is None:
         raise NotFound(
-            f"No trace of {request_id[:64]} is kept for this project. The controller keeps those of the last "
-            f"{MOST_TRACES:,} requests that change something, and only until it is restarted: "
-            "do it again to see its path."
+            f"No trace of {request_id[:64]} was found for this project. The controller keeps traces of the last "
+            f"{MOST_TRACES:,} write requests until it is restarted. Repeat the request to trace it."
         )
     return path

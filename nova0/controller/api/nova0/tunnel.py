@@ -28,16 +28,20 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
     answer."""
     number = whole(port, most=65535)
     if not number:
-        raise errors.BadRequest(f"port: {port[:80]} is no TCP port: it must be 1 to 65535.")
+        raise errors.BadRequest(f"port: {port[:80]} is not a valid TCP port: it must be 1 to 65535.")
     headers = websocket.headers_of_accepting(request.header)
     if headers is None:
-        why = "Ask for a WebSocket: 'Connection: Upgrade', 'Upgrade: websocket' and 'Sec-WebSocket-Version: 13'"
+        why = (
+            "A WebSocket is required: send 'Connection: Upgrade', 'Upgrade: websocket' and 'Sec-WebSocket-Version: 13'"
+        )
         if (request.header("Upgrade") or "").lower() == "nova0-tunnel":
-            why = f"This way ended with nova0's earlier versions: upgrade nova0 where you are. {why}"
+            why = f"This tunnel protocol is no longer supported: upgrade nova0 on the client. {why}"
         raise ApiError(426, f"{why}, as `nova0 ssh` does.", headers={"Upgrade": "websocket"})
 
     if request.environ.get("nova0.foreign_server"):
-        raise errors.Unimplemented("This web server carries no connection into a guest: use the controller's own port.")
+        raise errors.Unimplemented(
+            "This web server does not support tunnels to servers: connect directly to the controller's API port."
+        )
 
     def closure() -> tuple[str, str, str]:
         row = InstanceRow.get_or_none(InstanceRow.uuid == server_id, InstanceRow.deleted_at.is_null())
@@ -63,7 +67,7 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
         try:
             relay(websocket.accepted(socket, rfile.read1), guest)
         except Exception as error:  # noqa: BLE001 - both sides were told
-            log.info("a connection into server %s broke: %s", server_id, error)
+            log.info("a tunnel to server %s failed: %s", server_id, error)
 
     request.environ["nova0.takeover"] = carry
     return Answer(None, headers=headers)

@@ -18,14 +18,14 @@ def index(request: Request) -> dict[str, Any]:
     """From the beginning until now, unless said."""
     of_all = v.truth(request.query.get("all_projects"))
     if of_all and not request.context.is_admin:
-        raise Forbidden("all_projects: only an administrator is shown what other projects used.")
+        raise Forbidden("all_projects: only an administrator can view the usage of other projects.")
     start, stop, whose = (
         _time(request, "start", 0.0),
         _time(request, "end", now()),
         None if of_all else request.project_id,
     )
     if start > stop:
-        raise BadRequest("start: it is after end.")
+        raise BadRequest("start must not be later than end.")
     found = request.store.read(lambda: usage.gib_hours(start, stop, whose))
     return {
         "volume_usages": [
@@ -40,4 +40,4 @@ def _time(request: Request, name: str, default: float) -> float:
     try:
         return times.parse(text) if text else default
     except ValueError:
-        raise BadRequest(f"{name}: it is a time such as 2026-12-01T00:00:00.") from None
+        raise BadRequest(f"{name} must be a time such as 2026-12-01T00:00:00.") from None

@@ -95,7 +95,7 @@ def revoke_client(request: Request, vpn_id: str, client_id: str) -> None:
 
 def _project(request: Request, asked: str | None) -> str:
     if asked and not request.context.can_see(asked):
-        raise Forbidden("project_id: only an admin may name another project.")
+        raise Forbidden("project_id: only an admin may specify another project.")
     return asked or request.project_id
 
 
@@ -112,7 +112,7 @@ def _network(request: Request, project_id: str, network_id: str | None) -> Netwo
         found = requested.usable(project_id)
         found = [row for row in found if row.project_id == project_id] or found
         if len(found) != 1:
-            raise BadRequest(f"network_id: the project has {len(found)} networks with a subnet: name one.")
+            raise BadRequest(f"network_id is required, because the project has {len(found)} networks with a subnet.")
         return found[0]
     row = NetworkRow.one("id", network_id)
     if row is None or not sharing.may_use(row, request.context):

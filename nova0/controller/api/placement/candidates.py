@@ -50,21 +50,21 @@ def _wanted(request: Request) -> Wanted:
     query = request.query
     groups = {suffix: queries.group(request, suffix) for suffix in _suffixes(request)}
     if len(groups) + sum(len(group.resources) for group in groups.values()) > MOST_PARTS:
-        raise invalid("resources", f"a request has at most {MOST_PARTS} groups and amounts together")
+        raise invalid("resources", f"a request can have at most {MOST_PARTS} groups and amounts in total")
     if not any(group.resources for group in groups.values()):
-        raise invalid("resources", "one request group at least must ask for some", "missing_value")
+        raise invalid("resources", "at least one request group must specify resources", "missing_value")
     same_subtree = [{suffix.strip() for suffix in value.split(",")} for value in query.all("same_subtree")]
     together = set().union(*same_subtree)
     if unknown := together - (groups.keys() - {""}):
         raise invalid("same_subtree", f"no request group has the suffix {min(unknown)!r}", "bad_value")
     for suffix, group in groups.items():
         if not group.resources and suffix not in together:
-            raise invalid(f"resources{suffix}", "a group needs it, unless it is named in same_subtree", "bad_value")
+            raise invalid(f"resources{suffix}", "required unless the group is listed in same_subtree", "bad_value")
         _refuse_contradiction(f"required{suffix}", group.traits)
     if len(groups.keys() - {""}) > 1 and "group_policy" not in query:
-        raise invalid("group_policy", "it is required with more than one group that has a suffix")
+        raise invalid("group_policy", "required when more than one request group has a suffix")
     if len(query.all("root_required")) > 1:
-        raise invalid("root_required", "it may be given once", "duplicate_key")
+        raise invalid("root_required", "must not be repeated", "duplicate_key")
     root_traits = queries.traits(request, "root_required", query.all("root_required"))
     _refuse_contradiction("root_required", root_traits, "bad_value")
     queries.check_names(request, [*groups.values(), Group(traits=root_traits)])

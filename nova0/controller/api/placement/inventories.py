@@ -46,7 +46,9 @@ def replace(request: Request, provider_id: str) -> dict[str, Any]:
 @route("DELETE", f"{ONE}/inventories", success=204, also=(405,))
 def delete_all(request: Request, provider_id: str) -> None:
     if not request.at_least("1.5"):
-        raise ApiError(405, "DELETE is allowed here from microversion 1.5 on.", headers={"Allow": "GET, POST, PUT"})
+        raise ApiError(
+            405, "Deleting all inventories requires microversion 1.5 or later.", headers={"Allow": "GET, POST, PUT"}
+        )
     request.store.write(lambda: providers.set_inventories(providers.get(provider_id), {}))
 
 
@@ -60,7 +62,9 @@ def create(request: Request, provider_id: str) -> Answer:
     def commit() -> Provider:
         provider = providers.get(provider_id)
         if name in provider.inventories:
-            raise Conflict(f"Resource provider {provider.uuid} has {name} already.", providers.CONCURRENT)
+            raise Conflict(
+                f"Resource provider {provider.uuid} already has an inventory of {name}.", providers.CONCURRENT
+            )
         return providers.set_inventories(provider, provider.inventories | wanted)
 
     after = request.store.write(commit)
@@ -92,7 +96,10 @@ def delete(request: Request, provider_id: str, name: str) -> None:
         if name not in provider.inventories:
             raise NotFound(_none(provider, name))
         if name not in provider.written.get("inventories", {}):
-            raise Conflict(f"The compute host {provider.name} reports {name}: to withhold it, reserve all of it.")
+            raise Conflict(
+                f"The compute host {provider.name} reports {name}, so this inventory cannot be deleted: reserve all "
+                "of it instead."
+            )
         providers.set_inventories(provider, {key: one for key, one in provider.inventories.items() if key != name})
 
     request.store.write(commit)

@@ -23,7 +23,7 @@ def traits(request: Request) -> dict[str, Any]:
     if (name := request.query.get("name")) is not None:
         how, colon, text = name.partition(":")
         if not colon or how not in ("in", "startswith"):
-            raise queries.invalid("name", f"it takes in:NAME,NAME or startswith:PREFIX, not {name!r}")
+            raise queries.invalid("name", f"expected in:NAME,NAME or startswith:PREFIX, not {name!r}")
         listed = set(text.split(","))
         found = [one for one in found if (one in listed if how == "in" else one.startswith(text))]
     if associated:

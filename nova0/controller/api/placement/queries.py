@@ -51,14 +51,17 @@ def traits(request: Request, key: str, values: list[str]) -> Condition:
         names = [name.strip() for name in value.removeprefix("in:").split(",")]
         forbidden = {name[1:] for name in names if name.startswith("!")}
         if "" in names or "" in forbidden:
-            raise invalid(key, f"it takes traits between commas, not {value!r}")
+            raise invalid(key, f"expected a comma-separated list of traits, not {value!r}")
         if forbidden and not request.at_least("1.22"):
-            raise invalid(key, "a trait can be forbidden from microversion 1.22 on")
+            raise invalid(key, "forbidden traits require microversion 1.22 or later")
         if not value.startswith("in:"):
             found.required += [{name} for name in names if not name.startswith("!")]
             found.forbidden |= forbidden
         elif forbidden or key == "root_required" or not request.at_least("1.39"):
-            raise invalid(key, "'in:' is for `required`, from microversion 1.39 on, and takes no forbidden traits")
+            raise invalid(
+                key,
+                "'in:' is valid only in `required`, needs microversion 1.39 or later, and cannot list forbidden traits",
+            )
         else:
             found.required.append(set(names))
     return found
@@ -66,7 +69,7 @@ def traits(request: Request, key: str, values: list[str]) -> Condition:
 
 def uuid_of(key: str, text: str) -> str:
     if not _UUID.fullmatch(text.strip()):
-        raise invalid(key, f"{text!r} is no uuid")
+        raise invalid(key, f"{text!r} is not a UUID")
     return plain(text.strip())
 
 
@@ -76,7 +79,9 @@ def _resources(key: str, value: str) -> dict[str, int]:
         name, _, number = part.partition(":")
         amount = whole(number.strip(), most=MOST)
         if not amount:
-            raise invalid(key, f"it takes CLASS:AMOUNT between commas, each amount from 1 to {MOST}, not {part!r}")
+            raise invalid(
+                key, f"expected comma-separated CLASS:AMOUNT pairs with amounts from 1 to {MOST}, not {part!r}"
+            )
         found[name.strip()] = amount
     return found
 
@@ -84,7 +89,7 @@ def _resources(key: str, value: str) -> dict[str, int]:
 def _aggregates(request: Request, key: str) -> Condition:
     found, values = Condition(), request.query.all(key)
     if len(values) > 1 and not request.at_least("1.24"):
-        raise invalid(key, "it may be repeated from microversion 1.24 on")
+        raise invalid(key, "repeating this parameter requires microversion 1.24 or later")
     for value in values:
         listed = value.removeprefix("!")
         uuids = {uuid_of(key, one) for one in (listed[3:].split(",") if listed.startswith("in:") else [listed])}
@@ -93,5 +98,5 @@ def _aggregates(request: Request, key: str) -> Condition:
         elif request.at_least("1.32"):
             found.forbidden |= uuids
         else:
-            raise invalid(key, "an aggregate can be forbidden from microversion 1.32 on")
+            raise invalid(key, "forbidden aggregates require microversion 1.32 or later")
     return found

@@ -54,7 +54,7 @@ class PlacementService(Service):
     def _respond(self, variants: list[Route], environ: dict[str, Any], params: dict[str, str]) -> bottle.HTTPResponse:
         accepted = {kind.partition(";")[0].strip().lower() for kind in (environ.get("HTTP_ACCEPT") or "*/*").split(",")}
         if environ["REQUEST_METHOD"] == "GET" and _JSON.isdisjoint(accepted):
-            raise ApiError(406, "Accept: there is only application/json.")
+            raise ApiError(406, "Accept: only application/json is supported.")
         response = super()._respond(variants, environ, params)
         is_trait = environ["PATH_INFO"].startswith("/traits/") and environ["REQUEST_METHOD"] != "DELETE"
         if environ["nova0.version"] >= _CACHE_HEADERS and (response.body or is_trait):
@@ -71,7 +71,9 @@ def _asked(header: str) -> Version:
         return MAXIMUM
     version = Version(0, 0) if re.fullmatch(r"0\.[0-9]+", text) else microversion.parse(text)
     if not MINIMUM <= version <= MAXIMUM:
-        raise ApiError(406, f"Unacceptable version header: {text[:20]}. There are {MINIMUM} to {MAXIMUM}.", data=RANGE)
+        raise ApiError(
+            406, f"Unacceptable version header: {text[:20]}. Supported versions are {MINIMUM} to {MAXIMUM}.", data=RANGE
+        )
     return version
 
 

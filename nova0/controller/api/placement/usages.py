@@ -30,7 +30,7 @@ def of_project(request: Request) -> dict[str, Any]:
     if project_id is None:
         raise queries.invalid("project_id", "it is required")
     if project_id != request.context.project_id and not request.context.is_admin:
-        raise Forbidden("project_id: the usages of another project are for an administrator.")
+        raise Forbidden("project_id: only an administrator can view the usages of another project.")
     by_type = request.store.read(lambda: allocations.usages(project_id, request.query.get("user_id")))
     together: Counter[str] = Counter()
     for used in by_type.values():

@@ -38,7 +38,7 @@ def by_uuid(pairs: Iterable[tuple[str, T]], field: str) -> dict[str, T]:
     found: dict[str, T] = {}
     for text, value in pairs:
         if plain(text) in found:
-            raise BadRequest(f"{field}: {plain(text)} is named twice.")
+            raise BadRequest(f"{field}: {plain(text)} is specified twice.")
         found[plain(text)] = value
     return found
 

@@ -109,7 +109,7 @@ def unreserve(request: Request, volume_id: str) -> None:
 def attach(request: Request, volume_id: str) -> None:
     given = request.body
     if not (given.get("instance_uuid") or given.get("host_name")):
-        raise BadRequest("Invalid request to attach volume to an invalid target: name instance_uuid or host_name.")
+        raise BadRequest("Invalid request to attach volume to an invalid target: specify instance_uuid or host_name.")
 
     def change(volume: VolumeRow) -> None:
         if volume.read_only and given.get("mode") == "rw":
@@ -199,7 +199,7 @@ def _named(request: Request, volume: VolumeRow) -> list[Row]:
     if wanted and not found:
         raise NotFound.of("Volume attachment", wanted)
     if len(found) > 1:
-        raise BadRequest(f"Volume {volume.id} is attached to more than one instance: name an attachment_id.")
+        raise BadRequest(f"Volume {volume.id} is attached to more than one instance: specify an attachment_id.")
     for row in found:
         attachments.refuse_if_a_guests(row)
     return found
@@ -234,7 +234,7 @@ def _listed(request: Request, view: Callable[[Row], dict[str, Any]]) -> dict[str
     if offset is None:
         raise BadRequest("offset must be an integer, 0 or more.")
     if query.get("sort") not in (None, "created_at", "created_at:desc"):
-        raise BadRequest("sort: attachments are listed by created_at:desc.")
+        raise BadRequest("sort: attachments can be sorted only by created_at:desc.")
 
     def closure() -> dict[str, Any]:
         selected = Row.select().order_by(Row.created_at.desc(), Row.id)

@@ -112,7 +112,7 @@ def reset_status(request: Request, backup_id: str) -> None:
     def closure() -> None:
         row = backups.get(backup_id, request.context)
         if request.body["status"] == "available" and (not row.manifest or work.of_backup(row.id, "backup.create")):
-            raise BadRequest(f"Invalid backup: {row.id} was not made whole, and can't be declared available.")
+            raise BadRequest(f"Invalid backup: {row.id} is incomplete and cannot be reset to available.")
         work.change(row, status=request.body["status"])
         notifications.add("backups.reset_status.end", row)
 
@@ -131,6 +131,6 @@ def export_record(request: Request, backup_id: str) -> dict[str, Any]:
 def import_record(request: Request) -> dict[str, Any]:
     given, _ = request.body["backup-record"], request.project_id
     if given["backup_service"] != records.SERVICE:
-        raise BadRequest(f"Invalid backup record: nova0 reads only those of {records.SERVICE}.")
+        raise BadRequest(f"Invalid backup record: nova0 can import only records from {records.SERVICE}.")
     found = records.read(request.services.state_dir, given["backup_url"])
     return {"backup": views.brief(request, request.store.write(lambda: records.take_up(*found, request.context)))}

@@ -21,12 +21,12 @@ _LUKS2 = ("luks2", "Luks2Encryptor", "os_brick.encryptors.luks.Luks2Encryptor")
 LUKS2_SERVICE_VERSION = 5
 _SIZES = (128, 256, KEY_BITS)
 _FIELDS: dict[str, dict[str, Any]] = {
-    "provider": {"enum": [*_LUKS, *_LUKS2], "missing": "other providers of encryption than luks and luks2"},
-    "cipher": v.missing(f"other ciphers than {CIPHER}", CIPHER, ""),
+    "provider": {"enum": [*_LUKS, *_LUKS2], "missing": "encryption providers other than luks and luks2"},
+    "cipher": v.missing(f"ciphers other than {CIPHER}", CIPHER, ""),
     "key_size": v.missing(
-        f"other keys than of {KEY_BITS} bits, which also meet 128 and 256", *_SIZES, *map(str, _SIZES), 0
+        f"key sizes other than {KEY_BITS} bits (also used when 128 or 256 is requested)", *_SIZES, *map(str, _SIZES), 0
     ),
-    "control_location": {"enum": ["front-end"], "missing": "encryption by the back-end"},
+    "control_location": {"enum": ["front-end"], "missing": "back-end encryption"},
 }
 _CREATE = v.wrapped("encryption", _FIELDS, ["provider", "control_location"])
 _UPDATE = v.wrapped("encryption", _FIELDS | {"provider": _FIELDS["provider"] | {"enum": [*_LUKS, *_LUKS2, ""]}})
@@ -105,7 +105,9 @@ def _change(request: Request, type_id: str, changed: Callable[[VolumeTypeRow], d
         row = types.find(type_id, request.context)
         row.encryption = changed(row)
         if types.is_in_use(row):
-            raise BadRequest(f"Cannot change the encryption of volume type {row.name}: volumes have it. Make another.")
+            raise BadRequest(
+                f"Cannot change the encryption of volume type {row.name}, because it is in use. Create a new type."
+            )
         if types.luks_version(row) == 2:
             preconditions.all_hosts_have(LUKS2_SERVICE_VERSION, "Encryption with luks2")
         return types.save(row)

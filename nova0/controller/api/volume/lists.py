@@ -127,7 +127,7 @@ def _order(request: Request, columns: dict[str, str]) -> list[tuple[str, str]]:
     for part in text.split(","):
         key, _, way = (word.strip() for word in part.partition(":"))
         if key not in columns:
-            raise BadRequest(f"Invalid input received: Invalid sort key {key}: it is one of {', '.join(columns)}.")
+            raise BadRequest(f"Invalid input received: Invalid sort key {key}: it must be one of {', '.join(columns)}.")
         if way.lower() not in ("", "asc", "desc"):
             raise BadRequest("Invalid input received: Unknown sort direction, must be 'desc' or 'asc'.")
         order.append((columns[key], way.lower() or "desc"))
@@ -187,7 +187,7 @@ def _holding(key: str, text: str) -> Test:
     except (ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
         wanted = None
     if not isinstance(wanted, dict):
-        raise BadRequest(f"{key}: it is a mapping such as {{'key': 'value'}}.")
+        raise BadRequest(f"{key} must be a mapping such as {{'key': 'value'}}.")
     return lambda found: all(name in found and found[name] == value for name, value in wanted.items())
 
 
@@ -196,5 +196,7 @@ def _within(key: str, text: str) -> Test:
         parts = [part.partition(":") for part in text.split(",")]
         bounds = [(_COMPARISONS[name], seconds_of(time)) for name, _, time in parts]
     except (KeyError, ValueError):
-        raise BadRequest(f"{key}: it is one of {', '.join(_COMPARISONS)}, a colon, and a time in ISO 8601.") from None
+        raise BadRequest(
+            f"{key} must be one of {', '.join(_COMPARISONS)}, followed by a colon and an ISO 8601 time."
+        ) from None
     return lambda at: at is not None and all(holds(round(at, 6), bound) for holds, bound in bounds)

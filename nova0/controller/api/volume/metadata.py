@@ -58,7 +58,7 @@ def show(request: Request, owner_id: str, key: str) -> dict[str, Any]:
 @_of_both("PUT", "/<key>", body=_ONE, also=(412,))
 def set_one(request: Request, owner_id: str, key: str) -> dict[str, Any]:
     if key not in request.body["meta"]:
-        raise BadRequest("meta: its key must be the one in the URL.")
+        raise BadRequest("meta: the key must match the key in the URL.")
     _change(request, owner_id, lambda found: found | request.body["meta"])
     return {"meta": request.body["meta"]}
 
@@ -113,7 +113,7 @@ def _change_of_image(request: Request, volume_id: str, changed: Callable[[Metada
 
 def _bounded(before: Metadata, after: Metadata) -> Metadata:
     if len(after) > max(len(before), v.MOST_PROPERTIES):
-        raise ApiError(413, f"metadata: at most {v.MOST_PROPERTIES} items are kept.")
+        raise ApiError(413, f"metadata: at most {v.MOST_PROPERTIES} items are allowed.")
     return after
 
 

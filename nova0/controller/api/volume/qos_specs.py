@@ -54,7 +54,7 @@ def set_keys(request: Request, qos_id: str) -> dict[str, Any]:
         row.specs = row.specs | _sent_specs(request)
         row.consumer = row.specs.pop("consumer", row.consumer)
         if len(row.specs) > v.MOST_PROPERTIES:
-            raise BadRequest(f"QoS specs have at most {v.MOST_PROPERTIES} keys.")
+            raise BadRequest(f"QoS specs can have at most {v.MOST_PROPERTIES} keys.")
         if _types_with(row):
             qos.checked(row)
         row.save()

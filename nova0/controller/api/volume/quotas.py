@@ -67,7 +67,7 @@ def show_class(request: Request, name: str) -> dict[str, Any]:
 )
 def update_class(request: Request, name: str) -> dict[str, Any]:
     if len(name) > 200:
-        raise BadRequest("The name of a quota class has at most 200 characters.")
+        raise BadRequest("A quota class name can have at most 200 characters.")
     return {"quota_class_set": request.store.write(lambda: _set(_class(name), request.body["quota_class_set"]))}
 
 
@@ -83,7 +83,7 @@ def absolute(request: Request) -> dict[str, Any]:
 
 def _read(request: Request, project_id: str) -> tuple[dict[str, int], dict[str, int]]:
     if not request.context.can_see(project_id):
-        raise Forbidden("Only an admin is shown the quota of another project.")
+        raise Forbidden("Only an admin can view the quota of another project.")
 
     def closure() -> tuple[dict[str, int], dict[str, int]]:
         kept_as = _visible(request)
@@ -101,7 +101,7 @@ def _set(owner: str, body: dict[str, Any]) -> dict[str, int]:
     if unknown := sorted(set(wanted) - set(kept_as)):
         raise BadRequest(f"Bad key(s) in quota set: {', '.join(unknown)}")
     if max(wanted.values(), default=0) > _MOST:
-        raise BadRequest(f"A limit is at most {_MOST}; -1 is none.")
+        raise BadRequest(f"A limit must be at most {_MOST}, or -1 for unlimited.")
     limits.set_limits(owner, {kept_as[name]: limit for name, limit in wanted.items()})
     return quotas.limits_of(owner, kept_as)
 

@@ -25,12 +25,12 @@ VOLUME, SCHEDULER = "cinder-volume", "cinder-scheduler"
 _WHICH = {"host": v.NAME, "binary": v.NAME, "service": v.NAME}
 _REASON = v.obj(_WHICH | {"disabled_reason": v.NAME | {"pattern": v.VISIBLE}}, ["host", "disabled_reason"])
 _MISSING = {
-    "freeze": "frozen back ends; disable the service",
-    "thaw": "frozen back ends",
-    "failover": "replicated back ends",
-    "failover_host": "replicated back ends",
-    "get-log": "log levels of single services",
-    "set-log": "log levels of single services",
+    "freeze": "freezing backends; disable the service instead",
+    "thaw": "thawing backends",
+    "failover": "backend replication",
+    "failover_host": "backend replication",
+    "get-log": "per-service log levels",
+    "set-log": "per-service log levels",
 }
 _KEPT = """
     SELECT 'volume', project_id, count(*), sum(size_gb) FROM volume WHERE host = ? AND backend = ? GROUP BY project_id
@@ -70,7 +70,7 @@ def disable(request: Request) -> dict[str, Any]:
 @route("PUT", "/os-services/<action>", needs="admin", body=v.obj({}, extra=True))
 def missing(request: Request, action: str) -> NoReturn:
     if action in _MISSING:
-        raise BadRequest(f"nova0 has no {_MISSING[action]}.")
+        raise BadRequest(f"nova0 does not support {_MISSING[action]}.")
     raise NotFound("Unknown action")
 
 
@@ -135,7 +135,7 @@ def get_pools(request: Request) -> dict[str, Any]:
 @route("GET", "/capabilities/<name>", needs="admin")
 def capabilities(request: Request, name: str) -> dict[str, Any]:
     has = _pool(request, name).capabilities
-    multiattach = {"title": "Multiattach", "description": "Several servers may have a volume.", "type": "boolean"}
+    multiattach = {"title": "Multiattach", "description": "Attach a volume to multiple servers.", "type": "boolean"}
     keys = ("pool_name", "volume_backend_name", "vendor_name", "driver_version", "storage_protocol")
     return {key: has[key] for key in keys} | {
         "namespace": f"OS::Storage::Capabilities::{name}",
@@ -202,7 +202,9 @@ def _services(request: Request) -> list[dict[str, Any]]:
 def _named(request: Request) -> list[str]:
     name, binary = request.body["host"], request.body.get("binary") or request.body.get("service")
     if binary == SCHEDULER and name == controller_host():
-        raise BadRequest(f"{SCHEDULER} is part of the controller, and always enabled: disable a {VOLUME}.")
+        raise BadRequest(
+            f"{SCHEDULER} is part of the controller and is always enabled. Disable a {VOLUME} service instead."
+        )
     if binary == VOLUME and (names := [one.service for one in _pools(request) if name in (one.service, one.host)]):
         return names
     raise NotFound(f"Service {binary} could not be found on host {name}.")

@@ -25,7 +25,9 @@ def create(request: Request) -> dict[str, Any]:
     force = v.truth(wanted.get("force"))
     if request.at_least("3.66"):
         if wanted.get("force") is not None and not force:
-            raise BadRequest("force: from 3.66 on a snapshot is also taken of a volume in use: leave it out.")
+            raise BadRequest(
+                "force: omit this parameter. Since microversion 3.66, snapshots of in-use volumes are always allowed."
+            )
         force = True
     if not wanted["volume_id"]:
         raise NotFound.of("Volume", "None")
@@ -94,7 +96,7 @@ def update_status(request: Request, snapshot_id: str) -> None:
         row = snapshots.get(snapshot_id, request.context)
         follows = {"creating": ("creating", "available", "error"), "deleting": ("deleting", "error_deleting")}
         if status not in follows.get(row.status, ()) or work.under_way(row.volume_id):
-            raise BadRequest(f"Invalid snapshot: {row.id} is {row.status}, and can't be declared {status} now.")
+            raise BadRequest(f"Invalid snapshot: {row.id} is {row.status} and cannot be set to {status}.")
         work.change(row, status=status, progress=request.body.get("progress"))
 
     request.store.write(closure)
@@ -102,4 +104,4 @@ def update_status(request: Request, snapshot_id: str) -> None:
 
 @route("POST", _ACTION, action="os-unmanage", needs="admin", also=(501,))
 def unmanage(request: Request, snapshot_id: str) -> NoReturn:
-    raise Unimplemented("nova0 has no managing of snapshots that lie in a back end already yet.")
+    raise Unimplemented("nova0 does not support unmanaging snapshots yet.")

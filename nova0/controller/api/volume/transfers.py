@@ -62,7 +62,7 @@ def create(request: Request) -> dict[str, Any]:
 @route("POST", f"{NEW}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT, since="3.55")
 def accept(request: Request, transfer_id: str) -> dict[str, Any]:
     if not request.context.project_id:
-        raise BadRequest("A volume is taken into a project: use a token scoped to one.")
+        raise BadRequest("Accepting a volume transfer requires a project-scoped token.")
     key = request.body["accept"]["auth_key"]
     return {
         "transfer": _brief(request, request.store.write(lambda: transfers.accept(transfer_id, key, request.context)))

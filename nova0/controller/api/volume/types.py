@@ -110,7 +110,7 @@ def set_specs(request: Request, type_id: str) -> dict[str, Any]:
 @route("PUT", "/types/<type_id>/extra_specs/<key:path>", needs="admin", body=_SPECS)
 def set_spec(request: Request, type_id: str, key: str) -> dict[str, Any]:
     if list(request.body) != [key]:
-        raise BadRequest("Request body and URI mismatch: the body has the key of the URI, and no other.")
+        raise BadRequest("Request body and URI mismatch: the body must contain only the key in the URI.")
     _change(request, type_id, lambda row: _set(row, row.extra_specs | request.body))
     return dict(request.body)
 
@@ -211,16 +211,16 @@ def _change(request: Request, type_id: str, change: Callable[[VolumeTypeRow], No
 
 def _set(row: VolumeTypeRow, wanted: dict[str, str]) -> None:
     if wanted != row.extra_specs and types.is_in_use(row):
-        raise BadRequest("Volume Type is currently in use: its volumes were placed by its extra specs. Make another.")
+        raise BadRequest("Volume Type is currently in use, so its extra specs cannot be changed. Create a new type.")
     row.extra_specs = _checked(wanted)
 
 
 def _checked(given: Mapping[str, str | None]) -> dict[str, str]:
     wanted = {key: value or "" for key, value in given.items()}
     if len(wanted) > v.MOST_PROPERTIES:
-        raise BadRequest(f"A volume type has at most {v.MOST_PROPERTIES} extra specs.")
+        raise BadRequest(f"A volume type can have at most {v.MOST_PROPERTIES} extra specs.")
     if wanted.get("multiattach", "<is> False").lower().split() not in (["<is>", "true"], ["<is>", "false"]):
-        raise BadRequest("The extra spec multiattach is '<is> True' or '<is> False'.")
+        raise BadRequest("The extra spec multiattach must be '<is> True' or '<is> False'.")
     return wanted
 
 

@@ -48,7 +48,7 @@ _MIGRATE = {
     "host": v.or_null(v.NAME),
     "force_host_copy": values.BOOLEAN,
     "lock_volume": values.BOOLEAN,
-    "cluster": v.missing("clusters of volume services"),
+    "cluster": v.missing("volume service clusters"),
 }
 _OF_ITS_IMAGE = ("image_id", "image_name", "signature_verified", "os_glance", "img_signature", "locations")
 
@@ -120,7 +120,9 @@ def reimage(request: Request, volume_id: str) -> None:
         work.require(row, "reimage", "available", "error", *reserved)
         for one in attachments.of_volume(row.id):
             if attachments.is_a_guests(one):
-                raise Conflict(f"Volume {row.id} is a disk of server {one.server_id}: detach it, or rebuild that.")
+                raise Conflict(
+                    f"Volume {row.id} is attached to server {one.server_id}: detach it, or rebuild the server."
+                )
         volumes.reimage(row, request.body["image_id"], request.context)
 
     _on(request, volume_id, change)
@@ -135,7 +137,8 @@ def upload(request: Request, volume_id: str) -> dict[str, Any]:
         work.require(row, "upload", "available", *(["in-use"] if v.truth(request.body.get("force")) else []))
         if row.key_id:
             raise BadRequest(
-                f"Invalid volume: Volume {row.id} is encrypted, and an image would have its bytes in clear: clone it."
+                f"Invalid volume: Volume {row.id} is encrypted, and an image would expose its data unencrypted: clone "
+                "it instead."
             )
         image = _queued_image(request, row)
         work.change(row, status="uploading")
@@ -188,9 +191,11 @@ def retype(request: Request, volume_id: str) -> None:
         types.check_size(wanted, row.size_gb)
         types.refuse_other_encryption(wanted, row.key_id)
         if types.is_multiattach(wanted) != row.multiattach and attachments.of_volume(row.id):
-            raise BadRequest("Invalid volume: multiattach changes only while a volume is available: detach it first.")
+            raise BadRequest(
+                "Invalid volume: multiattach can change only while a volume is available: detach it first."
+            )
         if qos.limits_of(wanted.id) != qos.limits_of(row.type_id) and attachments.of_volume(row.id):
-            raise BadRequest("Invalid volume: QoS limits change only while a volume is available: detach it first.")
+            raise BadRequest("Invalid volume: QoS limits can change only while a volume is available: detach it first.")
         kept = snapshots.of_volume(row.id)
         gigabytes = row.size_gb + sum(one.size_gb for one in kept)
         quotas.check(row.project_id, wanted, volumes=1, snapshots=len(kept), gigabytes=gigabytes, type_only=True)
@@ -199,8 +204,8 @@ def retype(request: Request, volume_id: str) -> None:
         except NoValidHost as error:
             if request.body.get("migration_policy") != "on-demand":
                 raise BadRequest(
-                    f"The pool of volume {row.id} does not serve the type {wanted.name}: allow its migration, by "
-                    f"migration_policy on-demand. {error.message}"
+                    f"The pool of volume {row.id} does not support the type {wanted.name}. Use migration_policy "
+                    f"on-demand to allow a migration. {error.message}"
                 ) from None
             targets.begin(row, request.context, request.services.hosts.is_alive, type_id=wanted.id, status="retyping")
         else:
@@ -260,14 +265,16 @@ def migrate(request: Request, volume_id: str) -> None:
 
 @action(action="os-migrate_volume_completion", needs="admin")
 def complete_migration(request: Request, volume_id: str) -> NoReturn:
-    raise BadRequest(f"Invalid volume: Volume {volume_id} waits for no compute service: a migration ends by itself.")
+    raise BadRequest(
+        f"Invalid volume: Volume {volume_id} is not waiting for the compute service. Migrations complete automatically."
+    )
 
 
 @action(action="os-unmanage", needs="admin", also=(501,))
 def unmanage(request: Request, volume_id: str) -> NoReturn:
-    raise Unimplemented("nova0 has no managing of volumes that lie in a back end already yet.")
+    raise Unimplemented("nova0 does not support unmanaging volumes yet.")
 
 
 @action(action="os-extend_volume_completion", needs="admin", since="3.71")
 def complete_extension(request: Request, volume_id: str) -> NoReturn:
-    raise BadRequest(f"Invalid volume: Volume {volume_id} waits for no compute service to extend it.")
+    raise BadRequest(f"Invalid volume: Volume {volume_id} is not waiting for the compute service to extend it.")

@@ -26,8 +26,8 @@ _NEW = values.NAMES | {
     "imageRef": values.TEXT,
     "image_id": values.TEXT,
     "multiattach": values.BOOLEAN,
-    "consistencygroup_id": v.missing("groups of volumes"),
-    "group_id": v.missing("groups of volumes"),
+    "consistencygroup_id": v.missing("volume groups"),
+    "group_id": v.missing("volume groups"),
     "backup_id": v.or_null(v.UUID),
 }
 _HINTS = v.or_null(v.obj({}, extra=True))
@@ -50,9 +50,9 @@ def create(request: Request) -> dict[str, Any]:
 
     if wanted.get("backup_id"):
         if not request.at_least("3.47"):
-            raise BadRequest("backup_id: a volume is made of a backup from microversion 3.47 on.")
+            raise BadRequest("backup_id: creating a volume from a backup requires microversion 3.47 or later.")
         if any(wanted.get(name) for name in ("imageRef", "image_id", "snapshot_id", "source_volid")):
-            raise BadRequest("Invalid input received: a volume that is made of backup_id has no other source.")
+            raise BadRequest("Invalid input received: backup_id cannot be combined with another source.")
 
     def closure() -> dict[str, Any]:
         backup = backups.get(wanted["backup_id"], request.context) if wanted.get("backup_id") else None
@@ -111,5 +111,5 @@ def delete(request: Request, volume_id: str) -> None:
     context, cascade = request.context, values.flag(request, "cascade")
     force = request.at_least("3.23") and values.flag(request, "force")
     if force and not context.is_admin:
-        raise Forbidden("force: only an administrator deletes a volume whatever its status.")
+        raise Forbidden("force: only an administrator can force-delete a volume.")
     request.store.write(lambda: volumes.delete(volumes.get(volume_id, context), context, cascade=cascade, force=force))

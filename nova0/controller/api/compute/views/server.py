@@ -200,20 +200,18 @@ def host_status(request: Request, host: str | None, hosts: dict[str, str]) -> st
 
 
 def _of_evicted_host(request: Request, host: str, why: str, since: float) -> dict[str, Any]:
-    message = (
-        "Its host was evicted from the cloud: whether the server still runs there is not known. Delete it, or ask "
-    )
+    message = "The server's host was evicted from the cloud, so its state is unknown. Delete the server, or ask "
     fault: dict[str, Any] = {"code": 500, "created": seconds_z(since), "message": message + "your administrator."}
     if request.context.is_admin:
         fault["details"] = (
-            f"{why}. Switch it off, then `nova0 fence {host}`, and delete its servers; or have that machine, disks as "
-            "they are, join again with a new token, and the server shows its state as before."
+            f"{why}. Power off the host, run `nova0 fence {host}`, and delete its servers. To recover the server "
+            "instead, rejoin the host with a new token and its disks intact."
         )
     return fault
 
 
 def _of_broken_record(row: InstanceRow) -> dict[str, Any]:
-    message = "Its record in the store cannot be read: delete it, or ask your administrator."
+    message = "The server's database record cannot be read. Delete the server, or ask your administrator."
     return {"code": 500, "created": seconds_z(row.updated_at or row.created_at), "message": message}
 
 
