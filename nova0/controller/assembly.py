@@ -94,7 +94,7 @@ class Controller:
         storage.make_folder(self.services.state_dir)
         self.store.write(lambda: privacy.remember(self.bus.host))
         for line in self.store.write(claims.audit):
-            log.warning("claims: %s", line)
+            log.warning("allocation audit: %s", line)
         self.store.write(images.requeue)
         self.scheduler.stale()
         self.bus.on_member(self._member_changed)

@@ -33,7 +33,9 @@ _COPYING = ("backup", "backup.create")  # the kinds of those
 def run_due(store: Store) -> str:
     """Begin what is due. Returns what was done, for people."""
     plans = store.read(lambda: [plan.id for plan in BackupPlanRow.select(BackupPlanRow.id)])
-    return f"{sum(store.write(partial(_run, plan, store.clock.now())) for plan in plans)} begun of {len(plans)} plans"
+    return (
+        f"{sum(store.write(partial(_run, plan, store.clock.now())) for plan in plans)} started for {len(plans)} plans"
+    )
 
 
 def backup_type(plan: BackupPlanRow) -> str:

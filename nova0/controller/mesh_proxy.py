@@ -36,7 +36,7 @@ class MeshProxy:
         context: dict[str, Any],
     ) -> Any:
         if self._at_work >= MOST_AT_ONCE:
-            raise Busy(f"{self._node.node}: {MOST_AT_ONCE} calls by HTTP are under way; ask again later")
+            raise Busy(f"{self._node.node}: {MOST_AT_ONCE} HTTP calls are already in progress; retry later")
         self._at_work += 1
         try:
             return self._node.delegated_calls.call(

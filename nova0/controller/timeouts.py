@@ -88,5 +88,5 @@ def each(store: Store, table: Any, due: Any, act: Callable[[Any], Any]) -> str:
             store.write(partial(closure, uuid))
         except (ApiError, msgspec.ValidationError) as error:
             refused += 1
-            log.warning("%s is left as it is: %s", uuid, error)
+            log.warning("skipping %s: %s", uuid, error)
     return f"{len(uuids)} due" + (f", {refused} refused: see the log" if refused else "")

@@ -80,7 +80,7 @@ class Upkeep:
             removed = purge.run(self._store, lambda: gevent.sleep(PAUSE_S))
             if removed.total():
                 counts = ", ".join(f"{number} {name}" for name, number in removed.items() if number)
-                log.info("rows deleted over %s days ago have gone: %s", CONF.deleted_rows_days, counts)
+                log.info("purged rows deleted over %s days ago: %s", CONF.deleted_rows_days, counts)
         ageing.give_back(self._store, lambda: gevent.sleep(PAUSE_S))
 
     def _tend_images(self) -> None:
@@ -97,7 +97,7 @@ class Upkeep:
                     copying, failing = copies.sweep(self._store, self._state_dir, kept.is_being_created)
                 pause_s = IMPORTS_S if importing or copying else IMAGE_STORE_S if failing else None
             except Exception:
-                log.exception("the bytes of deleted images and interrupted imports stay; tried again within an hour")
+                log.exception("cleaning up deleted images and interrupted imports failed; retrying within an hour")
 
     def _is_due(self) -> bool:
         """In a transaction: no controller on this store has begun it within the hour."""
@@ -110,5 +110,5 @@ class Upkeep:
                 if self._store.write(self._is_due):
                     self.once()
             except Exception:
-                log.exception("upkeep of the store failed; tried again in an hour")
+                log.exception("database maintenance failed; retrying in an hour")
             gevent.sleep(EVERY_S)

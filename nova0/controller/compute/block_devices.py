@@ -40,7 +40,7 @@ def normalised(image_id: str, v1: list[Device], v2: list[Device]) -> tuple[str, 
     if root["destination_type"] == "volume":
         return "", [root, *others]
     if image_id and root["uuid"] != image_id:
-        raise BadRequest(f"{_INVALID}: its root image is not the one of imageRef.")
+        raise BadRequest(f"{_INVALID}: the root image does not match imageRef.")
     return root["uuid"], [root, *others]
 
 
@@ -52,7 +52,7 @@ def with_those_of_image(devices: list[Device], text: str) -> list[Device]:
     except (ValueError, RecursionError):
         listed = None
     if not isinstance(listed, list) or len(listed) > MOST or not all(isinstance(one, dict) for one in listed):
-        raise BadRequest(f"{field}: that is no list of mappings in JSON.")
+        raise BadRequest(f"{field} must be a JSON list of mappings.")
     named = {device.get("device_name") for device in devices[1:]} - {None}
     kept = [one for one in listed if one.get("snapshot_id") or one.get("volume_id")]
     added = [_one(_of_v1(one) | {"boot_index": one.get("boot_index")}, field) for one in kept]
@@ -74,7 +74,7 @@ def _of_v1(device: Device) -> Device:
     is_root = _name(device) == "vda"
     virtual = str(device.get("virtual_name")) if source == "blank" else ""
     if source == "blank" and not (_truth(device.get("no_device")) or re.fullmatch("swap|ephemeral[0-9]+", virtual)):
-        raise BadRequest(f"{_INVALID}: it names no volume, no snapshot, and no virtual_name swap or ephemeralN.")
+        raise BadRequest(f"{_INVALID}: specify a volume, a snapshot, or a virtual_name of swap or ephemeralN.")
     return device | {
         **({"guest_format": "swap"} if virtual == "swap" else {}),
         "source_type": source,
@@ -88,7 +88,7 @@ def _one(given: Device, field: str) -> Device:
     if _truth(given.get("no_device")):
         return {"destination_type": "none", "boot_index": -1, "device_name": _name(given)}
     if any(not isinstance(given.get(name), str | None) or len(given.get(name) or "") > 255 for name in _TEXTS):
-        raise BadRequest(f"{field}: {', '.join(_TEXTS)} are short texts.")
+        raise BadRequest(f"{field}: {', '.join(_TEXTS)} must be short strings.")
     source = given.get("source_type") or "blank"
     destination = given.get("destination_type") or ("volume" if source in ("volume", "snapshot") else "local")
     device = {
@@ -117,7 +117,7 @@ def _one(given: Device, field: str) -> Device:
         device["volume_size"] = 0  # The flavor sets the size of a local root disk, as in Nova.
     for name, only in options.items():
         if (given | device).get(name) not in (None, "", only):
-            raise BadRequest(f"{field}.{name}: nova0 has no choice of that yet; leave it out.")
+            raise BadRequest(f"{field}.{name}: nova0 does not support this value yet. Omit the field.")
     (_check_local if destination == "local" else _check_volume)(device, field)
     return {name: value for name, value in device.items() if value or name in ("boot_index", "delete_on_termination")}
 
@@ -125,11 +125,13 @@ def _one(given: Device, field: str) -> Device:
 def _check_local(device: Device, field: str) -> None:
     if device["source_type"] == "blank":
         if device["guest_format"] not in _BLANK_FORMATS:
-            raise BadRequest(f"{field}.guest_format: a blank local disk is one of {', '.join(_BLANK_FORMATS)}.")
+            raise BadRequest(f"{field}.guest_format must be one of {', '.join(_BLANK_FORMATS)} for a blank local disk.")
         if device["boot_index"] >= 0 or device["volume_size"] < 0:
-            raise BadRequest(f"{field}: {_INVALID}: a blank local disk has no boot_index, and no size below 0.")
+            raise BadRequest(f"{field}: {_INVALID}: a blank local disk cannot have a boot_index or a negative size.")
     elif device["source_type"] != "image":
-        raise BadRequest(f"{field}: a {device['source_type']} can't become a local disk: say destination_type volume.")
+        raise BadRequest(
+            f"{field}: a {device['source_type']} cannot be used as a local disk: use destination_type volume."
+        )
     elif device["boot_index"] != 0:
         raise BadRequest(f"{field}: a local disk from an image must be the root: boot_index 0.")
 
@@ -160,5 +162,5 @@ def _number(device: Device, name: str, field: str, usual: int) -> int:
     except ValueError:
         number = 2**31
     if abs(number) >= 2**31:
-        raise BadRequest(f"{field}.{name}: {value!r:.40} is no number that fits.")
+        raise BadRequest(f"{field}.{name}: {value!r:.40} is not an integer in the allowed range.")
     return number

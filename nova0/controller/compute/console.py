@@ -34,13 +34,13 @@ def output(services: Services, uuid: str, context: RequestContext, lines: int | 
     try:
         log = services.guests.console_log(str(row.host), uuid, MOST_BYTES)
     except InstanceNotFound:
-        message = f"Unable to get console: {row.host} has no guest of instance {uuid}"
+        message = f"Unable to get console: instance {uuid} was not found on {row.host}"
         raise NotFound(services.redacted(context, message)) from None
     except NotSupported as error:
-        message = f"The driver of {row.host} keeps no console log: {error.message}"
+        message = f"The driver on {row.host} does not support console logs: {error.message}"
         raise Unimplemented(services.redacted(context, message)) from None
     except MeshError as error:
-        message = f"{row.host} does not answer for the console log now: {error.message}"
+        message = f"Unable to get the console log from {row.host}: {error.message}"
         raise HostDoesNotAnswer(services.redacted(context, message)) from None
     text = log.decode("utf-8", "replace")
     # XML 1.0 and many terminals can't carry most control characters; Nova strips them too.
@@ -54,11 +54,11 @@ def diagnostics(services: Services, uuid: str, context: RequestContext) -> tuple
     """Raises as `output`."""
     row = services.store.read(lambda: instances.get(uuid, context))
     if not row.host or row.power_state != PowerState.RUNNING:
-        raise Conflict(f"Cannot 'get_diagnostics' instance {uuid} while it does not run")
+        raise Conflict(f"Cannot 'get_diagnostics' instance {uuid} while it is not running")
     try:
         return row, services.guests.diagnostics(row.host, uuid)
     except NotSupported as error:
         raise Unimplemented(services.redacted(context, error.message)) from None
     except MeshError as error:
-        message = f"{row.host} has no diagnostics now: {error.message}"
+        message = f"Unable to get diagnostics from {row.host}: {error.message}"
         raise HostDoesNotAnswer(services.redacted(context, message)) from None

@@ -202,11 +202,11 @@ def check_fit(flavor: Flavor, image: ImageRef | RootVolume) -> None:
         flavors.check_image_fits(flavor, min_ram_mb=image.min_ram_mb, min_disk_gb=image.min_disk_gb, size_bytes=size)
     cells = numa.wanted(flavor, image.properties).cells
     if cells and (flavor.vcpus % cells or flavor.memory_mb % cells):
-        raise BadRequest(f"hw:numa_nodes: processors and memory of flavor {flavor.name} can't be divided by {cells}.")
+        raise BadRequest(f"hw:numa_nodes: the vCPUs and memory of flavor {flavor.name} must be divisible by {cells}.")
 
 
 def _no_disk(flavor_name: str) -> BadRequest:
-    return BadRequest(f"Flavor {flavor_name} has no disk, and an ISO image needs one to install on: choose another.")
+    return BadRequest(f"Flavor {flavor_name} has no disk to install the ISO image on: choose another flavor.")
 
 
 def decoded(text: str, refusal: str) -> bytes:
@@ -274,7 +274,7 @@ def checked(spec: ServerSpec) -> ServerSpec:
     try:
         return fields.checked(spec)
     except msgspec.ValidationError as error:
-        raise BadRequest(f"A server can't be made of this: {error}") from error
+        raise BadRequest(f"Invalid server parameters: {error}") from error
 
 
 def _check_place(spec: ServerSpec) -> None:

@@ -33,10 +33,10 @@ def read_public(public_key: str, kind: str) -> str:
             return _colons(hashlib.sha1(certificate.public_bytes(serialization.Encoding.DER)).hexdigest())  # noqa: S324
         parts = public_key.split()
         if len(parts) < 2:
-            raise ValueError("it has no type and data")
+            raise ValueError("the key type or data is missing")
         data = base64.b64decode(parts[1], validate=True)
         if data[4 : 4 + len(parts[0])] != parts[0].encode():  # the data repeat their kind after a length
-            raise ValueError("its type and its data differ")
+            raise ValueError("the key type does not match the key data")
         with contextlib.suppress(UnsupportedAlgorithm):  # kinds the library does not know, as security keys
             serialization.load_ssh_public_key(" ".join(parts[:2]).encode())
         return _colons(hashlib.md5(data, usedforsecurity=False).hexdigest())

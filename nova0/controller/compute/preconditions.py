@@ -39,6 +39,6 @@ def all_hosts_have(service_version: int, feature: str) -> None:
     rows = HostRow.select(HostRow.host).where(HostRow.service_version < service_version, ~HostRow.forced_down)
     if old := sorted(row.host for row in rows.limit(MOST_NAMED)):
         raise Conflict(
-            f"{feature} waits until all hosts are upgraded, and these are not: {', '.join(old)}. `nova0 status` lists "
-            "them; one that is forced down does not count."
+            f"{feature} is unavailable until these hosts are upgraded: {', '.join(old)}. See `nova0 status`. Hosts "
+            "that are forced down are ignored."
         )

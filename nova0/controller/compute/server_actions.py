@@ -41,10 +41,11 @@ def begin_task(
         return None
     if row.vm_state == VmState.ERROR and task.allowed.vm_states is not ANY and (state := held_state(row)):
         raise Conflict(
-            f"Instance {uuid} is {state} under its error: `openstack server set --state active` shows it so."
+            f"Instance {uuid} is in ERROR, but its guest is {state}. Run `openstack server set --state active` to "
+            "restore that state."
         )
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
-        raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting: ask again when they are done.")
+        raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting. Retry when they have finished.")
     holds.refuse_server_task(kind, task.name, uuid)
     if task.service_version:
         preconditions.all_hosts_have(task.service_version, f"'{task.name}'")

@@ -141,7 +141,7 @@ class Pattern:
 
     def __init__(self, name: str, text: str) -> None:
         if len(text) > _PATTERN_MOST:
-            raise BadRequest(f"Invalid filter {name}: a pattern has at most {_PATTERN_MOST} characters.")
+            raise BadRequest(f"Invalid filter {name}: a pattern can have at most {_PATTERN_MOST} characters.")
         self._name, self._left_s = name, _PATTERN_MOST_S
         self._plain = text.lower() if _PLAIN.fullmatch(text) else None
         if self._plain is None:
@@ -150,11 +150,11 @@ class Pattern:
             except re2.error as error:
                 why = error.args[0].decode(errors="replace") if isinstance(error.args[0], bytes) else str(error)
                 raise BadRequest(
-                    f"Invalid filter {name}: {text} is no regular expression that RE2 reads ({why}); it has no "
-                    "backreferences and no look-around."
+                    f"Invalid filter {name}: {text} is not a valid RE2 regular expression ({why}). RE2 does not "
+                    "support backreferences or look-around."
                 ) from None
             if read.programsize > _PATTERN_MOST_STEPS:
-                raise BadRequest(f"Invalid filter {name}: this pattern is too large; use a plainer one.")
+                raise BadRequest(f"Invalid filter {name}: this pattern is too large; use a simpler one.")
             self._search = read.search
 
     def __call__(self, text: str) -> bool:
@@ -164,7 +164,7 @@ class Pattern:
         found = self._search(text) is not None
         self._left_s += _PATTERN_EACH_S - (time.thread_time() - begun)
         if self._left_s < 0:
-            raise BadRequest(f"Invalid filter {self._name}: this pattern takes too long; use a plainer one.")
+            raise BadRequest(f"Invalid filter {self._name}: this pattern takes too long; use a simpler one.")
         return found
 
 

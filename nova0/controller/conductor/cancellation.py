@@ -24,9 +24,9 @@ def cancel(uuid: str, reason: str) -> None:
     if row.state not in UNFINISHED:
         raise Conflict(f"Operation {uuid} is {row.state} already.")
     if row.past_return:
-        raise Conflict(f"Operation {uuid} can't be cancelled any more: it is at {row.step}.")
+        raise Conflict(f"Operation {uuid} can't be cancelled any more: it has reached step {row.step}.")
     if not _can_turn_back(row):
-        raise Conflict(f"Operation {uuid} can't be cancelled: a {row.kind} has no way back.")
+        raise Conflict(f"Operation {uuid} can't be cancelled: {row.kind} operations cannot be rolled back.")
     turn_back(row, reason)
 
 

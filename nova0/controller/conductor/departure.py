@@ -83,7 +83,10 @@ def forget_evicted(store: Store, evicted: Collection[str]) -> list[str]:
 def _close(host: str) -> None:
     """In a transaction: nothing more is placed there, and nothing waits for its word."""
     if migrations.is_sending(host):
-        raise Busy(f"{host} may have the only disk of a server that migrates live: `nova0 up` there, and let that end")
+        raise Busy(
+            f"{host} may have the only disk of a server that is live-migrating: run `nova0 up` there, and wait for "
+            "the migration to finish"
+        )
     if volume_id := targets.depending_on(host):
         raise Busy(f"volume {volume_id} is migrating to or from {host}: run `nova0 up` there, and let that finish")
     if HostRow.change({"host": host}, disabled=True, disabled_reason="leaves the cluster", forced_down=True):
@@ -169,7 +172,7 @@ def _lose_volumes(host: str) -> None:
         work.change(snapshot, status="error")
     for volume in VolumeRow.where("host = ?", host):
         work.change(volume, status="error", host=None, backend=None)
-        messages.record(volume, "keep volume", "The host that kept it has left the cluster, and its data is lost.")
+        messages.record(volume, "keep volume", "The volume's host has left the cluster, and its data is lost.")
 
 
 def _forget(host: str) -> None:

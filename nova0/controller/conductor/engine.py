@@ -119,7 +119,7 @@ class Engine:
             except StoreUnavailable:  # the store has logged it, and says when it takes writes again
                 gevent.sleep(LOOK_S)
             except Exception:
-                log.exception("reading operations from the store failed; trying again")
+                log.exception("reading operations from the database failed; retrying")
                 gevent.sleep(LOOK_S)
 
     def _take_up(self, due: list[OperationRow]) -> None:
@@ -221,7 +221,7 @@ class Engine:
         try:
             kind = _kind(row)
             if kind is None:
-                self._end_in_fault(row, f"this controller knows no operation {row.kind!r}: a later nova0 recorded it")
+                self._end_in_fault(row, f"unknown operation {row.kind!r}: it was recorded by a newer version of nova0")
                 return
             operation = self._under_way[row.uuid] = kind(row, self.context)
             row.step = row.step or operation.steps[0]
@@ -252,7 +252,7 @@ class Engine:
                 self.context.store.write(partial(end_in_fault, row, message, clean_up=clean_up))
                 return
             except Exception as error:
-                log.exception("%s of %s cannot be ended; trying again", row.kind, row.subject)
+                log.exception("%s of %s could not be marked as failed; retrying", row.kind, row.subject)
                 if isinstance(error, StoreUnavailable | peewee.OperationalError):
                     break
         gevent.sleep(LOOK_S)

@@ -213,7 +213,7 @@ class Execution:
                 log.warning("%s of %s: %s", name, row.subject, error)
                 outcome = RetryAfter(seconds=UNDO_PAUSE_S * row.attempt)
             else:
-                log.exception("%s of %s failed %d times: what it left stays", name, row.subject, row.attempt)
+                log.exception("%s of %s failed %d times; skipping this cleanup", name, row.subject, row.attempt)
         crash_point(f"{name}.done")
         commit = outcome.commit or (lambda: None)
         if isinstance(outcome, RetryAfter):
@@ -224,7 +224,7 @@ class Execution:
             self._write(commit, step=left[-1], undo=left, attempt=0)
             row.step, row.undo, row.attempt = left[-1], left, 0
         else:
-            message = row.error or "it failed"
+            message = row.error or "the operation failed"
             self._fail(Failed(message), message, commit)
         crash_point(f"{name}.committed")
         self._acknowledge()

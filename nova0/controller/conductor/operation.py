@@ -245,7 +245,7 @@ class Operation(Kind, ABC):
         """The server's row and the host it is placed on. Raises Failed where it is on none."""
         row = self.instance()
         if not row.host:
-            raise Failed(f"server {self.uuid} is on no host")
+            raise Failed(f"server {self.uuid} is not assigned to a host")
         return row, row.host
 
     @property
@@ -285,7 +285,7 @@ class Operation(Kind, ABC):
         try:
             self.ask(host, method, *args, timeout_s=UNDO_TIMEOUT_S)
         except (HostSilent, HostHasEnough) as error:
-            log.warning("%s of %s: %s is to %s later: %s", self.kind, self.uuid, host, method, error)
+            log.warning("%s of %s: call to %s (%s) deferred: %s", self.kind, self.uuid, host, method, error)
             return Done(commit=lambda: debts.owe(host, method, *args))
         return Done()
 
@@ -300,7 +300,9 @@ class Operation(Kind, ABC):
                 with self._asking(debt.host):
                     debts.pay(context.store, context.bus, debt, HOST_TIMEOUT_S)
             except (*debts.NOT_NOW, HostHasEnough) as error:
-                log.warning("%s of %s: %s is to %s later: %s", self.kind, self.uuid, debt.host, debt.method, error)
+                log.warning(
+                    "%s of %s: call to %s (%s) deferred: %s", self.kind, self.uuid, debt.host, debt.method, error
+                )
                 silent.add(debt.host)
 
     def next_round(self) -> None:
@@ -376,7 +378,7 @@ class Operation(Kind, ABC):
                 retries += 1
                 if retries >= NEW_ID_TRIES:
                     raise HostSilent(
-                        f"{host} does not say how {method} ended, asked {retries} times ({error.message}): "
+                        f"{host} did not report the result of {method} after {retries} attempts ({error.message}): "
                         "see the log of that host"
                     ) from error
                 if retries > 1:
@@ -385,8 +387,8 @@ class Operation(Kind, ABC):
             except (CallTimeout, Unreachable, Busy) as error:
                 if self.context.liveness.is_down(host) or time.monotonic() > deadline:
                     raise HostSilent(
-                        f"{host} does not answer ({method}: {error.message}): "
-                        f"see `nova0 agents` and the log of that host"
+                        f"{host} is unreachable ({method}: {error.message}): see `nova0 agents` and the log of that "
+                        "host"
                     ) from error
                 gevent.sleep(pause)
                 pause = min(pause * 2, ASK_AGAIN_MOST_S)
@@ -405,7 +407,7 @@ class Operation(Kind, ABC):
                 if not (error.data.get("unanswered") or error.data.get("expired")):
                     raise
                 last = error
-                log.info("%s: asking again (%s)", method, error.message)
+                log.info("%s: retrying (%s)", method, error.message)
                 self.row.attempt += 1
                 self._record_attempt()
                 gevent.sleep(ASK_AGAIN_S)

@@ -52,11 +52,13 @@ class Removals:
             for uuid in uuids:
                 removed += self._remove(host, uuid)
         except NOT_NOW as error:
-            log.info("%s: asked to remove what is no longer placed there: %s; asked again", host, error.message)
+            log.info("%s: removing stale guests failed: %s; retrying", host, error.message)
         finally:
             self._hosts.discard(host)
             if removed:
-                log.info("%s removed %d guests of servers that were deleted or moved while it was away", host, removed)
+                log.info(
+                    "%s removed %d guests of servers that were deleted or moved while it was unreachable", host, removed
+                )
 
     def _remove(self, host: str, uuid: str) -> bool:
         """Raises what a host raises that does not answer."""
@@ -69,7 +71,7 @@ class Removals:
         except NOT_NOW:
             raise
         except MeshError as error:
-            log.warning("%s keeps what it has of server %s, which was %s: %s", host, uuid, now.reason, error.message)
+            log.warning("%s could not clean up server %s, which was %s: %s", host, uuid, now.reason, error.message)
             return False
         self._context.bus.acknowledge([asked])
         return True

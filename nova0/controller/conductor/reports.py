@@ -139,7 +139,7 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
     if unknown:
         _log(
             logging.WARNING,
-            "%s has %d guests that this store never knew, which are left alone: %s%s",
+            "%s has %d guests that are not in the database; ignoring them: %s%s",
             *(host, len(unknown), ", ".join(unknown[:MOST_NAMED]), ", ..." if len(unknown) > MOST_NAMED else ""),
         )
     return unassigned
@@ -147,7 +147,7 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
 
 def _catch_up(row: InstanceRow, guest: GuestInfo) -> None:
     """Its own host is ahead, so this store is from a backup, and all its calls would be stale."""
-    _log(logging.WARNING, "server %s was changed on %s after what this store knows", row.uuid, row.host)
+    _log(logging.WARNING, "server %s has a newer state on %s than in the database", row.uuid, row.host)
     if guest.generation // STRIDE > row.generation // STRIDE:
         if migration := migrations.unconfirmed(row.uuid):  # whose old disk may be the only one by now
             migrations.set_status(migration.uuid, "error")
@@ -201,10 +201,10 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         InstanceRow.update(power_state=power_state).where(InstanceRow.uuid == row.uuid).execute()
     gone = power_state in (PowerState.SHUTDOWN, PowerState.CRASHED)
     if row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.SUSPENDED) and gone:
-        _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "by itself")
+        _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "no reason was reported")
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         if not by_person:  # else its host's journal has it
-            _happened("stop", row, reason or f"it stopped by itself on {row.host}")
+            _happened("stop", row, reason or f"the server stopped by itself on {row.host}")
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING and by_person:
         InstanceRow.update(vm_state=VmState.ACTIVE, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING:
@@ -218,12 +218,14 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         debts.owe(str(row.host), "stop", row.uuid, row.generation, 0.0)
     elif row.vm_state in (VmState.ACTIVE, VmState.PAUSED) and power_state == PowerState.SUSPENDED:
         InstanceRow.change({"uuid": row.uuid}, vm_state=VmState.SUSPENDED, updated_at=now())
-        _happened("suspend", row, f"it is suspended on {row.host}: resume it")
+        _happened("suspend", row, f"the server is suspended on {row.host}: resume it")
     elif row.vm_state in (VmState.PAUSED, VmState.SUSPENDED) and power_state == PowerState.RUNNING:
         InstanceRow.update(vm_state=VmState.ACTIVE, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
-        _happened("unpause" if row.vm_state == VmState.PAUSED else "resume", row, f"it runs again on {row.host}")
+        _happened(
+            "unpause" if row.vm_state == VmState.PAUSED else "resume", row, f"the server is running again on {row.host}"
+        )
     elif row.vm_state in (VmState.ACTIVE, VmState.SUSPENDED) and power_state == PowerState.PAUSED:
-        reason = reason or f"it is paused on {row.host} though nobody asked for it: unpause it"
+        reason = reason or f"the server was paused unexpectedly on {row.host}: unpause it"
         _log(logging.WARNING, "server %s: %s", row.uuid, reason)
         InstanceRow.update(vm_state=VmState.PAUSED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         _happened("pause", row, reason)
@@ -237,7 +239,7 @@ def replay(row: InstanceRow, actions: list[LocalAction]) -> None:
             recorded = instance_actions.record_action(one.action, row.uuid, context, finished=True)
             done = {"start": "started", "stop": "stopped", "reboot": "rebooted"}[one.action]
             at = min(max(one.at, row.created_at), now())
-            message = f"{row.host}: a person there {done} it"
+            message = f"{row.host}: an operator {done} the server directly on the host"
             ActionRow.change({"id": recorded.id}, message=message, start_time=at, finish_time=at)
 
 

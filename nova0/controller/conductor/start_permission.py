@@ -42,7 +42,7 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         if row.host != host and (ahead is None or not ahead.after):
             raise StartRefused(f"{host}: server {uuid} is placed on {row.host or 'no host'}")
         if target := next((other.host for other in others.values() if other.after == host), None):
-            raise StartRefused(f"{host}: server {uuid} may run on {target} by now")
+            raise StartRefused(f"{host}: server {uuid} may already be running on {target}")
         under_way = [kind for (kind,) in DATABASE.rows(_UNDER_WAY, (uuid,))]
         if "evacuate" in under_way and DATABASE.rows(_EVACUATING, (uuid,)):
             raise StartRefused(f"{host}: server {uuid} is being evacuated")
@@ -51,7 +51,7 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         wanted = any(kinds.known()[kind].starts_guest for kind in under_way if kind in kinds.known())
         # A host that was rebooted may start again what should be running, where it is set to.
         if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):
-            raise StartRefused(f"{host}: nobody asked to start server {uuid}")
+            raise StartRefused(f"{host}: no start was requested for server {uuid}")
         until = now() + LEASE_MS / 1000
         if not StartPermissionRow.change({"instance_uuid": uuid, "host": host}, until=until):
             StartPermissionRow.create(instance_uuid=uuid, host=host, until=until)

@@ -98,7 +98,7 @@ def address(services: Services, uuid: str, context: RequestContext, protocol: st
         raise BadRequest(f"Invalid console type {wanted}: its protocol is {kind}.")
     with _asking(row, context.is_admin) as host:
         if kind not in services.guests.console_kinds(host, uuid):
-            raise BadRequest(f"Unavailable console type {wanted}: this server was made without one.")
+            raise BadRequest(f"Unavailable console type {wanted}: this server was created without one.")
     token = services.store.write(lambda: tokens.add(_ready(uuid, context).uuid, kind))
     if kind is ConsoleKind.SERIAL:
         return f"{CONF.serial_console.base_url or 'ws' + services.url(WEBSOCKET).removeprefix('http')}?token={token}"
@@ -123,11 +123,11 @@ def screenshot(services: Services, uuid: str, context: RequestContext) -> bytes:
     """A PNG. ApiError 404, 409, 429, 501, 503."""
     row = services.store.read(lambda: _ready(uuid, context))
     if not _is_enabled(ConsoleKind.VNC):
-        raise Unimplemented("Screens are switched off in this cloud (vnc.enabled).")
+        raise Unimplemented("Graphical consoles are disabled in this cloud (vnc.enabled).")
     with _asking(row, context.is_admin) as host:
         picture = services.guests.screenshot(host, uuid, row.project_id)
         if not picture.startswith(_PNG):
-            raise MeshError("its picture is no PNG")
+            raise MeshError("the screenshot is not a PNG image")
         return picture
 
 
@@ -168,7 +168,7 @@ def _asking(server: InstanceRow, is_admin: bool) -> Iterator[str]:
     try:
         yield server.host
     except InstanceNotFound:
-        raise NotFound(f"Unable to get console: {host} has no guest of instance {server.uuid}") from None
+        raise NotFound(f"Unable to get console: instance {server.uuid} was not found on {host}") from None
     except NotRunning as error:
         raise Conflict(reason(error)) from None
     except NotSupported as error:
@@ -176,9 +176,9 @@ def _asking(server: InstanceRow, is_admin: bool) -> Iterator[str]:
     except TooManyConsoles as error:
         raise ApiError(429, reason(error), headers={"Retry-After": "5"}) from None
     except MeshError as error:
-        LOG.info("%s gives no console of server %s: %.300r", server.host, server.uuid, error.message)
+        LOG.info("%s could not open the console of server %s: %.300r", server.host, server.uuid, error.message)
         why = error.message if is_admin else "try again; the controller's log has the reason"
-        raise HostDoesNotAnswer(f"Instance {server.uuid}: {host} gives no console now: {why}") from None
+        raise HostDoesNotAnswer(f"Instance {server.uuid}: {host} could not open the console: {why}") from None
 
 
 def _without_host(error: MeshError) -> str:
@@ -199,7 +199,7 @@ class _Guest:
     def send(self, data: bytes, /) -> None:
         with (
             self._without_names(),
-            gevent.Timeout(TAKEN_WITHIN_S, TimeoutError("the server takes nothing of what is typed")),
+            gevent.Timeout(TAKEN_WITHIN_S, TimeoutError("the server is not accepting console input")),
         ):
             self._end.send(data)
 
@@ -217,5 +217,5 @@ class _Guest:
         except DriverError as error:
             raise ConnectionError(_without_host(error)) from error
         except MeshError as error:
-            LOG.info("a console of server %s is cut: %.300r", self._uuid, error.message)
+            LOG.info("a console of server %s was disconnected: %.300r", self._uuid, error.message)
             raise ConnectionError("the connection to the server's host has ended: connect again") from error

@@ -71,9 +71,9 @@ def check(token: str, client: str) -> tuple[ConsoleTokenRow, InstanceRow]:
     """As `find`, for a connection from that address. Changes nothing. ApiError 401, 403."""
     found = find(token)
     if found is None:
-        raise ApiError(401, "The console's token is wrong, has expired or is used up: ask for a new address.")
+        raise ApiError(401, "The console token is invalid, expired or already used. Request a new console URL.")
     if found[0].client not in ("", client):
-        raise Forbidden("The console's token is in use by another client: ask for a new address.")
+        raise Forbidden("The console token is in use by another client. Request a new console URL.")
     return found
 
 

@@ -147,7 +147,7 @@ class JsonField(peewee.TextField):
             return None
         text = msgspec.json.encode(value)
         if b"null" in text and not finite(value):
-            raise ValueError(f"{self.name}: a number in it is not finite")
+            raise ValueError(f"{self.name}: the value contains a number that is not finite")
         return text.decode()
 
     def python_value(self, value: str | None) -> Any:
@@ -157,7 +157,7 @@ class JsonField(peewee.TextField):
             found = msgspec.json.decode(value)
             if isinstance(found, self._of):
                 return found
-            raise TypeError(f"{type(found).__name__} in place of {self._of.__name__}")
+            raise TypeError(f"expected {self._of.__name__}, got {type(found).__name__}")
         except (msgspec.DecodeError, RecursionError, TypeError) as error:
             _log_once(f"column {self.model._meta.table_name}.{self.name}: {error}: {str(value)[:40]!r}")
             return Unreadable()
@@ -219,7 +219,7 @@ def finite(value: Any) -> bool:
 
 @lru_cache(256)
 def _log_once(what: str) -> None:
-    LOG.error("the store: %s: it cannot be read, and what it belongs to is left out", what)
+    LOG.error("database: %s: the value cannot be read; skipping its record", what)
 
 
 def placeholders(count: int) -> str:

@@ -21,7 +21,9 @@ def opened(cluster: str = "", *, take_over: bool = True) -> StoreFacts:
     """In a transaction, once per start of a controller. `cluster`: hex of its key, kept in the store. Without
     `take_over` raises StoreRefused where another cluster has come first to an empty database."""
     if cluster and not take_over and _get("cluster") not in (None, cluster):
-        raise StoreRefused("another cluster has just begun its store in this database: give each a database of its own")
+        raise StoreRefused(
+            "another cluster has just initialized this database: use a separate database for each cluster"
+        )
     store_id = str(_get("store_id") or new_id())
     if cluster:
         _set("cluster", cluster)

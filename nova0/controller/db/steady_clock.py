@@ -42,7 +42,7 @@ class SteadyClock:
             self._base = kept.seconds + clock.since(kept.at)
             moved = clock.jumped_s(kept.at)
             if moved:
-                log.warning("the clock was moved by %+.0f s since this store was last open; %s", moved, ADVICE)
+                log.warning("the clock was moved by %+.0f s since the database was last open; %s", moved, ADVICE)
         self._logged = clock.moment()
         self.keep()
 
@@ -58,12 +58,12 @@ class SteadyClock:
         """By how many seconds the clock of the day was moved since this was last asked, or since the start; logged."""
         moved = clock.jumped_s(self._logged)
         if moved:
-            log.warning("the clock was moved by %+.0f s while this controller runs; %s", moved, ADVICE)
+            log.warning("the clock was moved by %+.0f s while the controller was running; %s", moved, ADVICE)
             self._logged = clock.moment()
         return moved
 
 
-ADVICE = "tokens, leases and waits go by a clock of their own: if it is wrong now, set it and keep it right with NTP"
+ADVICE = "tokens, leases and timeouts use a separate clock; if the system time is wrong, correct it and enable NTP"
 
 
 def read(value: Any) -> Kept | None:

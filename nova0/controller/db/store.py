@@ -42,8 +42,8 @@ class StoreUnavailable(Exception):
 
     def __init__(self, what: str, remedy: str, *, full: bool = True) -> None:
         self.message = (
-            f"The controller can write nothing down now: {what}. Nothing was changed; once its operator has mended "
-            f"that ({remedy}) ask again."
+            f"The controller cannot save changes: {what}. Nothing was changed. Retry after the operator has fixed the "
+            f"problem ({remedy})."
         )
         super().__init__(f"{what}: {remedy}")
         self.full = full
@@ -56,16 +56,16 @@ class CommitUnknown(StoreUnavailable):
         super().__init__("", "", full=False)
         self.args = cause.args
         self.message = (
-            "The controller lost its database while this was being written: it was done, or not at all. Look before "
-            "you ask again."
+            "The controller lost its database connection during the commit. The change was applied either completely "
+            "or not at all. Check the result before you retry."
         )
 
 
 class StoreDamaged(StoreUnavailable):
     """What the database holds is not what was written to it. Waiting does not help."""
 
-    def __init__(self, where: object, what: str, remedy: str = "put a backup back (docs/how-to/restore.md)") -> None:
-        super().__init__("its store is damaged", "`nova0 doctor` and its log say how", full=False)
+    def __init__(self, where: object, what: str, remedy: str = "restore a backup (docs/how-to/restore.md)") -> None:
+        super().__init__("the database is damaged", "see `nova0 doctor` and the controller's log", full=False)
         self.args = (f"{where}: {what}: {remedy}",)
 
 
@@ -249,16 +249,16 @@ class Store(ABC):
             self.reached(mark)
             callbacks += self._after
             if self._trouble:
-                log.warning("the store takes writes again")
+                log.warning("the database is writable again")
                 self._trouble = ""
         for callback in callbacks:
             try:
                 callback()
             except Exception:
-                log.exception("what follows a commit failed; the commit stands")
+                log.exception("a post-commit callback failed; the transaction remains committed")
 
     def _logged(self, error: BaseException) -> BaseException:
         if isinstance(error, StoreUnavailable) and error.message != self._trouble:
             self._trouble = error.message
-            log.error("the store takes nothing down: %s; what is under way waits until it does", error)
+            log.error("the database is not writable: %s; operations in progress will wait until it recovers", error)
         return error

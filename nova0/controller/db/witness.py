@@ -28,8 +28,8 @@ MAGIC = b"SQLite format 3\0"
 SIDES = ("", "-wal", "-shm")
 _MARK = re.compile(rb"\x03\x23(.)commit_mark", re.DOTALL)  # SQLite's record of two texts: their lengths come first
 UNFINISHED_COPY = "unfinished_copy"  # a fact: the id of the store that is being copied here
-RESTORE = "put a backup back (docs/how-to/restore.md)"
-START_OVER = "to start over, with no server, network, image or user known: nova0 up --new-store"
+RESTORE = "restore a backup (docs/how-to/restore.md)"
+START_OVER = "to start over without any servers, networks, images or users, run `nova0 up --new-store`"
 
 
 class StoreRefused(Exception):
@@ -94,38 +94,40 @@ def check(state_dir: Path, cluster: str, location: backends.Location | None = No
     if found is None:
         if not wanted.new_wanted and (witness is not None or _ran_here(state_dir)):
             which = f" ({wanted.store_id[:8]}, opened {wanted.opened} times)" if wanted.store_id else ""
-            state = "is gone" if isinstance(location, Path) and not location.exists() else "is empty"
+            state = "is missing" if isinstance(location, Path) and not location.exists() else "is empty"
             moving = (
                 ""
                 if isinstance(location, Path)
-                else "to move it there: nova0 store copy (docs/how-to/postgresql.md); or "
+                else "migrate it with `nova0 store copy` (docs/how-to/postgresql.md), or "
             )
-            raise StoreRefused(f"{path} {state}, but this cloud had a store{which}: {moving}{RESTORE}; {START_OVER}")
+            raise StoreRefused(f"{path} {state}, but this cloud had a database{which}: {moving}{RESTORE}; {START_OVER}")
         return ""
     if found.copy_of:
-        raise StoreRefused(f"{path} is a copy that was not finished: the same `nova0 store copy` again goes on with it")
+        raise StoreRefused(f"{path} is an unfinished copy: repeat the same `nova0 store copy` command to resume it")
     if wanted.this_wanted:
-        return f"store {found.store_id[:8]} is taken as the operator said: once it is right, nova0 store accept"
-    take = "if it is the one you want: nova0 up --this-store, then nova0 store accept"
+        return f"using database {found.store_id[:8]} as requested: verify it, then run `nova0 store accept`"
+    take = "to use this database anyway, run `nova0 up --this-store`, then `nova0 store accept`"
     if found.cluster and cluster and found.cluster != cluster:
-        remedy = RESTORE if isinstance(location, Path) else "give each cluster a database of its own"
+        remedy = RESTORE if isinstance(location, Path) else "use a separate database for each cluster"
         raise StoreRefused(
-            f"{path} is of another cluster ({found.cluster[:12]}, this machine is of {cluster[:12]}): {remedy}; {take}"
+            f"{path} belongs to another cluster ({found.cluster[:12]}; this machine belongs to {cluster[:12]}): "
+            f"{remedy}; {take}"
         )
     if wanted.store_id and found.store_id != wanted.store_id:
         raise StoreRefused(
-            f"{path} is another store ({found.store_id[:8] or 'without an id'}) than this cloud had "
-            f"({wanted.store_id[:8]}): {RESTORE}; {take}"
+            f"{path} is a different database ({found.store_id[:8] or 'without an id'}) from the one that this cloud "
+            f"last used ({wanted.store_id[:8]}): {RESTORE}; {take}"
         )
     if found.opened < wanted.opened or found.mark < wanted.mark:
         if wanted.in_file != isinstance(location, Path):
             raise StoreRefused(
-                f"{path} is older than the store in {'SQLite' if wanted.in_file else 'PostgreSQL'} that this cloud "
-                f"worked with last: mend the option store, or copy again while nova0 is down; {take}"
+                f"{path} is older than the {'SQLite' if wanted.in_file else 'PostgreSQL'} database that this cloud "
+                f"last used: correct the option store, or copy again while nova0 is down; {take}"
             )
         return (
-            f"the store is an older copy (its commit {found.mark}, this machine has seen {wanted.mark}): hosts stop "
-            "and delete nothing on its word until nova0 store accept (docs/how-to/restore.md)"
+            f"the database is an older copy (it is at commit {found.mark}, but this machine has seen {wanted.mark}): "
+            "hosts will not stop or delete anything to match it until you run `nova0 store accept` "
+            "(docs/how-to/restore.md)"
         )
     return ""
 
@@ -146,13 +148,13 @@ def look(path: backends.Location, most_bytes: int | None = None, *, write: bool 
     except FileNotFoundError:
         return None
     except IsADirectoryError:
-        raise StoreRefused(f"{path} is a folder, not a store: move it away; {RESTORE}") from None
+        raise StoreRefused(f"{path} is a directory, not a database: move it away; {RESTORE}") from None
     except OSError as error:
-        raise StoreRefused(f"{path} can't be read ({error.strerror}): mend its owner and mode (0600)") from None
+        raise StoreRefused(f"{path} can't be read ({error.strerror}): fix its owner and mode (0600)") from None
     if not head:
         return None
     if head != MAGIC:
-        raise _damaged(path, "it does not begin as an SQLite file does")
+        raise _damaged(path, "the SQLite header is missing")
     _check_journal(path)
     try:
         with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}", uri=True)) as store:
@@ -160,7 +162,9 @@ def look(path: backends.Location, most_bytes: int | None = None, *, write: bool 
     except sqlite3.Error as error:
         if getattr(error, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
             raise _damaged(path, str(error)) from None
-        raise StoreRefused(f"{path} can't be opened ({error}): mend its owner and mode, free space there") from None
+        raise StoreRefused(
+            f"{path} can't be opened ({error}): check its owner and mode, and the free space on the disk"
+        ) from None
 
 
 def _check_journal(path: Path) -> None:
@@ -178,14 +182,14 @@ def _check_journal(path: Path) -> None:
     except (sqlite3.Error, ValueError):
         return  # a first start that ended early, or damage: SQLite tells
     except OSError as error:
-        raise StoreRefused(f"{journal} can't be read ({error.strerror}): mend its owner and mode (0600)") from None
+        raise StoreRefused(f"{journal} can't be read ({error.strerror}): fix its owner and mode (0600)") from None
     if begun is None:
         return
     mark, frame = begun
     if mark > _number(facts.get("commit_mark")) + 1 or str(facts.get("store_id") or "").encode() not in frame:
         raise StoreRefused(
-            f"{journal} is of another store: if {path} is a backup that was put back, remove {journal} and {path}-shm "
-            "(docs/how-to/restore.md)"
+            f"{journal} belongs to another database: if {path} was restored from a backup, remove {journal} and "
+            f"{path}-shm (docs/how-to/restore.md)"
         )
 
 
@@ -208,11 +212,11 @@ def _look_through(store: sqlite3.Connection, path: Path, most_bytes: int | None)
     if not tables:
         return None
     if "fact" not in tables:
-        raise StoreRefused(f"{path} is a database, but no store of nova0's: move it away; {RESTORE}")
+        raise StoreRefused(f"{path} is not a nova0 database: move it away; {RESTORE}")
     whole = most_bytes is None or path.stat().st_size <= most_bytes
     findings = [row[0] for row in store.execute("PRAGMA quick_check(1)")] if whole else ["ok"]
     if findings != ["ok"]:
-        raise _damaged(path, findings[0] if findings else "it can't be looked through")
+        raise _damaged(path, findings[0] if findings else "the integrity check could not run")
     return _found(store.execute("SELECT name, value FROM fact"), whole=whole)
 
 
@@ -222,7 +226,7 @@ def found_in(connection: Connection) -> Found | None:
     if not tables:
         return None
     if not {"fact", "operation"} <= tables:
-        raise StoreRefused(f"{connection.shown} has tables, but no store of nova0's: name an empty database")
+        raise StoreRefused(f"{connection.shown} has tables, but is not a nova0 database: specify an empty database")
     facts = [*connection.rows("SELECT name, value FROM fact"), ("commit_mark", connection.commit_mark())]
     found = _found(facts, whole=False)
     return found if found.store_id or found.copy_of or found.mark else None
@@ -255,8 +259,8 @@ def _number(value: object) -> int:
 def _damaged(path: Path, what: str) -> StoreRefused:
     what = " ".join(what.replace("*** in database main ***", "").split())
     return StoreRefused(
-        f"{path} is damaged ({what}): {RESTORE}, or save what can be read: sqlite3 {path} .recover | "
-        f"sqlite3 NEW.sqlite; {START_OVER}"
+        f"{path} is damaged ({what}): {RESTORE}, or recover the readable data: sqlite3 {path} .recover | sqlite3 "
+        f"NEW.sqlite; {START_OVER}"
     )
 
 

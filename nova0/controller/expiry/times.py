@@ -38,8 +38,8 @@ def parse(text: str) -> str:
             raise ValueError(word)
         moment = datetime.datetime.fromisoformat(word if len(word) > len("2027-03-31") else f"{word} 23:59:59")
     except ValueError:
-        forms = "in how long (90m, 12h, 30d), a day (2027-03-31), a time (2027-03-31 18:00), now or never"
-        raise ValueError(f"{text[:80]!r} is no expiry time: say {forms}") from None
+        forms = "a duration (90m, 12h, 30d), a date (2027-03-31), a time (2027-03-31 18:00), now or never"
+        raise ValueError(f"{text[:80]!r} is not a valid expiry time: use {forms}") from None
     return written(moment.timestamp())
 
 
@@ -61,7 +61,7 @@ def has_passed(properties: Mapping[str, Any], moment: float | None = None) -> bo
 def check(field: str, properties: Mapping[str, Any]) -> None:
     """Raises BadRequest for what is neither a time nor empty."""
     if properties.get(EXPIRES_AT) not in (None, "") and of(properties) is None:
-        raise BadRequest(f"{field}: {EXPIRES_AT} takes a time in UTC, written as {written(time.time())}.")
+        raise BadRequest(f"{field}: {EXPIRES_AT} must be a time in UTC, such as {written(time.time())}.")
 
 
 def check_of_server(metadata: Mapping[str, str], before: Mapping[str, str]) -> None:
@@ -69,4 +69,4 @@ def check_of_server(metadata: Mapping[str, str], before: Mapping[str, str]) -> N
     if metadata.get(EXPIRES_AT) != before.get(EXPIRES_AT):
         check("metadata", metadata)
         if has_passed(metadata, time.time() - LATE_S):
-            raise BadRequest(f"metadata: {EXPIRES_AT} has passed: it is {written(time.time())} here.")
+            raise BadRequest(f"metadata: {EXPIRES_AT} has passed: the current time is {written(time.time())}.")

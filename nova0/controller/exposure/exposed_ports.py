@@ -69,19 +69,25 @@ def add(
     named = ", ".join(f"{one[0]}-{one[-1]}" for one in ranges) or "none"
     if same := ExposedPortRow.where("server_id = ? AND port = ? AND host = ?", server.uuid, port, host):
         raise errors.Conflict(
-            f"Port {port} of that server is exposed already, as {same[0].host_port}: remove that first."
+            f"Port {port} of the server is already exposed as {same[0].host_port}: remove that mapping first."
         )
     if not is_admin and len(ExposedPortRow.where("project_id = ?", server.project_id)) >= most:
-        raise errors.Forbidden(f"A project has at most {most} exposed ports (exposed_ports_per_project): remove one.")
+        raise errors.Forbidden(
+            f"A project can have at most {most} exposed ports (exposed_ports_per_project): remove one."
+        )
     if wanted and not is_admin and not any(wanted in one for one in ranges):
-        raise errors.Forbidden(f"host_port: {wanted} is not for members: take one of {named} (exposed_port_ranges).")
+        raise errors.Forbidden(
+            f"host_port: only an administrator can use {wanted}. Choose a port in {named} (exposed_port_ranges)."
+        )
     taken = {row.host_port for row in ExposedPortRow.where("host = ?", host, names=("host_port",))}
     taken |= {*USUAL_PORTS, *barred}
     free = next((one for one in ([wanted] if wanted else chain(*ranges)) if one not in taken), None)
     if free is None and wanted:
-        raise errors.Conflict(f"host_port: {wanted} is taken on that host: name another, or none to get a free one.")
+        raise errors.Conflict(
+            f"host_port: {wanted} is in use on that host. Specify another port, or omit it to get a free one."
+        )
     if free is None:
-        raise errors.Conflict(f"No port of {named} is free on that host: widen the option exposed_port_ranges.")
+        raise errors.Conflict(f"No port in {named} is free on that host: extend the option exposed_port_ranges.")
     row = ExposedPortRow.create(
         project_id=server.project_id, server_id=server.uuid, port=port, host=host, host_port=free
     )

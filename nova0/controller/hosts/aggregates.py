@@ -54,7 +54,7 @@ def delete(row: AggregateRow) -> None:
 def add_host(row: AggregateRow, host: str) -> None:
     _host(host)
     if host in row.hosts:
-        raise Conflict(f"Cannot add host {host} in aggregate {row.id}: already there")
+        raise Conflict(f"Cannot add host {host} in aggregate {row.id}: the host is already a member")
     _refuse_second_zone(row, [host], row.metadata.get(zones.KEY))
     row.hosts = [*row.hosts, host]
     _next_generation([host])
@@ -64,7 +64,7 @@ def add_host(row: AggregateRow, host: str) -> None:
 def remove_host(row: AggregateRow, host: str) -> None:
     _host(host)
     if host not in row.hosts:
-        raise NotFound(f"Cannot remove host {host} from aggregate {row.id}: it is not in it")
+        raise NotFound(f"Cannot remove host {host} from aggregate {row.id}: the host is not a member")
     row.hosts = [known for known in row.hosts if known != host]
     _next_generation([host])
     _save(row)

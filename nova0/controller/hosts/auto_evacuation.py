@@ -53,7 +53,7 @@ class _Outage:
     is_off: bool = False
     is_seen_to: bool = False
     state: str = ""  # for people
-    not_fenced: str = "it is switched off later"  # why the command failed last
+    not_fenced: str = "the host will be powered off later"  # why the command failed last
     tries: dict[str, tuple[float, float]] = field(default_factory=dict)  # by server, or FENCING: when, next pause
 
     def is_due(self, what: str) -> bool:
@@ -119,7 +119,7 @@ class AutoEvacuation:
                 log.warning("automatic evacuation of %s: %s", host, state)
             outage.state = state
         except Exception:
-            log.exception("automatic evacuation of %s failed; tried again", host)
+            log.exception("automatic evacuation of %s failed; retrying", host)
         finally:
             outage.is_seen_to = False
 
@@ -128,7 +128,7 @@ class AutoEvacuation:
         if why_not:
             cut = self._self_fenced(row)
             if cut.isdisjoint(uuids):
-                return f"its servers wait, for they may still run: {why_not}"
+                return f"waiting, because the servers may still be running: {why_not}"
             uuids = [uuid for uuid in uuids if uuid in cut]
         refusal = ""
         for uuid in filter(outage.is_due, uuids):
@@ -137,25 +137,36 @@ class AutoEvacuation:
                 outage.tried(uuid)
             except ApiError as error:  # mostly for an operation that is about to fail
                 refusal = f"; {error}"
-        return f"{'it has fenced itself' if why_not else 'it was switched off'}: {len(uuids)} to go{refusal}"
+        return (
+            f"the host {'has fenced itself' if why_not else 'was powered off'}: {len(uuids)} server(s) "
+            f"remaining{refusal}"
+        )
 
     def _switch_off(self, row: HostRow, outage: _Outage) -> str:
         """Why it is not off; "" where it is."""
         context, host = self._context, row.host
         if not CONF.fence_command:
-            return "there is no fence_command, and it is not known to have fenced itself"
+            return "there is no fence_command, and the host is not known to have fenced itself"
         if host == context.bus.host or row.disabled or context.liveness.status_of(host).status == Status.LEFT:
-            return "it is not switched off, for it is disabled, was stopped in order, or has the controller"
+            return (
+                "the host will not be powered off, because it is disabled, was shut down cleanly, or runs the "
+                "controller"
+            )
         if context.liveness.status_of(host).status == Status.INCOMPATIBLE:
-            return "it is not switched off, because it has not failed: it runs an incompatible version of nova0"
+            return (
+                "the host will not be powered off, because it has not failed: it runs an incompatible version of nova0"
+            )
         if host not in self._seen_up:
-            return "it is not switched off, for it may have been stopped in order while the controller was away"
+            return (
+                "the host will not be powered off, because it may have been shut down cleanly while the controller "
+                "was down"
+            )
         if clock.ticks() - outage.began < CONF.fence_after_s:
-            return f"it is switched off after {CONF.fence_after_s:g} s"
+            return f"the host will be powered off after {CONF.fence_after_s:g} s"
         if not outage.is_due(FENCING) or self._outages.get(host) is not outage:
             return outage.not_fenced
         outage.tried(FENCING)
-        log.warning("%s is down: switching it off", host)
+        log.warning("%s is down: powering it off", host)
         try:
             fence_command.switch_off(host)
         except fence_command.NotFenced as error:

@@ -134,10 +134,11 @@ def remove(row: HostRow, hosts: Hosts) -> None:
         )
     if ClaimRow.select().where(ClaimRow.host == row.host).exists():
         raise Conflict(
-            f"Unable to delete compute service that has in-progress migrations: confirm those of {row.host}."
+            f"Unable to delete compute service that has in-progress migrations: confirm the migrations of {row.host} "
+            "first."
         )
     if hosts.status_of(row.host).alive:
-        raise Conflict(f"The compute service on {row.host} is up: stop its agents first, or it would come back.")
+        raise Conflict(f"The compute service on {row.host} is up: stop its agents first, or it will register again.")
     for aggregate in AggregateRow.select():
         if row.host in aggregate.hosts:
             aggregate.hosts = [host for host in aggregate.hosts if host != row.host]

@@ -52,7 +52,7 @@ def pay(store: Store, bus: Bus, debt: DebtRow, timeout_s: float | None = None) -
     except MeshError as error:
         if error.data.get("unanswered") or error.data.get("expired"):
             raise Busy(error.message) from error
-        log.warning("%s was to %s %s and can't: %s", debt.host, debt.method, debt.arguments, error.message)
+        log.warning("%s: deferred call %s for %s failed: %s", debt.host, debt.method, debt.arguments, error.message)
         failed = isinstance(error, DriverError | NetworkError | VolumeError) and debt.method not in _SETTLED_BY_A_REPORT
         overtaken = isinstance(error, Stale) and debt.method in _KEPT_WHEN_OVERTAKEN and there
         if (failed or overtaken) and now() - debt.created_at < TRIED_S:

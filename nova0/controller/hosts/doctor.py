@@ -9,19 +9,19 @@ from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
 from nova0.objects.diagnostics import Check
 
-_REMEDY = "on that machine, `nova0 doctor` says what is wrong and `nova0 up` starts it"
+_REMEDY = "on that machine, run `nova0 doctor` to diagnose the problem or `nova0 up` to start nova0"
 _EPHEMERAL = Check(
-    name="machine", state="skipped", text="an ephemeral cloud simulates its host, and needs nothing of this machine"
+    name="machine", state="skipped", text="an ephemeral cloud simulates its host, so no host checks are needed"
 )
 
 
 def checks(services: Services, host: str) -> list[Check]:
     """Raises NotFound, HostDoesNotAnswer."""
     if services.store.read(lambda: HostRow.one("host", host)) is None:
-        raise NotFound(f"There is no host {host:.64}: `nova0 status` names them.")
+        raise NotFound(f"Host {host:.64} could not be found. Run `nova0 status` to list the hosts.")
     if not services.hosts.is_alive(host):
         raise HostDoesNotAnswer(f"{host} is down: {_REMEDY}.")
     try:
         return [_EPHEMERAL] if "testing" in services.extras else services.guests.doctor(host)
     except MeshError as error:
-        raise HostDoesNotAnswer(f"{host} does not answer ({error.message}): {_REMEDY}.") from None
+        raise HostDoesNotAnswer(f"{host} is unreachable ({error.message}): {_REMEDY}.") from None

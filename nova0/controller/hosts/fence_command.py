@@ -42,7 +42,7 @@ def switch_off(host: str) -> None:
     deadline = time.monotonic() + OFF_WITHIN_S
     while (status := _call("status", host)) != "off":
         if time.monotonic() > deadline:
-            raise NotFenced(f"fence_command status {host} prints {status!r:.80}, not off")
+            raise NotFenced(f"fence_command status {host} printed {status!r:.80}, not off")
         gevent.sleep(LOOK_S)  # nothing tells of a power supply
 
 
@@ -51,9 +51,11 @@ def _call(action: str, host: str) -> str:
     try:
         done = programs.run([*shlex.split(CONF.fence_command), action, host], timeout_s=CALL_S)
     except subprocess.TimeoutExpired:
-        raise NotFenced(f"fence_command {action} {host} has not ended within {CALL_S:g} s") from None
+        raise NotFenced(f"fence_command {action} {host} timed out after {CALL_S:g} s") from None
     except (OSError, ValueError) as error:
         raise NotFenced(f"fence_command can't be run: {error}") from None
     if done.returncode:
-        raise NotFenced(f"fence_command {action} {host} ends with {done.returncode}: {one_line(done.stderr[-200:])}")
+        raise NotFenced(
+            f"fence_command {action} {host} exited with status {done.returncode}: {one_line(done.stderr[-200:])}"
+        )
     return done.stdout.strip()

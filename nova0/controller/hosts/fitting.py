@@ -28,7 +28,7 @@ def fitting_view(view: NetworkView) -> NetworkView:
         return view
     kept = tuple(one for one in view.neighbours if _fits(one))
     if len(kept) < len(view.neighbours):
-        _tell_once(f"network {view.id}", f"{len(view.neighbours) - len(kept)} of its ports elsewhere are left out")
+        _tell_once(f"network {view.id}", f"{len(view.neighbours) - len(kept)} of its remote ports were skipped")
     return replace(view, neighbours=kept)
 
 
@@ -66,4 +66,4 @@ def _fits(record: Any) -> bool:
 
 @lru_cache(4096)
 def _tell_once(what: str, why: str) -> None:
-    LOG.error("%s: its record in the store does not fit what hosts take, and is not sent to them: %s", what, why)
+    LOG.error("%s: the database record failed validation and is not sent to hosts: %s", what, why)

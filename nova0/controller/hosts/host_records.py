@@ -67,7 +67,7 @@ def unreadable(host: str, why: str) -> None:
             return
         _logged[host] = why
     LOG.error(
-        "host %s: its last report cannot be read (%s): nothing is placed there until it reports again; "
-        "mend that host, or `nova0 evict %s` and fence it",
+        "host %s: its last report cannot be read (%s), so it is excluded from scheduling until it reports again; "
+        "repair that host, or run `nova0 evict %s` and fence it",
         *(host, why, host),
     )

@@ -80,7 +80,9 @@ class HostLiveness:
 
 
 def unknown_status(host: str) -> HostStatus:
-    return HostStatus(host=host, alive=False, status=Status.UNKNOWN, age_s=None, detail="no heartbeat since our start")
+    return HostStatus(
+        host=host, alive=False, status=Status.UNKNOWN, age_s=None, detail="no heartbeat since the controller started"
+    )
 
 
 def _rank(member: Member) -> int:

@@ -39,7 +39,7 @@ def regions(own: str) -> list[dict[str, Any]]:
 
 def services() -> list[dict[str, Any]]:
     own = [
-        {"id": id_of(kind), "type": kind, "name": name, "enabled": True, "description": f"{kind.capitalize()} of nova0"}
+        {"id": id_of(kind), "type": kind, "name": name, "enabled": True, "description": f"nova0 {kind} service"}
         for kind, name, _ in SERVICES
     ]
     return own + [_shown(row) for row in CatalogServiceRow.where("TRUE ORDER BY type, id")]

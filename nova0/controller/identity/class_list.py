@@ -67,11 +67,13 @@ def parse(text: Text) -> ClassList:
     """Return the students of a list. Raises ValueError, which names the lines that are wrong."""
     found, roster = ClassList(), _Roster()
     if text.is_guessed:
-        found.notes.append("it is not UTF-8 and was read as Windows-1252: check names with accents, or give --encoding")
+        found.notes.append(
+            "the file is not UTF-8 and was read as Windows-1252: check names with accents, or give --encoding"
+        )
     (first, header), *rows = _rows(unicodedata.normalize("NFC", text.content), found.notes)
     names = _columns(header, found.notes)
     ram_unit = 1024 if "ram" in names and _column(header[names.index("ram")]) in ("ram_gb", "ram_gib") else 1
-    errors = [f"line {first}: two columns say {name}" for name in COLUMNS if names.count(name) > 1]
+    errors = [f"line {first}: two columns are named {name}" for name in COLUMNS if names.count(name) > 1]
     for line, row in rows:
         cells = dict.fromkeys(COLUMNS, "") | {
             name: cell for name, cell in zip(names, row, strict=False) if name in COLUMNS
@@ -83,7 +85,7 @@ def parse(text: Text) -> ClassList:
             continue
         try:
             if any(row[len(names) :]):
-                raise ValueError(f"it has {len(row)} cells, and there are {len(names)} columns")
+                raise ValueError(f"the row has {len(row)} cells, but there are {len(names)} columns")
             if any(map(text.is_garbled, cells.values())):
                 raise ValueError("the encoding is unknown: save the file as UTF-8, or give --encoding (gbk, cp1251)")
             student = _student(cells, ram_unit)
@@ -95,7 +97,7 @@ def parse(text: Text) -> ClassList:
             found.notes += [f"line {line}: {warning}" for warning in _warnings(student)]
     if errors or not found.students:
         more = f"; and {len(errors) - MAX_ERRORS} more" if len(errors) > MAX_ERRORS else ""
-        raise ValueError(f"{'; '.join(errors[:MAX_ERRORS]) or 'it names nobody'}{more}")
+        raise ValueError(f"{'; '.join(errors[:MAX_ERRORS]) or 'the file lists no users'}{more}")
     return found
 
 
@@ -109,7 +111,7 @@ def _rows(text: str, notes: list[str]) -> list[tuple[int, list[str]]]:
             raise ValueError(f"it is not a CSV file: {error}") from None
         start = next((index for index, (_, cells) in enumerate(rows) if "user" in map(_column, cells)), None)
         if len(rows) - (start or 0) > MAX_ROWS:
-            raise ValueError(f"it has more than {MAX_ROWS} rows: make several classes")
+            raise ValueError(f"the file has more than {MAX_ROWS} rows: split it into several classes")
         if start is not None:
             return rows[start:]
         has_columns |= any(len(cells) > 1 for _, cells in rows)
@@ -144,7 +146,7 @@ def _columns(header: list[str], notes: list[str]) -> list[str]:
         if fallback in names and column not in names:
             names[names.index(fallback)] = column
     if unused := [cell for cell, name in zip(header, names, strict=True) if cell and name not in COLUMNS]:
-        notes.append(f"columns that are not used: {', '.join(unused)}; known are {', '.join(COLUMNS)}")
+        notes.append(f"ignored columns: {', '.join(unused)}; the supported columns are {', '.join(COLUMNS)}")
     return names
 
 
@@ -173,11 +175,11 @@ def _student(cells: dict[str, str], ram_unit: int) -> Student:
         if re.fullmatch(r"[0-9]([.,][0-9]+)?[Ee]\+[0-9]+", name):
             raise ValueError(f"{column} {name[:80]!r}: a spreadsheet shortened this number: format the column as text")
         if not is_name(name):
-            raise ValueError(f"{column} {name[:80]!r}: a name is {NAME_RULE}")
+            raise ValueError(f"{column} {name[:80]!r}: a name must be {NAME_RULE}")
     if one.role not in ROLES:
-        raise ValueError(f"role {one.role[:80]!r}: it is one of {', '.join(ROLES)}")
+        raise ValueError(f"role {one.role[:80]!r}: the role must be one of {', '.join(ROLES)}")
     if len(one.email) > 255 or len(one.password) > 255 or not (one.email + one.password).isprintable():
-        raise ValueError("email and password are one line of up to 255 characters each")
+        raise ValueError("email and password must each be one line of up to 255 characters")
     return one
 
 
@@ -190,7 +192,9 @@ def _iso_date(text: str) -> str:
         if month > 12:
             day, month = month, day
         elif day <= 12 and day != month and text[len(match[1])] != ".":  # With dots, the day always comes first.
-            raise ValueError(f"{text[:80]!r} is no expiry time, because it could mean two days: write YYYY-MM-DD")
+            raise ValueError(
+                f"{text[:80]!r} is not a valid expiry time, because the date is ambiguous: write YYYY-MM-DD"
+            )
     else:
         return text
     return f"{year}-{month:02}-{day:02}{re.sub(r'^ (?=[0-9]:)', ' 0', match[4] or '')}"
@@ -214,7 +218,7 @@ class _Roster:
     def add(self, student: Student) -> None:
         """Record a student. Raises ValueError for a duplicate user or a contradiction about a project."""
         if student.user.casefold() in self._users:
-            raise ValueError(f"user {student.user} is named twice")
+            raise ValueError(f"user {student.user} is listed twice")
         self._users.add(student.user.casefold())
         spelling = self._projects.setdefault(student.project.casefold(), student.project)
         if spelling != student.project:
@@ -222,7 +226,10 @@ class _Roster:
         for name, limit in student.quotas.items():
             other = self._quotas.setdefault((student.project, name), student)
             if other.quotas[name] != limit:
-                raise ValueError(f"{name}: {other.user}'s row gives project {student.project} {other.quotas[name]}")
+                raise ValueError(
+                    f"{name}: {other.user}'s row already sets this quota of project {student.project} to "
+                    f"{other.quotas[name]}"
+                )
 
 
 def _limit(column: str, text: str) -> int:

@@ -54,7 +54,7 @@ class Vault:
         try:
             return Fernet(self._path.read_bytes().strip())
         except ValueError:
-            raise ApiError(500, f"The controller's {KEY_FILE} is damaged: put it back from a backup.") from None
+            raise ApiError(500, f"The controller's {KEY_FILE} is damaged: restore it from a backup.") from None
 
 
 def _opened(fernet: Fernet, sealed: str) -> str | None:
@@ -74,7 +74,7 @@ def ec2_key(blob: str) -> Ec2Key:
     try:
         key = msgspec.json.decode(blob, type=Ec2Key)
     except (msgspec.DecodeError, RecursionError):
-        raise ValueError('it must be JSON with the texts "access" and "secret"') from None
+        raise ValueError('it must be a JSON object with the strings "access" and "secret"') from None
     if not key.access or not key.secret:
         raise ValueError("neither access nor secret may be empty")
     return key
@@ -87,7 +87,7 @@ def totp_seed(blob: str) -> bytes:
     except ValueError:
         raise ValueError("it must be a seed in base32") from None
     if len(seed) < SHORTEST_SEED:
-        raise ValueError(f"the seed must have {SHORTEST_SEED} bytes at least")
+        raise ValueError(f"the seed must be at least {SHORTEST_SEED} bytes")
     return seed
 
 

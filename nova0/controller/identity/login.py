@@ -53,7 +53,7 @@ class MoreProofNeeded(Exception):
     """What was shown is right, and is not all of any of the user's `rules`."""
 
     def __init__(self, receipt: Receipt, user: UserRow, rules: list[list[str]]) -> None:
-        super().__init__("more proof is needed")
+        super().__init__("additional authentication methods are required")
         self.receipt, self.user, self.rules = receipt, user, rules
 
 
@@ -76,13 +76,13 @@ class Login:
             _check_exchange(proofs[methods.index("token")], auth.get("scope"))
         proved: Claims = min(proofs, key=lambda proof: proof.expires_at)
         if len({(proof.user_id, proof.series) for proof in proofs}) > 1:
-            raise LoginRefused("two methods name different users")
+            raise LoginRefused("two authentication methods identify different users")
         delegated = [proof for proof in proofs if proof.is_delegated]
         if len(delegated) > 1:
-            raise LoginRefused("two methods have scopes of their own")
+            raise LoginRefused("two authentication methods each have a fixed scope")
         if delegated:
             if auth.get("scope") and "application_credential" in methods:
-                raise LoginRefused("an application credential has its own scope")
+                raise LoginRefused("an application credential has a fixed scope")
             proved = replace(delegated[0], expires_at=proved.expires_at, ends=proved.ends)
         shown = {method for proof in proofs for method in proof.methods}
         proved = replace(proved, methods=sorted(shown | self._received(receipt, proved)))
@@ -125,8 +125,8 @@ class Login:
         user = self.user_with(proof.get("user") or {})
         if passwords.has_expired(user):
             raise PasswordExpired(
-                f"The password is expired and needs to be changed for user: {user.id}. "
-                f"POST /v3/users/{user.id}/password does that, without a token."
+                f"The password is expired and needs to be changed for user: {user.id}. Use POST "
+                f"/v3/users/{user.id}/password, which does not require a token."
             )
         return fresh(self.store, user, "password")
 
@@ -177,7 +177,7 @@ class Login:
         except TokenInvalid as error:
             raise LoginRefused(f"receipt: {error}") from None
         if (receipt.user_id, receipt.series) != (proved.user_id, proved.series):
-            raise LoginRefused("the receipt is another user's, or older than the password")
+            raise LoginRefused("the receipt belongs to another user or predates a password change")
         return set(receipt.proved)
 
     def _check_factors(self, user: UserRow, proved: Claims) -> None:
@@ -185,7 +185,7 @@ class Login:
         if not rules or any(set(rule) <= set(proved.methods) for rule in rules):
             return
         if proved.is_delegated:  # a receipt would let the rest of the log-in leave its scope
-            raise LoginRefused("its methods fit none of the user's multi-factor rules")
+            raise LoginRefused("the authentication methods satisfy none of the user's multi-factor rules")
         ends = self.store.clock.now() + RECEIPT_S
         receipt = Receipt(
             user_id=user.id, proved=proved.methods, series=user.token_series, issued_at=time.time(), ends=ends
@@ -251,7 +251,7 @@ def _user_and_scope(proved: Claims, wanted: Any) -> tuple[UserRow, tuple[str, st
     """In a closure. The scope: its kind and id, or the id of a trust."""
     user = UserRow.one("id", proved.user_id)
     if user is None:
-        raise LoginRefused("the user is gone")
+        raise LoginRefused("the user was deleted")
     if proved.is_delegated:  # it may not leave its own
         return user, (proved.scope, proved.scope_id)
     return user, wanted[TRUST]["id"] if isinstance(wanted, dict) and TRUST in wanted else _scope(wanted, user)
@@ -261,7 +261,7 @@ def _use_trust(proved: Claims, trust_id: str) -> Claims:
     """In a transaction. Raises also TokenInvalid."""
     trust = TrustRow.one("id", trust_id)
     if trust is None or trust.trustee_user_id != proved.user_id or trust.remaining_uses == 0:
-        raise LoginRefused("no such trust of this trustee, or it is used up")
+        raise LoginRefused("the trust does not exist for this trustee, or has no remaining uses")
     if trust.remaining_uses:
         TrustRow.change({"id": trust_id}, remaining_uses=trust.remaining_uses - 1)
     scope = "project" if trust.project_id else ""

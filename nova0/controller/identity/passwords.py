@@ -33,7 +33,7 @@ class _Pattern(types.String):
         try:
             return str(re.compile(super().__call__(value)).pattern)
         except re.error as error:
-            raise ValueError(f"no regular expression: {error}") from None
+            raise ValueError(f"invalid regular expression: {error}") from None
 
 
 declare(
@@ -118,10 +118,15 @@ def may_choose(user: UserRow, password: str) -> None:
     """Whether a user may change to that now. Raises BadRequest, attempts.TooMany."""
     rules = CONF.security_compliance
     if user.options.get("lock_password"):
-        raise BadRequest("user.password: it is locked; an administrator changes it (option lock_password).")
+        raise BadRequest(
+            "user.password: the password is locked (option lock_password). Only an administrator can change it."
+        )
     days = rules.minimum_password_age
     if days and time.time() < (user.password_changed_at or 0) + days * DAY_S and not has_expired(user):
-        raise BadRequest(f"user.password: it must be used for {days} day(s) first; an administrator can reset it.")
+        raise BadRequest(
+            f"user.password: the password cannot be changed until it is {days} day(s) old. An administrator can reset "
+            "it."
+        )
     count = rules.unique_last_password_count
     for hashed in [user.password_hash, *user.password_history][:count]:
         with _TURNS.taken(_OURS):

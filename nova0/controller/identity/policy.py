@@ -73,9 +73,9 @@ class Policy:
         for pattern in role.calls:
             fitting = [call for call in calls if fnmatch.fnmatchcase(call, pattern)]
             if not fitting:
-                raise ValueError(f"[{name}]: {pattern!r} fits no call")
+                raise ValueError(f"[{name}]: {pattern!r} does not match any API call")
             allowed = [call for call in fitting if role.everywhere or calls[call] in _OF_A_PROJECT]
             if not allowed:
-                raise ValueError(f"[{name}]: {pattern!r} is for administrators, and needs everywhere = true")
+                raise ValueError(f"[{name}]: {pattern!r} matches an admin-only call and needs everywhere = true")
             for call in allowed:
                 self._grants.setdefault(call, {})[name.lower()] = role.everywhere

@@ -82,7 +82,7 @@ def _v4(request: Signed, secret: str) -> str:
     _check_age(moment)
     scope, names = named["Credential"].partition("/")[2], named["SignedHeaders"]
     if len(set(names.split(";"))) != len(names.split(";")):
-        raise ValueError("a header is named twice")
+        raise ValueError("a header is listed twice")
     signed_headers = "".join(f"{name}:{headers[name]}\n" for name in names.split(";"))
     canonical = (request.verb, request.path, _query(query, "X-Amz-Signature"), signed_headers, names, request.body_hash)
     digest = hashlib.sha256("\n".join(canonical).encode()).hexdigest()

@@ -164,12 +164,12 @@ class Tokens:
 
     def _unsealed(self, text: str, kind: type[T]) -> T:
         if len(text) > 2048:
-            raise TokenInvalid("not a token of ours")
+            raise TokenInvalid("the token was not issued by this cloud")
         try:
             sealed = text.encode("ascii")
             return msgspec.msgpack.decode(self._fernet.decrypt(sealed + b"=" * (-len(sealed) % 4)), type=kind)
         except (InvalidToken, UnicodeEncodeError, msgspec.DecodeError):
-            raise TokenInvalid("not a token of ours") from None
+            raise TokenInvalid("the token was not issued by this cloud") from None
 
     def _in_time(self, claims: Claims) -> None:
         """TokenInvalid for one that has ended by either clock, or was issued by a clock that was ahead."""
@@ -221,7 +221,7 @@ def _key(path: Path) -> bytes:
         atomic_file.create(path, Fernet.generate_key())
     key = path.read_bytes().strip()
     if not key:
-        raise RuntimeError(f"{path} is empty: put it back from a backup, or remove it: everybody logs in again then")
+        raise RuntimeError(f"{path} is empty: restore it from a backup, or remove it, which invalidates all tokens")
     return key
 
 
@@ -233,17 +233,17 @@ def look_up(claims: Claims) -> Identity:
     else:
         void = claims.series != user.token_series
     if void:
-        raise TokenInvalid("its user has changed the password, or was disabled, since")
+        raise TokenInvalid("the user changed their password or was disabled after the token was issued")
     if RevokedTokenRow.one("audit_id", claims.audit_ids[0]):
-        raise TokenInvalid("taken back")
+        raise TokenInvalid("the token was revoked")
     if claims.ec2_credential_id and mark_of(CredentialRow.one("id", claims.ec2_credential_id)) != claims.source_mark:
-        raise TokenInvalid("its EC2 credential is gone or changed")
+        raise TokenInvalid("the EC2 credential was deleted or changed")
     more: dict[str, Any] = {}
     target: ProjectRow | str = claims.scope_id
     if claims.scope == "project":
         project = ProjectRow.one("id", claims.scope_id)
         if project is None or not project.enabled:
-            raise TokenInvalid("its project is gone or disabled")
+            raise TokenInvalid("the project was deleted or disabled")
         target = project
         more = {
             "project_id": project.id,
@@ -259,25 +259,25 @@ def look_up(claims: Claims) -> Identity:
     if claims.trust_id:
         more["trust"] = trust = TrustRow.one("id", claims.trust_id)
         if trust is None or (trust.expires_at and trust.expires_at < time.time()):
-            raise TokenInvalid("its trust is gone")
+            raise TokenInvalid("the trust no longer exists")
         holder = _enabled_user(trust.trustor_user_id)
         if mark_of(holder) != claims.source_mark:
-            raise TokenInvalid("its trustor has changed the password, or was disabled, since")
+            raise TokenInvalid("the trustor changed their password or was disabled after the token was issued")
         _enabled_domain((user if trust.impersonation else holder).domain_id)  # the other's is looked at below
         user = holder if trust.impersonation else user
     roles = known.given_by(role_ids(holder.id, target)) if claims.scope else []
     if claims.trust_id:
         if not set(more["trust"].role_ids) <= dict(roles).keys():
-            raise TokenInvalid("its trustor has lost a role of the trust")
+            raise TokenInvalid("the trustor no longer has a delegated role")
         roles = known.given_by(more["trust"].role_ids)
     if claims.credential_id:
         more["credential"] = credential = ApplicationCredentialRow.one("id", claims.credential_id)
         if credential is None or (credential.expires_at and credential.expires_at < time.time()):
-            raise TokenInvalid("its application credential is gone")
+            raise TokenInvalid("the application credential no longer exists")
         given = known.given_by(role["id"] for role in credential.roles)
         roles = [role for role in roles if role in given]
     if claims.scope and not roles:
-        raise TokenInvalid("its user has no role there")
+        raise TokenInvalid("the user has no role in the token's scope")
     _check_expiry(holder)
     _check_expiry(target)
     return Identity(
@@ -302,12 +302,12 @@ def _check_expiry(row: UserRow | ProjectRow | str) -> None:
 def _enabled_user(user_id: str) -> UserRow:
     user = UserRow.one("id", user_id)
     if user is None or not user.enabled:
-        raise TokenInvalid("its user is gone or disabled")
+        raise TokenInvalid("the user was deleted or disabled")
     return user
 
 
 def _enabled_domain(domain_id: str) -> tuple[str, str]:
     row = DomainRow.one("id", domain_id)
     if row is None or not row.enabled:
-        raise TokenInvalid("its domain is gone or disabled")
+        raise TokenInvalid("the domain was deleted or disabled")
     return row.id, row.name

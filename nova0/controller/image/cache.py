@@ -94,7 +94,9 @@ def _bring(state_dir: Path, image: ImageRow, file: Path, outer: Watch) -> None:
     def in_time() -> None:
         outer()
         if time.monotonic() > deadline:
-            raise ImageStoreFailed(name, f"it took more than {CONF.image.import_timeout_s} s (import_timeout_s)")
+            raise ImageStoreFailed(
+                name, f"the download took more than {CONF.image.import_timeout_s} s (import_timeout_s)"
+            )
 
     def watch() -> None:
         in_time()
@@ -111,7 +113,7 @@ def _bring(state_dir: Path, image: ImageRow, file: Path, outer: Watch) -> None:
                 with enabled.get(state_dir, name).opened(image, watch) as pieces:
                     came = storage.fill(state_dir, descriptor, _at_most(pieces, image.size or 0))
                 if came.sha512 != image.sha512:
-                    raise ImageStoreFailed(name, f"it has other bytes than image {image.id} was made of")
+                    raise ImageStoreFailed(name, f"the stored data does not match image {image.id}")
                 break
             except ImageStoreFailed as error:
                 LOG.warning("image %s: %s", image.id, error)

@@ -99,7 +99,7 @@ def sweep(store: Store, state_dir: Path, is_needed: Callable[[str], bool] = lamb
         except storage.UploadBusy:
             is_busy = True
         except ImageStoreFailed as error:
-            LOG.warning("image %s: its bytes are removed later: %s", row.image_id, error)
+            LOG.warning("image %s: deleting its data failed and will be retried: %s", row.image_id, error)
             failing.add(row.store)
     return is_busy, bool(failing)
 

@@ -81,14 +81,14 @@ def is_offered() -> bool:
 def target_of(url: str) -> Target:
     """Raises DownloadFailed where the URL alone shows that it may not be fetched."""
     if len(url) > URL_MOST or not (url.isascii() and url.isprintable()) or " " in url:
-        raise DownloadFailed(f"a URL has at most {URL_MOST} characters, of ASCII, and no blanks")
+        raise DownloadFailed(f"the URL must be at most {URL_MOST} ASCII characters, without spaces")
     try:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port or _PORTS.get(parts.scheme, 0)
     except ValueError:
-        raise DownloadFailed("the URL's host or port can't be read") from None
+        raise DownloadFailed("the URL's host or port is invalid") from None
     if parts.scheme not in _PORTS or not host or len(host) > 253 or "@" in parts.netloc or "%" in host:
-        raise DownloadFailed("a URL begins with http:// or https:// and a host, without user or password")
+        raise DownloadFailed("the URL must begin with http:// or https:// and a host, without user or password")
     if not any(fnmatchcase(host, pattern.lower()) for pattern in CONF.image.download_hosts):
         raise DownloadFailed(f"{host} is not among the hosts that the operator allows (download_hosts)")
     if port not in CONF.image.download_ports:
@@ -162,7 +162,7 @@ def _translated(target: Target) -> Iterator[None]:
     except OSError as error:
         raise DownloadFailed(f"{target.host}: {error.strerror or error}") from None
     except (http.client.HTTPException, ValueError):
-        raise DownloadFailed(f"{target.host} gave no whole answer in HTTP") from None
+        raise DownloadFailed(f"{target.host} sent an invalid or incomplete HTTP response") from None
 
 
 def _connect(target: Target) -> socket.socket:
@@ -205,7 +205,7 @@ class _Watched(io.RawIOBase):
             with _watching(self._watch):
                 return self._socket.recv_into(buffer)
         except TimeoutError:
-            raise TimeoutError(f"silent for {SILENT_S} s") from None
+            raise TimeoutError(f"no data received for {SILENT_S} s") from None
 
 
 def _get(target: Target, watched: Any) -> http.client.HTTPResponse:
@@ -224,9 +224,9 @@ def _body(target: Target, response: http.client.HTTPResponse) -> Iterator[bytes]
             _check_size(size)
             yield piece
     if response.length:
-        raise DownloadFailed(f"{target.host} ended {response.length} bytes before the end")
+        raise DownloadFailed(f"{target.host} closed the connection {response.length} bytes before the end")
 
 
 def _check_size(size: int) -> None:
     if size > CONF.image.download_max_mb << 20:
-        raise DownloadFailed(f"it is larger than {CONF.image.download_max_mb} MiB (download_max_mb)")
+        raise DownloadFailed(f"the image is larger than {CONF.image.download_max_mb} MiB (download_max_mb)")

@@ -37,7 +37,7 @@ from nova0.native import offload
 LOG = logging.getLogger(__name__)
 TASKS_KEPT = 10  # of one image
 _IMPORTING = "os_glance_importing_to_stores"
-INTERRUPTED = "The import was interrupted: the controller's process ended, or lost its store. Import the image again."
+INTERRUPTED = "The import was interrupted: the controller stopped or lost its database. Import the image again."
 
 declare(
     [cfg.IntOpt("imports_per_project", default=10, min=1, help="Maximum concurrent image imports per project.")],
@@ -89,8 +89,8 @@ def start(
         image = awaiting()
         if under_way(image.owner or "") >= CONF.image.imports_per_project:
             raise quota.OverLimit(
-                f"Project {image.owner} has {CONF.image.imports_per_project} imports under way "
-                "(imports_per_project): ask again when one has ended."
+                f"Project {image.owner} has {CONF.image.imports_per_project} imports in progress "
+                "(imports_per_project). Retry when one has finished."
             )
         if not wanted.url:  # its size is known, and counts once already
             quota.bytes_more(image.owner or "", (image.size or 0) * (len(wanted.stores) - (not wanted.is_copy)))
@@ -173,7 +173,7 @@ class _Import:
                 message = INTERRUPTED
             except Exception:
                 LOG.exception("image %s: import %s failed", image.id, self._task_id)
-                message = "The import failed unexpectedly; the controller's log has it under this task's id."
+                message = "The import failed unexpectedly. Search the controller's log for this task's id."
             _fail(self._store, self._state_dir, image.id, self._task_id, message)
 
     def _receive(self) -> None:
@@ -192,7 +192,7 @@ class _Import:
             with self._copies.put(cache.file_of(self._state_dir, self._image, self._watch)) as reached:
                 self._store.write(partial(closure, reached))
         except FileNotFoundError:
-            raise ImportFailed("the image's bytes are missing on this controller") from None
+            raise ImportFailed("the image data is missing on this controller") from None
 
     def _succeeded(self, reached: Collection[str], **columns: Any) -> ImageRow:
         """Inside a store closure."""
@@ -218,7 +218,7 @@ class _Import:
         try:
             pieces = storage.send(self._state_dir, name.name, 0, self._image.size or 0)
         except FileNotFoundError:
-            raise ImportFailed("the staged bytes are not on this controller; stage them again") from None
+            raise ImportFailed("the staged data is not on this controller; stage it again") from None
         name.unlink(missing_ok=True)  # they are open, and go however this ends
         yield pieces, self._image.size
 
@@ -246,7 +246,9 @@ def _verified(pieces: Iterator[bytes], digest: Digest) -> Iterator[bytes]:
         hashed.update(piece)
         yield piece
     if hashed.hexdigest() != digest.value:
-        raise ImportFailed(f"the {digest.algorithm} of its bytes is {hashed.hexdigest()}, not the os_hash_value given")
+        raise ImportFailed(
+            f"the {digest.algorithm} of the image data is {hashed.hexdigest()}, which does not match os_hash_value"
+        )
 
 
 def _lock_file(state_dir: Path, image_id: str, task_id: str) -> Path:

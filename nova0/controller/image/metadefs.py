@@ -33,7 +33,7 @@ def _standard(name: str) -> NamespaceRow:
     return NamespaceRow(
         namespace=name,
         display_name=title,
-        description="What nova0 reads.",
+        description="Properties that nova0 supports.",
         visibility="public",
         protected=True,
         owner="admin",
@@ -67,9 +67,9 @@ def to_change(context: RequestContext, name: str, *, deleting: bool = False) -> 
     """`deleting`: it, or a part of it. Raises NotFound, Forbidden."""
     row = get(context, name)
     if name in NAMESPACES:
-        raise errors.Forbidden(f"Namespace {name} describes what nova0 reads and can't be changed: make your own.")
+        raise errors.Forbidden(f"Namespace {name} is built in and can't be changed: create your own namespace.")
     if deleting and row.protected:
-        raise errors.Forbidden(f"Namespace {name} is protected: neither it nor a part of it can be deleted.")
+        raise errors.Forbidden(f"Namespace {name} is protected: it and its contents cannot be deleted.")
     return row
 
 
@@ -82,7 +82,7 @@ def new(name: str, owner: str) -> NamespaceRow:
     """Not yet saved. Raises Conflict, ApiError 413."""
     check_free(name)
     if NamespaceRow.select().count() >= MOST_NAMESPACES:
-        raise errors.ApiError(413, f"There may be {MOST_NAMESPACES} namespaces, and no more.")
+        raise errors.ApiError(413, f"The limit of {MOST_NAMESPACES} namespaces has been reached.")
     return NamespaceRow(namespace=name, owner=owner)
 
 
@@ -105,9 +105,9 @@ def save(row: NamespaceRow) -> None:
     parts = {kind: getattr(row, kind) for kind in PARTS}
     for kind, (_, most) in PARTS.items():
         if len(parts[kind]) > most:
-            raise errors.ApiError(413, f"{kind}: a namespace may have {most}, and no more.")
+            raise errors.ApiError(413, f"{kind}: at most {most} are allowed per namespace.")
         setattr(row, kind, parts[kind])  # known to be changed
     if len(msgspec.json.encode(parts)) > MOST_BYTES:
-        raise errors.ApiError(413, f"The definitions of a namespace may have {MOST_BYTES} bytes together.")
+        raise errors.ApiError(413, f"The definitions in a namespace must not exceed {MOST_BYTES} bytes in total.")
     row.updated_at = now()
     row.save()

@@ -28,11 +28,13 @@ NAMESPACES: dict[str, tuple[str, dict[str, str], dict[str, Any]]] = {
         "Operating system",
         {IMAGE: ""},
         {
-            "os_distro": _text("Distribution", "Its short name, such as debian."),
+            "os_distro": _text("Distribution", "The distribution's short name, such as debian."),
             "os_type": _text("Kind", "Windows gets a clock on local time and Hyper-V features.", "linux", "windows"),
-            "os_admin_user": _text("User", "Who logs in by key, and whose password is set."),
-            "os_require_quiesce": _flag("Quiet snapshots only", "No snapshot unless file systems can be frozen."),
-            "auto_disk_config": _text("Disk config", "Whether servers show AUTO.", "true", "false", "disabled"),
+            "os_admin_user": _text("User", "The account for SSH logins and password changes."),
+            "os_require_quiesce": _flag("Require quiescing", "Snapshots fail unless file systems can be frozen."),
+            "auto_disk_config": _text(
+                "Disk config", "Whether servers report the disk config AUTO.", "true", "false", "disabled"
+            ),
         },
     ),
     "OS::Nova0::DirectBoot": (
@@ -41,14 +43,14 @@ NAMESPACES: dict[str, tuple[str, dict[str, str], dict[str, Any]]] = {
         {
             "kernel_id": _text("Kernel", "The id of an image that holds the kernel."),
             "ramdisk_id": _text("Ramdisk", "The id of an image that holds its initial ramdisk."),
-            "os_command_line": _text("Command line", "What that kernel is started with."),
+            "os_command_line": _text("Command line", "The kernel's boot arguments."),
         },
     ),
     "OS::Nova0::Devices": (
         "Virtual hardware",
         {IMAGE: ""},
         {
-            "hw_machine_type": _text("Machine type", "QEMU's name of the board, such as pc or q35."),
+            "hw_machine_type": _text("Machine type", "The QEMU machine type, such as pc or q35."),
             "hw_firmware_type": _text(
                 "Firmware", "The default is bios, or uefi on arm64.", *CHOICES["hw_firmware_type"]
             ),
@@ -62,29 +64,35 @@ NAMESPACES: dict[str, tuple[str, dict[str, str], dict[str, Any]]] = {
             "hw_video_model": _text(
                 "Video card", "The default is vga, or virtio on arm64.", *CHOICES["hw_video_model"]
             ),
-            "hw_vif_model": _text("Network card", "QEMU's name of the model; virtio where none is given."),
-            "hw_cdrom_bus": _text("Bus of the config drive", "Such as ide or sata; else by the machine type."),
-            "hw_qemu_guest_agent": _flag("Guest agent", "It runs QEMU's agent, which sets passwords and freezes."),
-            "hw_rescue_device": _text("Rescue device", "What it appears as when it rescues a server.", "disk", "cdrom"),
-            "hw_rescue_bus": _text("Rescue bus", "Where that is attached.", "virtio", "scsi", "sata", "ide", "usb"),
+            "hw_vif_model": _text("NIC model", "The QEMU device model. The default is virtio."),
+            "hw_cdrom_bus": _text(
+                "Config drive bus", "For example ide or sata. The default depends on the machine type."
+            ),
+            "hw_qemu_guest_agent": _flag(
+                "Guest agent", "The image runs the QEMU guest agent, which sets passwords and freezes file systems."
+            ),
+            "hw_rescue_device": _text("Rescue device", "The device type when used as a rescue image.", "disk", "cdrom"),
+            "hw_rescue_bus": _text(
+                "Rescue bus", "The bus of the rescue device.", "virtio", "scsi", "sata", "ide", "usb"
+            ),
         },
     ),
     "OS::Nova0::Hypervisor": (
-        "Hosts that can run an image",
+        "Host requirements",
         {IMAGE: ""},
         {
-            "hw_architecture": _text("Architecture", "Only hosts that run this one, such as x86_64 or aarch64."),
-            "hw_vm_mode": _text("Mode", "Only hosts that offer this kind of guest, such as hvm."),
-            "img_hv_type": _text("Hypervisor", "Only hosts with this one, such as qemu or kvm."),
-            "img_hv_requested_version": _text("Its version", "Only hosts whose version fits, such as >=7.2."),
+            "hw_architecture": _text("Architecture", "The required architecture, such as x86_64 or aarch64."),
+            "hw_vm_mode": _text("Mode", "The required virtualization mode, such as hvm."),
+            "img_hv_type": _text("Hypervisor", "The required hypervisor, such as qemu or kvm."),
+            "img_hv_requested_version": _text("Hypervisor version", "The required version, such as >=7.2."),
         },
     ),
     "OS::Nova0::Processors": (
-        "Processors and NUMA",
+        "CPUs and NUMA",
         {FLAVOR: "hw:", IMAGE: "hw_"},
         {
-            "cpu_policy": _text("CPU policy", "Dedicated: each vCPU has a processor alone.", "shared", "dedicated"),
-            "numa_nodes": _count("NUMA nodes", "Processors and memory are divided evenly among so many.", 1),
+            "cpu_policy": _text("CPU policy", "With dedicated, each vCPU has its own host CPU.", "shared", "dedicated"),
+            "numa_nodes": _count("NUMA nodes", "vCPUs and memory are divided evenly among the nodes.", 1),
         },
     ),
     "OS::Nova0::Memory": (
@@ -93,12 +101,12 @@ NAMESPACES: dict[str, tuple[str, dict[str, str], dict[str, Any]]] = {
         {"mem_page_size": _text("Page size", "small, large, or a size such as 2MB or 1GB.")},
     ),
     "OS::Nova0::Resources": (
-        "What a server takes of its host",
+        "Resource allocation overrides",
         {FLAVOR: "resources:"},
         {
-            "VCPU": _count("vCPUs", "Counted in place of the flavor's."),
-            "MEMORY_MB": _count("Memory", "MiB counted in place of the flavor's."),
-            "DISK_GB": _count("Disk", "GiB counted in place of the flavor's."),
+            "VCPU": _count("vCPUs", "vCPUs to allocate instead of the flavor's value."),
+            "MEMORY_MB": _count("Memory", "MiB to allocate instead of the flavor's value."),
+            "DISK_GB": _count("Disk", "GiB to allocate instead of the flavor's value."),
         },
     ),
 }

@@ -83,7 +83,7 @@ def names_a_file(image_id: str) -> bool:
 def path(state_dir: Path, image_id: str) -> Path:
     """Where an image's bytes are. Raises FileNotFoundError for an id that would lead out of their folder."""
     if not names_a_file(image_id):
-        raise FileNotFoundError(errno.ENOENT, "no file has such a name", image_id)
+        raise FileNotFoundError(errno.ENOENT, "invalid image file name", image_id)
     return folder(state_dir) / image_id
 
 
@@ -125,7 +125,7 @@ def _blocks(descriptor: int, close: Callable[[], None], start: int, stop: int) -
         while start < stop:
             block = offload(os.pread, descriptor, min(_BLOCK, stop - start), start)
             if not block:
-                raise OSError(errno.EIO, "the image file is shorter than it was")
+                raise OSError(errno.EIO, "the image file was truncated")
             start += len(block)
             yield block
     finally:
@@ -319,9 +319,11 @@ def check_room(state_dir: Path, length: int | None) -> None:
 
 def _full(state_dir: Path, error: OSError | None = None, too_large: bool = False) -> StorageFull:
     free = max(0, shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES)
-    LOG.error("images: %s takes no more bytes: %s (%d bytes free)", folder(state_dir), error or "too little room", free)
+    LOG.error(
+        "images: cannot write to %s: %s (%d bytes free)", folder(state_dir), error or "not enough free space", free
+    )
     return StorageFull(
-        f"The controller's image storage takes no more bytes: {free / 2**30:.1f} GiB are free there. Nothing was kept: "
-        "delete images, or have the operator free space or give state_path a larger disk; then upload it again.",
+        f"The controller's image storage is full: {free / 2**30:.1f} GiB are free. The upload was discarded. Delete "
+        "images, or ask the operator to free space or move state_path to a larger disk; then upload it again.",
         too_large,
     )

@@ -16,13 +16,13 @@ Range = IPv4Network | IPv6Network
 Pool = dict[str, str]  # {"start", "end"}
 Used = dict[str, set[int]]  # subnet id -> its addresses in use: read once where one transaction takes several
 NOT_FOR_GUESTS: dict[Range, str] = {  # what a guest could not use; any other range may be in use elsewhere, too
-    IPv4Network("0.0.0.0/8"): "this network",
+    IPv4Network("0.0.0.0/8"): "unspecified source addresses",
     IPv4Network("127.0.0.0/8"): "loopback",
-    IPv4Network("169.254.0.0/16"): "the link itself, metadata too",
+    IPv4Network("169.254.0.0/16"): "link-local addresses and metadata",
     IPv4Network("224.0.0.0/4"): "multicast",
-    IPv4Network("240.0.0.0/4"): "broadcast and nothing else",
-    IPv6Network("::/8"): "loopback and addresses that stand for those of IPv4",
-    IPv6Network("fe80::/10"): "the link itself, metadata too",
+    IPv4Network("240.0.0.0/4"): "broadcast and future use",
+    IPv6Network("::/8"): "loopback and IPv4-mapped addresses",
+    IPv6Network("fe80::/10"): "link-local addresses and metadata",
     IPv6Network("ff00::/8"): "multicast",
 }
 
@@ -34,7 +34,7 @@ def canonical(field: str, text: str) -> str:
     except ValueError:
         found = None
     if found is None or "%" in text or getattr(found, "ipv4_mapped", None):
-        raise errors.BadRequest(f"{field}: {text} is not an address of IPv4 or IPv6.", "InvalidInput")
+        raise errors.BadRequest(f"{field}: {text} is not a valid IPv4 or IPv6 address.", "InvalidInput")
     return str(found if "/" in text else found.ip)
 
 
@@ -46,7 +46,9 @@ def range_for_guests(field: str, text: str) -> Range:
     for kept, purpose in NOT_FOR_GUESTS.items():
         if cidr.version == kept.version and cidr.overlaps(kept):
             example = "10.20.0.0/24" if cidr.version == 4 else "fd00:20::/64"
-            message = f"{field}: {cidr} can't be given to guests: {kept} is for {purpose}. Use e.g. {example}."
+            message = (
+                f"{field}: {cidr} cannot be used for servers: {kept} is reserved for {purpose}. Use e.g. {example}."
+            )
             raise errors.BadRequest(message, "InvalidInput")
     return cidr
 
@@ -86,7 +88,7 @@ def check_pools(cidr: Range, gateway: str | None, pools: list[Pool]) -> None:
     """ApiError 400/409 naming the pool that is backwards, outside, overlapping, or holds the gateway."""
     for address in (address for pool in pools for address in pool.values()):
         if ip_address(address).version != cidr.version:
-            message = f"allocation_pools: {address} is no IPv{cidr.version} address."
+            message = f"allocation_pools: {address} is not an IPv{cidr.version} address."
             raise errors.BadRequest(message, "InvalidAllocationPool")
     ranges = sorted((int(ip_address(pool["start"])), int(ip_address(pool["end"]))) for pool in pools)
     first, last = _hosts(cidr)
@@ -97,7 +99,8 @@ def check_pools(cidr: Range, gateway: str | None, pools: list[Pool]) -> None:
             raise errors.BadRequest(f"allocation_pools: {shown} ends before it starts.", "InvalidAllocationPool")
         if start < first or end > last:
             raise errors.BadRequest(
-                f"allocation_pools: {shown} is not within the hosts of {cidr}.", "OutOfBoundsAllocationPool"
+                f"allocation_pools: {shown} is not within the host address range of {cidr}.",
+                "OutOfBoundsAllocationPool",
             )
         if start <= before:
             raise errors.Conflict(f"allocation_pools: {shown} overlaps another pool.", "OverlappingAllocationPools")
@@ -172,9 +175,9 @@ def take(subnet: SubnetRow, port_id: str, wanted: str | None = None, known: Used
     if wanted is None:
         wanted = lowest_free(subnet, known)
         if wanted is None:
-            why = "is used up; give its network another subnet."
+            why = "is exhausted. Add another subnet to the network."
             if not subnet.allocation_pools:
-                why = "gives none by itself, for it has no allocation pool: name an address, or give it a pool."
+                why = "has no allocation pool. Specify an address, or add a pool."
             raise errors.Conflict(
                 f"No more IP addresses available on network {subnet.network_id}: subnet {subnet.cidr} {why}",
                 "IpAddressGenerationFailure",

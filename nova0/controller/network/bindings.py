@@ -82,7 +82,7 @@ def activate_binding(instance_uuid: str, host: str) -> None:
     prepared = {row.port_id: row for row in rows if row.host == host}
     missing = sorted({row.port_id for row in rows} - prepared.keys())
     if missing:
-        raise errors.Conflict(f"Port {missing[0]} has no binding on host {host}: prepare it there first.")
+        raise errors.Conflict(f"Port {missing[0]} has no binding on host {host}: create the binding first.")
     for id, row in prepared.items():
         if not row.active:
             PortBindingRow.change({"port_id": id, "active": True}, active=False)
@@ -98,7 +98,7 @@ def drop_binding(instance_uuid: str, host: str) -> None:
     here = [row for row in _bound(instance_uuid) if row.host == host]
     for row in here:
         if row.active:
-            raise errors.Conflict(f"Port {row.port_id} is active on host {host}: activate it on another first.")
+            raise errors.Conflict(f"Port {row.port_id} is active on host {host}: activate it on another host first.")
         PortBindingRow.delete().where(PortBindingRow.port_id == row.port_id, PortBindingRow.host == host).execute()
     touch({row.network_id for row in here})
 

@@ -56,7 +56,7 @@ def next_vni() -> int:
     while has_vni(vni):
         vni = vni + 1 if vni < LAST_VNI else FIRST_VNI
         if vni == start:
-            raise errors.Conflict("Every VXLAN network number is in use: delete a network.", "NoNetworkAvailable")
+            raise errors.Conflict("Every VXLAN VNI is in use: delete a network.", "NoNetworkAvailable")
     after = vni + 1 if vni < LAST_VNI else FIRST_VNI
     FactRow.put(name=_NEXT_VNI, value=after)
     return vni
@@ -145,7 +145,9 @@ def give_automatic(subnet: SubnetRow) -> list[PortRow]:
     rows = [(subnet.id, ipv6.RFC2462.address(subnet.cidr, port.mac_address), port.id) for port in ports]
     if any(address == subnet.gateway_ip for _, address, _ in rows):
         mac = ipv6.RFC2462.mac(str(subnet.gateway_ip))
-        raise errors.Conflict(f"gateway_ip: {subnet.gateway_ip} is of the port with MAC {mac}.", "GatewayIpInUse")
+        raise errors.Conflict(
+            f"gateway_ip: {subnet.gateway_ip} conflicts with the address of the port with MAC {mac}.", "GatewayIpInUse"
+        )
     for start in range(0, len(rows), _AT_ONCE):
         some = rows[start : start + _AT_ONCE]
         DATABASE.execute_sql(_GIVE + ", ".join(["(?, ?, ?)"] * len(some)), [value for row in some for value in row])

@@ -32,7 +32,7 @@ def validate_request(context: RequestContext, requested: Any, count: int = 1) ->
         if "port" in entry:
             _check_port(context, entry, count)
             if entry["port"] in seen_ports:
-                raise errors.BadRequest(f"networks: port {entry['port']} is named twice.")
+                raise errors.BadRequest(f"networks: port {entry['port']} is specified twice.")
             seen_ports.add(entry["port"])
             entry.pop("uuid", None)
         elif "uuid" in entry:
@@ -60,7 +60,9 @@ def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted 
         raise errors.Conflict("Multiple possible networks found, use a Network ID to be more specific.")
     if not found:
         if must:
-            raise errors.BadRequest("Unable to automatically allocate a network: the project has none; make one first.")
+            raise errors.BadRequest(
+                "Unable to automatically allocate a network: the project has no network. Create one first."
+            )
         return "none"
     entry = {"uuid": found[0].id}
     _check_network(context, entry, count)
@@ -90,7 +92,7 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
         return
     for family in making.families([subnet for subnet in subnets if not ipv6.is_automatic(subnet)]):
         if sum(map(addresses.free_count, family)) < count:
-            raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} wanted.")
+            raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} requested.")
 
 
 def _check_port(context: RequestContext, entry: dict[str, Any], count: int) -> None:
@@ -98,12 +100,14 @@ def _check_port(context: RequestContext, entry: dict[str, Any], count: int) -> N
     if row is None or not context.can_see(row.project_id):
         raise errors.BadRequest(f"Port id {entry['port']} could not be found.")
     if "fixed_ip" in entry:
-        raise errors.BadRequest(f"networks: fixed_ip can't be given with port {row.id}, which has its own.")
+        raise errors.BadRequest(f"networks: fixed_ip cannot be specified together with port {row.id}.")
     if count > 1:
         raise errors.BadRequest("Unable to launch multiple instances with a single configured port ID.")
     if row.device_id:
         raise errors.Conflict(f"Port {row.id} is still in use.")
     if int(row.mac_address[:2], 16) & 1:
-        raise errors.BadRequest(f"Port {row.id} has a multicast address ({row.mac_address}): no guest can have it.")
+        raise errors.BadRequest(
+            f"Port {row.id} has a multicast address ({row.mac_address}) and cannot be attached to a server."
+        )
     if FixedAddressRow.get_or_none(FixedAddressRow.port_id == row.id) is None:
         raise errors.BadRequest(f"Port {row.id} requires a FixedIP in order to be used.")

@@ -68,7 +68,7 @@ def add_port(instance: InstanceRow, entry: dict[str, Any], position: int) -> Por
 def _adopt(port_id: str, instance: InstanceRow, owner: str, position: int) -> PortRow:
     row = PortRow.one("id", port_id)
     if row is None:
-        raise errors.BadRequest(f"Port {port_id} could not be found: it was deleted after the server was asked for.")
+        raise errors.BadRequest(f"Port {port_id} could not be found: it was deleted after the server was requested.")
     if row.device_id not in ("", instance.uuid):
         raise errors.Conflict(f"Port {port_id} is in use by {row.device_id}.")
     row.device_id, row.device_owner, row.position, row.updated_at = instance.uuid, owner, position, now()
@@ -88,7 +88,7 @@ def _make(
     id = entry["uuid"]
     network = NetworkRow.one("id", id)
     if network is None:
-        raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was asked for.")
+        raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was requested.")
     if not making.subnets_of(id):
         raise errors.BadRequest(f"Network {id} requires a subnet in order to boot instances on.")
     return making.port(

@@ -70,8 +70,8 @@ def revoke(network: NetworkRow, target: str, kind: str = "RbacPolicyInUse") -> N
     ports = ports.where(PortRow.project_id.not_in(list(left)) if target == EVERYBODY else PortRow.project_id == target)
     if EVERYBODY not in left and ports.exists():
         raise errors.Conflict(
-            f"Unable to reconfigure sharing settings for network {network.id}. Multiple tenants are using it: their "
-            "ports must go first.",
+            f"Unable to reconfigure sharing settings for network {network.id}. Multiple tenants are using it: delete "
+            "their ports first.",
             kind,
         )
     if target == EVERYBODY:

@@ -33,7 +33,7 @@ def allocate(pool: SubnetPoolRow, project_id: str, wanted: Range | int) -> Range
     length = wanted if isinstance(wanted, int) else wanted.prefixlen
     if not pool.min_prefixlen <= length <= pool.max_prefixlen:
         raise errors.BadRequest(
-            f"prefixlen: subnet pool {pool.id} gives /{pool.min_prefixlen} to /{pool.max_prefixlen}, not /{length}.",
+            f"prefixlen: subnet pool {pool.id} allows /{pool.min_prefixlen} to /{pool.max_prefixlen}, not /{length}.",
             "MinPrefixSubnetAllocationError" if length < pool.min_prefixlen else "MaxPrefixSubnetAllocationError",
         )
     subnets, size = taken(pool), 1 << ((32 if pool.ip_version == 4 else 128) - length)

@@ -44,4 +44,4 @@ class Publisher:
                         last = row.id
                         self._bus.stub(NotificationsAPI).notify(row.id, row.payload)
             except Exception:
-                log.exception("casting notifications failed; they can be read by HTTP")
+                log.exception("publishing notifications failed; they are still available over HTTP")

@@ -60,7 +60,7 @@ class AttachInterface(StagedOperation):
             limits.check(ports.RESOURCE, row.project_id)
         port = networks.add_port(row, entry, min(free))
         if why := needs.of_ports([port.id]).refusal_of(row.host or ""):
-            raise BadRequest(f"The host of instance {row.uuid} can't carry network {port.network_id}: {why}.")
+            raise BadRequest(f"The host of instance {row.uuid} cannot connect to network {port.network_id}: {why}.")
         networks.bind(row.uuid, row.host)
         asked = list(row.spec.requested_networks) if isinstance(row.spec.requested_networks, list) else []
         asked[port.position : port.position + 1] = [entry]
@@ -88,7 +88,7 @@ class AttachInterface(StagedOperation):
         try:
             detach(self, timeout_s=UNDO_TIMEOUT_S)
         except (InstanceNotFound, NotSupported, Failed) as error:
-            log.info("%s of %s: nothing to take back: %s", self.kind, self.uuid, error)
+            log.info("%s of %s: nothing to roll back: %s", self.kind, self.uuid, error)
         except (MeshError, HostHasEnough):
             return super().roll_back()
         self.write(lambda: release(self.row))

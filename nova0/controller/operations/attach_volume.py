@@ -52,7 +52,7 @@ class ChangeVolume(StagedOperation):
 
         def commit() -> None:
             if VolumeAttachmentRow.one("id", self.data["attachment_id"]) is None:
-                raise Failed(f"volume {self.data['volume_id']} is not the server's any more")
+                raise Failed(f"volume {self.data['volume_id']} is no longer reserved for the server")
             attachments.set_status(self.data["attachment_id"], self.during)
             raise_generation(self.uuid)
 

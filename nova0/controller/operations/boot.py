@@ -86,7 +86,7 @@ class Boot(Operation):
         scheduler = self.context.scheduler
         self._wait_for_the_batch()
         if self.row.attempt > CLAIM_TRIES:
-            raise Failed("No valid host was found: every host chosen had lost its room before it could be claimed")
+            raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
         turn = scheduler.turn()
         requests, placed, mine = self.context.store.read(self._requests)
         if mine:  # with the others of its batch
@@ -142,7 +142,7 @@ class Boot(Operation):
         waiting = self.context.store.read(lambda: life.not_ready(self.uuid))
         for volume_id, status in waiting.items():
             if status not in life.BEING_MADE:
-                raise Failed(f"Volume {volume_id} is {status}: `openstack volume message list` says why")
+                raise Failed(f"Volume {volume_id} is {status}: see `openstack volume message list`")
         if waiting:
             return RetryAfter(seconds=VOLUMES_LOOK_S)
 
@@ -161,7 +161,9 @@ class Boot(Operation):
         except ControllerUnavailable:  # it asked us for the image while our store was away: no fault of that host's
             self.data["unavailable"] = self.data.get("unavailable", 0) + 1
             if self.data["unavailable"] > STORE_TRIES:
-                return self._elsewhere(row, Failed(f"{host} says again and again that the controller has no store"))
+                return self._elsewhere(
+                    row, Failed(f"{host} repeatedly reported that the controller's database is unavailable")
+                )
             self.next_round()
             return RetryAfter(seconds=0.5, at_work=True)
         except MeshError as error:
@@ -298,7 +300,7 @@ class Boot(Operation):
         try:
             return self.context.store.read(closure)
         except REFUSED as error:
-            raise Failed(f"server {self.uuid}: its record does not fit what hosts take: {error}") from error
+            raise Failed(f"server {self.uuid}: its database record failed validation: {error}") from error
 
     def _elsewhere(self, row: InstanceRow, error: MeshError) -> Done:
         """This host can't: undo there, and try another, or give up with every host's reason."""
@@ -327,8 +329,8 @@ class Boot(Operation):
 
     def _unsettled(self, row: InstanceRow, error: HostSilent) -> RetryAfter:
         message = (
-            f"{error.message}; {row.host} had permission to start this server and may be running it. It settles "
-            f"by itself when {row.host} returns; if it is switched off for good: nova0 fence {row.host}"
+            f"{error.message}; {row.host} had permission to start this server and may be running it. This resolves "
+            f"automatically when {row.host} returns; if it is permanently powered off, run `nova0 fence {row.host}`"
         )
 
         def commit() -> None:
@@ -349,9 +351,9 @@ class Boot(Operation):
         try:
             self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=2.0)
         except HostHasEnough:
-            log.warning("%s keeps what it has of %s until it is compared: it has much to answer", row.host, self.uuid)
+            log.warning("%s is busy: cleanup of %s is deferred until the next reconciliation", row.host, self.uuid)
         except MeshError as error:
-            log.warning("%s keeps what it has of %s until it returns: %s", row.host, self.uuid, error.message)
+            log.warning("%s: cleanup of %s is deferred until the host returns: %s", row.host, self.uuid, error.message)
         else:
             return
         self.data["not_cleaned"] = [*self.data.get("not_cleaned", []), row.host]

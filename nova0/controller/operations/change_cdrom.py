@@ -46,12 +46,13 @@ class ChangeCdrom(StagedOperation):
             cdrom = replace(cdrom, boots_first=body["boot_order"] == CD_FIRST)
         if cdrom.boots_first and row.spec.origin.kernel:
             raise BadRequest(
-                f"boot_order: instance {row.uuid} boots a kernel outside its disks: rescue it with the ISO instead."
+                f"boot_order: instance {row.uuid} uses direct kernel boot: rescue it with the ISO instead."
             )
         wanted = cdrom if was or cdrom != Cdrom() else None  # no drive is added for nothing
         if wanted and not was and row.vm_state != VmState.STOPPED:
             raise Conflict(
-                f"Instance {row.uuid} runs without a CD drive: stop it and ask again; it has one from its next start."
+                f"Instance {row.uuid} is running without a CD drive: stop it and retry. The drive is added at the "
+                "next start."
             )
         create.checked(replace(row.spec, cdrom=wanted))
         return msgspec.to_builtins({"cdrom": wanted, "was": was, "images": [image_id] if image_id else []})

@@ -41,9 +41,11 @@ class ConfirmResize(StagedOperation):
         row, host = self.placed()
         found = self.ask(host, "inspect", self.uuid)
         if found is None:
-            raise Failed(f"{host} has no guest of it: revert the resize")
+            raise Failed(f"the server's guest was not found on {host}: revert the resize")
         if found.generation > row.generation:
-            raise Failed(f"{host} knows later things of it than this store: look at it again in a minute")
+            raise Failed(
+                f"{host} has a newer state of the server than the database: check the server again in a minute"
+            )
 
         def commit() -> None:
             migration = MigrationRow.known("uuid", self.data["migration"])

@@ -35,10 +35,10 @@ class DetachVolume(ChangeVolume):
         if attachment.boot_index == 0:
             raise BadRequest("Cannot detach a root device volume: delete the server to free it.")
         if attachment.status != "attached":
-            raise BadRequest(f"Invalid volume: volume {attachment.volume_id} is {attachment.status}: wait for that.")
+            raise BadRequest(f"Invalid volume: volume {attachment.volume_id} is {attachment.status}. Retry later.")
         cls.check_hotplug(row)
         if row.vm_state == VmState.PAUSED:
-            raise Conflict(f"Instance {row.uuid} is paused, and can't let go of a volume: unpause it first.")
+            raise Conflict(f"Cannot detach a volume while instance {row.uuid} is paused: unpause it first.")
         attachments.announce_detach(attachment.volume_id)
         return {"attachment_id": attachment.id, "volume_id": attachment.volume_id}
 

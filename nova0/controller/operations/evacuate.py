@@ -81,7 +81,7 @@ class Evacuate(Move):
         if host is not None and HostRow.one("host", host) is None:
             raise NotFound(f"Compute host {host} could not be found.")
         if forced and not host:
-            raise BadRequest("force: name the host that is to be forced.")
+            raise BadRequest("force: a destination host must be specified.")
         if host == row.host:
             raise BadRequest("host: the target host can't be the same one.")
         links = bool(storage_of(row.spec.disk))
@@ -95,15 +95,15 @@ class Evacuate(Move):
                 "Repair that host, or delete the server and create another one."
             )
         if keeps and "adminPass" in body:
-            raise BadRequest("adminPass: the server keeps its disk, and its password with it.")
+            raise BadRequest("adminPass cannot be set, because the server keeps its disk and its existing password.")
         if not (body.get("self_fenced") or _is_fenced(str(row.host))):
             raise BadRequest(
-                f"Compute service of {row.host} is still in use: it may run the server. Switch that host off, then "
-                f"`nova0 fence {row.host}`."
+                f"Compute service of {row.host} is still in use and may be running the server. Power off that host, "
+                f"then run `nova0 fence {row.host}`."
             )
         for part in row.spec.made_of:
             if not (links and part is image) and catalogue.ref(part.id) is None:
-                raise BadRequest(f"Image {part.id} is gone, and the server would be made of it.")
+                raise BadRequest(f"Image {part.id} is required to rebuild the server, but is no longer available.")
         new_password = {
             "columns": {"encrypted_password": None},
             "secret": {"password": body.get("adminPass") or create.new_password()},
@@ -133,7 +133,9 @@ class Evacuate(Move):
         try:
             return super().schedule()
         except NoValidHost as error:
-            raise NoValidHost(f"{error.message}; only those count that have the shared storage of its disk") from error
+            raise NoValidHost(
+                f"{error.message}; only hosts with the shared storage of the server's disk were considered"
+            ) from error
 
     def claimed(self) -> None:
         migrations.set_target(self.data["migration"], "pre-migrating", self.target)
@@ -157,7 +159,7 @@ class Evacuate(Move):
     def switched(self, old: InstanceRow) -> None:
         source = self.data["source"]
         if not (self.data.get("self_fenced") or _is_fenced(source)):
-            raise Failed(f"{source} is not fenced any more, and keeps the server")
+            raise Failed(f"{source} is not fenced any more, so the server stays there")
         super().switched(old)
         migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
         migrations.set_status(self.data["migration"], "done")

@@ -45,8 +45,11 @@ class ExtendVolume(Operation):
             if host and is_silent:
                 debts.owe(host, "extend_volume", self.uuid, self.data["attachment_id"], self.data["size_gb"])
             if volume := VolumeRow.one("id", self.data["volume_id"]):
-                when = "when its host answers again" if is_silent else "after a hard reboot"
-                text = f"The volume has {self.data['size_gb']} GiB, and server {self.uuid} sees that only {when}."
+                when = "when its host is reachable again" if is_silent else "after a hard reboot"
+                text = (
+                    f"The volume was extended to {self.data['size_gb']} GiB, but server {self.uuid} will see the new "
+                    f"size only {when}."
+                )
                 messages.record(volume, "extend volume", text, self.row.request_id)
 
         return commit

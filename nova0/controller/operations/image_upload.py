@@ -51,7 +51,7 @@ class ImageUpload(Operation):
         ) as error:
             self.context.store.read(self._awaiting)
             raise Failed(
-                f"image {image_id} can't be kept on {self.context.bus.host}: {str(error) or 'it is in use'}"
+                f"image {image_id} cannot be stored on {self.context.bus.host}: {str(error) or 'it is in use'}"
             ) from error
         offload(storage.remove_fetched, state_dir, image_id)
 
@@ -59,7 +59,7 @@ class ImageUpload(Operation):
         """In a transaction. Raises Failed where the image awaits no bytes any more, OverLimit."""
         row = ImageRow.known("id", self.data["image_id"])
         if row.status not in ("queued", "saving"):
-            raise Failed(f"image {row.id} is {row.status}: somebody changed it meanwhile")
+            raise Failed(f"image {row.id} is {row.status}: it was changed by another request")
         image_quota.bytes_more(row.owner or "", size)
 
     def _fetch(self, path: Path) -> None:

@@ -142,11 +142,11 @@ class LiveMigrate(Move):
         if host and not context.is_admin:
             raise Forbidden("Policy doesn't allow os_compute_api:os-migrate-server:migrate_live:host to be performed.")
         if forced and not host:
-            raise BadRequest("force: name the host that is to be forced.")
+            raise BadRequest("force: a destination host must be specified.")
         block = "auto" if body["block_migration"] == "auto" else v.truth(body["block_migration"])
         if not block and (row.spec.blank_disks or not (storage_of(row.spec.disk) or row.spec.root_volume)):
             raise BadRequest(
-                f"block_migration: the server's disk on {row.host} is not on shared storage: say true or auto "
+                f"block_migration: the server's disk on {row.host} is not on shared storage: use true or auto "
                 "(openstack server migrate --block-migration)."
             )
         cls.check_host(host)
@@ -189,7 +189,7 @@ class LiveMigrate(Move):
         block = self.data.get("block", True)
         apart = self.without_its_disk() if storage_of(spec.disk) and block is not True else []
         if not block:
-            unlike |= {host: f"{host} does not have the shared storage of its disk" for host in apart}
+            unlike |= {host: f"{host} does not have the shared storage of the server's disk" for host in apart}
         if self.data["host"] in unlike:
             raise NoValidHost(f"No valid host was found. {unlike[self.data['host']]}")
         for avoided in (apart, []) if apart and block else ([],):
@@ -233,7 +233,9 @@ class LiveMigrate(Move):
         def commit() -> None:
             for host in (self.source, self.target):  # an old fence would be taken for that host's word
                 if (row := HostRow.one("host", host)) is None or row.forced_down:
-                    raise Failed(f"{host} is fenced, or has left: if it is well, `nova0 fence --undo {host}`")
+                    raise Failed(
+                        f"{host} is fenced or has left the cluster: if it is healthy, run `nova0 fence --undo {host}`"
+                    )
             start_permission.give_ahead(self.uuid, self.target, after=self.source)
             migrations.set_status(self.data["migration"], "running")
 
@@ -300,7 +302,10 @@ class LiveMigrate(Move):
                 target = self._word_of(self.target, "end_incoming", generation, order_for(source, self.mode.block), run)
         except Stale as error:
             self.data["restored"] = True
-            self.data["why"] = f"this store is from a backup, and its hosts know what came of it ({error.message})"
+            self.data["why"] = (
+                "the database was restored from a backup, and only the hosts know the migration's result "
+                f"({error.message})"
+            )
             return Done(commit=self._let_go, next="stay")
         arrived = has_arrived(source, target)
         self.next_round()
@@ -311,8 +316,12 @@ class LiveMigrate(Move):
             return self.switch()
         if source in (SourceState.LEFT, SourceState.LOST):
             self.data["restart"] = True
-            lost = f"{self.target} was fenced" if target == FENCED else f"{self.target} does not have its memory"
-            self.data["why"] = f"its guest ended on {self.source}, and {lost}: it boots again from its disk there"
+            lost = (
+                f"{self.target} was fenced" if target == FENCED else f"{self.target} does not have the guest's memory"
+            )
+            self.data["why"] = (
+                f"the guest stopped on {self.source}, and {lost}: the server reboots from its disk on the source"
+            )
         else:
             self.data["restart"] = False
         self.data["owes_end"] = source in (None, FENCED)
@@ -374,14 +383,14 @@ class LiveMigrate(Move):
     def _unsettled(self, source: str | None, target: str | None) -> RetryAfter:
         """The server shows ERROR, and what is known."""
         if target == TargetState.HELD:
-            silent, known = self.source, f"it is paused on {self.target}, and may still run on {self.source}"
+            silent, known = self.source, f"the server is paused on {self.target}, and may still run on {self.source}"
         elif source is None:
-            silent, known = f"{self.source} and {self.target}", "it runs on one of them at most"
+            silent, known = f"{self.source} and {self.target}", "the server is running on at most one of them"
         else:
-            silent, known = self.target, f"it is off on {self.source}, and may run on {self.target}"
-        message = f"Its live migration waits for {silent}: {known}. "
-        lost = "what it wrote since is lost" if self.mode.block else "the guest then boots again"
-        message += f"Fence only a host that is dead for good: {lost}"
+            silent, known = self.target, f"the server is off on {self.source}, and may run on {self.target}"
+        message = f"The live migration is waiting for {silent}: {known}. "
+        lost = "data written since the migration will be lost" if self.mode.block else "the guest will reboot"
+        message += f"Fence a host only if it has failed permanently: {lost}"
         is_new, self.data["unsettled"] = self.data.get("unsettled") != message, message
 
         def commit() -> None:
@@ -422,7 +431,7 @@ class LiveMigrate(Move):
         if not self.data.get("broken"):
             return super().finish()
         self.pay_debts()
-        raise Failed(f"its memory was lost in post-copy ({self.data['why']}): it boots again on {self.target}")
+        raise Failed(f"the server's memory was lost in post-copy ({self.data['why']}): it reboots on {self.target}")
 
     def finished(self) -> None:
         migrations.set_status(self.data["migration"], "completed")
@@ -431,7 +440,7 @@ class LiveMigrate(Move):
         """The way back, once the target is known not to run the guest."""
         if "restored" not in self.data:
             self.roll_back()
-        raise Failed(self.data["why"] or f"{self.target} did not get all of it")
+        raise Failed(self.data["why"] or f"the transfer to {self.target} did not complete")
 
     def give_back(self, row: InstanceRow) -> None:
         if self.data.get("owes_end"):

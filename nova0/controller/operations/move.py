@@ -46,8 +46,8 @@ class Move(Replacement):
             return {}
         if not cls.ejects:
             raise Conflict(
-                f"Image {cdrom.image.id} is in the CD drive of instance {row.uuid}, and is gone or not active: "
-                "eject it first (`nova0 cdrom --eject`)."
+                f"Image {cdrom.image.id} in the CD drive of instance {row.uuid} is deleted or not active: eject it "
+                "first (`nova0 cdrom --eject`)."
             )
         return {"cdrom": msgspec.to_builtins(cdrom.holding(None))}
 
@@ -75,7 +75,7 @@ class Move(Replacement):
         scheduler, wanted, avoid = self.context.scheduler, self.data.get("host"), tuple(self.data.get("avoid", ()))
         self.data.pop("target", None)
         if self.row.attempt > CLAIM_TRIES:
-            raise Failed("No valid host was found: every host chosen had lost its room before it could be claimed")
+            raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
 
         def asked() -> Request:
             row = InstanceRow.known("uuid", self.uuid)
@@ -87,9 +87,7 @@ class Move(Replacement):
         try:
             fitting = [host for host in scheduler.select(request) if host not in avoid and wanted in (None, host)]
             if not fitting:
-                raise NoValidHost(
-                    "No valid host was found. The scheduler's driver names none that the server may go to"
-                )
+                raise NoValidHost("No valid host was found. The scheduler driver returned no eligible destination")
         except NoValidHost:
             if scheduler.still_gathering():
                 return RetryAfter(seconds=0.5, at_work=True)

@@ -73,7 +73,7 @@ def _root_to_overwrite(uuid: str) -> VolumeRow:
     work.require(volume, "be rebuilt", "in-use", "error")
     work.refuse_while_copied(volume)
     if volume.read_only or len(attachments.of_volume(volume.id)) > 1:
-        raise BadRequest(f"Volume {volume.id} is read-only, or other servers have it too: it can't be written over.")
+        raise BadRequest(f"Volume {volume.id} cannot be overwritten: it is read-only or attached to other servers.")
     return volume
 
 
@@ -81,7 +81,9 @@ def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, rei
     """What it is to have. Below 2.93 its bytes stay. Raises BadRequest."""
     if not reimages:
         if image.id != row.spec.image_properties.get("image_id"):
-            raise BadRequest("Unable to rebuild with a different image for a volume-backed server: that needs 2.93.")
+            raise BadRequest(
+                "Unable to rebuild with a different image for a volume-backed server: use microversion 2.93 or later."
+            )
         return row.spec.root_volume
     volume = _root_to_overwrite(row.uuid)
     return life.root_with(volumes.image_properties(volumes.usable_image(image.id, volume.size_gb, context)), context)
@@ -109,12 +111,14 @@ class Rebuild(Replacement):
             raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
         image, flavor = boot_image.ref(body["imageRef"].rsplit("/", 1)[-1], context), row.spec.flavor
         if image.properties.get(block_devices.PROPERTY):
-            raise BadRequest("imageRef: that image stands for snapshots of volumes: make a new server of it.")
+            raise BadRequest("imageRef: the image is backed by volume snapshots. Create a new server from it instead.")
         root = row.spec.root_volume and _root_volume(row, context, image, body.get("reimages", False))
         reimages = bool(root and body.get("reimages"))
         create.check_fit(flavor, root or image)
         if numa.wanted(flavor, image.properties) != numa.wanted(flavor, row.spec.image_properties):
-            raise BadRequest("imageRef: that image asks for other NUMA cells or pinning than the server has.")
+            raise BadRequest(
+                "imageRef: the image requires a different NUMA topology or CPU pinning than the server has."
+            )
         expiry.check_of_server(body.get("metadata", {}), row.metadata)
         quota.metadata_items(row.project_id, len(body.get("metadata", ())))
         host = HostRow.one("host", row.host)
@@ -187,7 +191,8 @@ class Rebuild(Replacement):
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
         if volume.status != "in-use":
             raise Failed(
-                f"volume {volume.id} did not get the image: see `openstack volume message list`; rebuild again"
+                f"the image could not be written to volume {volume.id}: see `openstack volume message list`, then "
+                "rebuild again"
             )
         return Done()
 
@@ -198,7 +203,7 @@ class Rebuild(Replacement):
 
         def commit() -> None:
             self.rest(VmState.ERROR)
-            message = f"It has its old disk, and a hard reboot ends this error: {message_of(error)}"
+            message = f"The server still has its old disk, and a hard reboot clears this error: {message_of(error)}"
             record_fault(self.uuid, message, self.data.get("source"))
 
         return commit

@@ -133,7 +133,9 @@ class Replacement(StagedOperation):
         def commit() -> None:
             row = InstanceRow.known("uuid", self.uuid)
             self.rest(server_actions.held_state(row) or VmState.ERROR)
-            message = f"{self.kind} is done but for the start, which a hard reboot tries again: {message_of(error)}"
+            message = (
+                f"{self.kind} completed, but the server failed to start (retry with a hard reboot): {message_of(error)}"
+            )
             record_fault(self.uuid, message, row.host)
             self.did_not_start()
 

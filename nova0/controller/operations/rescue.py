@@ -62,15 +62,19 @@ class Rescue(Replacement):
         try:
             image = boot_image.ref(body.get("rescue_image_ref") or own, context)
         except BadRequest as error:
-            raise BadRequest(f"rescue_image_ref: {error.message}: name an image to rescue it with.") from None
+            raise BadRequest(f"rescue_image_ref: {error.message}: specify a rescue image.") from None
         if image.properties.get(block_devices.PROPERTY):
-            raise BadRequest("rescue_image_ref: that image stands for snapshots of volumes: name one that has a disk.")
+            raise BadRequest(
+                "rescue_image_ref: the image is backed by volume snapshots. Specify an image that contains a disk."
+            )
         most_gb = max(row.spec.flavor.root_gb, ANY_SERVER_GB)
         if image.id != row.image_id and not image.is_iso and boot_image.disk_bytes(image.id) > most_gb << 30:
-            raise BadRequest(f"rescue_image_ref: that image has a disk of more than {most_gb} GiB: name a smaller one.")
+            raise BadRequest(
+                f"rescue_image_ref: the image has a disk of more than {most_gb} GiB. Specify a smaller image."
+            )
         for name, known in _STABLE.items():
             if image.properties.get(name, known[0]) not in known:
-                raise BadRequest(f"rescue_image_ref: {name} of that image is none of {', '.join(known)}.")
+                raise BadRequest(f"rescue_image_ref: the image's {name} must be one of {', '.join(known)}.")
         disk, firmware = new_disk_id(), devices.rescue_firmware(image.properties, image.id == own or image.is_iso)
         return {
             "disk": disk,

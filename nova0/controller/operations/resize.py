@@ -65,7 +65,8 @@ class Resize(Move):
             create.check_has_disk(context, new, row.spec.image)
         if new.root_gb < old.root_gb and not row.spec.root_volume:
             raise BadRequest(
-                f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, {new.name} {new.root_gb}."
+                f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, but {new.name} has {new.root_gb} "
+                "GiB."
             )
         create.check_fit(new, row.spec.origin)
         devices.check_resize(row.spec, new)

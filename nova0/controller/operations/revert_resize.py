@@ -36,7 +36,7 @@ class RevertResize(Move):
         if migration is None:
             raise BadRequest("Instance has not been resized.")
         if not ClaimRow.get_or_none(instance_uuid=row.uuid, purpose=claims.MOVE):
-            raise Conflict(f"The host that instance {row.uuid} came from has left the cluster: confirm the resize.")
+            raise Conflict(f"The source host of instance {row.uuid} has left the cluster: confirm the resize instead.")
         migrations.set_status(migration.uuid, "reverting", **migrations.reserve(row, migration.old_flavor))
         set_instance(row.uuid, rests_since=None)  # should this fail, only a person confirms
         return {

@@ -51,7 +51,8 @@ class Shelve(Snapshot):
         for part in filter(None, (row.kernel_id, row.ramdisk_id)):
             if not catalogue.ref(part):
                 raise Conflict(
-                    f"Instance {row.uuid} boots with image {part}, which is gone: no other host could run it."
+                    f"Instance {row.uuid} boots with image {part}, which is no longer available, so it could not be "
+                    "unshelved on another host."
                 )
         if row.spec.root_volume:
             return {"skipped": ["export", "upload"]}

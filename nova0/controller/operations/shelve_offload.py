@@ -52,5 +52,6 @@ class ShelveOffload(StagedOperation):
 def _check_image(row: InstanceRow) -> None:
     if not row.spec.root_volume and not catalogue.ref(row.shelved_image_id or ""):
         raise Conflict(
-            f"Image {row.shelved_image_id} is not active, so only its host has the disk: unshelve the server."
+            f"Image {row.shelved_image_id} is not active, so the host has the only copy of the disk: unshelve the "
+            "server."
         )

@@ -74,7 +74,7 @@ class Snapshot(StagedOperation, ImageUpload):
         quota.metadata_items(owner, len(given))
         for name in given:
             if name in fields.READ_ONLY or name in fields.CHECKS or name.startswith(("os_glance", "locations")):
-                raise BadRequest(f"metadata: {name} is an attribute of every image, and can't be a property.")
+                raise BadRequest(f"metadata: {name} is a reserved image attribute and cannot be used as a property.")
         properties = {name: text for name, text in spec.image_properties.items() if not name.startswith(_NOT_INHERITED)}
         if spec.root_volume:  # its image metadata has also what was an attribute of the image
             own = (*fields.READ_ONLY, *fields.CHECKS, "image_id", "image_name", "locations")
@@ -122,7 +122,7 @@ class Snapshot(StagedOperation, ImageUpload):
             return self._freeze()
         statuses = self.context.store.read(lambda: snapshot_images.statuses(self.data["snapshots"]))
         if statuses - {"creating", "available"}:
-            raise Failed("a snapshot of its volumes failed or was deleted: see `openstack volume message list`")
+            raise Failed("a volume snapshot failed or was deleted: see `openstack volume message list`")
         if "creating" in statuses:
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
         if self.data.get("quiesces"):
@@ -139,7 +139,9 @@ class Snapshot(StagedOperation, ImageUpload):
 
     def _see_quiesced(self, is_frozen: bool) -> None:
         if not is_frozen and self.instance().spec.image_says("os_require_quiesce"):
-            raise Failed("its image says os_require_quiesce, and its guest did not stand still: stop the server first")
+            raise Failed(
+                "the image sets os_require_quiesce, but the guest could not be quiesced: stop the server first"
+            )
 
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)

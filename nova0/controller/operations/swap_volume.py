@@ -121,7 +121,7 @@ class SwapVolume(ChangeVolume):
         """In a transaction. Raises Failed."""
         old, new = (VolumeAttachmentRow.one("id", self.data[name]) for name in ("replaces", "attachment_id"))
         if old is None or new is None or old.status != "attached":
-            raise Failed(f"volume {self.data['volume_id']} is not the server's any more")
+            raise Failed(f"volume {self.data['volume_id']} is no longer assigned to the server")
         size_gb, room_gb = (VolumeRow.known("id", one.volume_id).size_gb for one in (old, new))
         return Mirror(of=old.id, to=mappings.for_host([new])[0], size_gb=size_gb if size_gb < room_gb else None)
 
@@ -153,11 +153,11 @@ def _fit(attachment: VolumeAttachmentRow, new_volume_id: str, context: RequestCo
     if VolumeAttachmentRow.where("server_id = ? AND replaces = ?", attachment.server_id, attachment.id):
         raise BadRequest(f"Invalid volume: Volume {old.id} is being swapped already.")
     if busy := work.under_way(new.id):
-        raise BadRequest(f"Invalid volume: Volume {new.id} is at {busy[0].kind}: ask again when that is over.")
+        raise BadRequest(f"Invalid volume: Volume {new.id} is busy with {busy[0].kind}. Retry when that has finished.")
     if new.size_gb < old.size_gb:
         raise BadRequest("Invalid volume: New volume must be the same size or larger.")
     if old.multiattach or new.multiattach:
-        raise BadRequest("Invalid volume: nova0 swaps no multiattach volumes.")
+        raise BadRequest("Invalid volume: swapping multiattach volumes is not supported.")
     if attachment.read_only or new.read_only:
-        raise BadRequest("Invalid volume: nova0 swaps no read-only volumes.")
+        raise BadRequest("Invalid volume: swapping read-only volumes is not supported.")
     return new

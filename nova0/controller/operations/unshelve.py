@@ -47,7 +47,7 @@ class Unshelve(Move):
         if row.host:
             if body:
                 raise Conflict(
-                    f"Instance {row.uuid} is still on its host: offload it before you name a zone or a host."
+                    f"Instance {row.uuid} is still on its host: offload it before you specify a zone or a host."
                 )
             return {"target": row.host, "image_id": row.shelved_image_id or "", "spec": {"shelved": False}}
         cls.check_host(host)
@@ -57,7 +57,9 @@ class Unshelve(Move):
             raise Conflict(f'Host "{host}" is not in the availability zone "{zone}".')
         image = catalogue.ref(row.shelved_image_id or "")
         if image is None and not row.spec.root_volume:
-            raise Conflict(f"Image {row.shelved_image_id} is the disk of instance {row.uuid}, and is not active.")
+            raise Conflict(
+                f"Image {row.shelved_image_id}, which contains the disk of instance {row.uuid}, is not active."
+            )
         disk = new_disk_id()
         return {
             "host": host,
@@ -83,7 +85,7 @@ class Unshelve(Move):
             raise Failed(f"image {self.data['image_id']}: {error}") from error
         except OSError as error:
             where = f"image {self.data['image_id']} on {self.context.bus.host}"
-            raise Failed(f"{where}: {error.strerror}: put its file back from a backup") from error
+            raise Failed(f"{where}: {error.strerror}: restore the image file from a backup") from error
 
     def define(self) -> Done:
         done = super().define()

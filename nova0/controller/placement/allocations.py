@@ -99,7 +99,7 @@ def replace(wanted: list[Consumer], *, generations: bool) -> None:
                 providers.CONCURRENT,
             )
     if max(sum(len(held) for one in side for held in one.holds.values()) for side in (wanted, before)) > MOST_AT_ONCE:
-        raise BadRequest(f"allocations: one request writes or replaces at most {MOST_AT_ONCE} amounts.")
+        raise BadRequest(f"allocations: one request can write or replace at most {MOST_AT_ONCE} amounts.")
     named = {uuid for new, old in zip(wanted, before, strict=True) for uuid in new.holds or old.holds}
     _move(before, wanted, named)
 
@@ -135,8 +135,8 @@ def forget_host(host: str) -> None:
 def _writable(uuid: str) -> Consumer:
     if InstanceRow.one("uuid", uuid) or MigrationRow.one("uuid", uuid):
         raise Conflict(
-            f"Consumer {uuid} is a server or its migration: what it holds follows from its flavor and its host. "
-            "Resize, migrate or delete the server instead."
+            f"Consumer {uuid} is a server or a migration, so nova0 manages its allocations. Resize, migrate or delete "
+            "the server instead."
         )
     found = of_consumer(uuid) if ConsumerRow.one("uuid", uuid) else None
     return found or Consumer(uuid=uuid, project_id=NOBODY, user_id=NOBODY, type=UNKNOWN)
@@ -146,7 +146,7 @@ def _move(before: list[Consumer], after: list[Consumer], counting: set[str]) -> 
     """`counting`: the providers that get their next generation."""
     uuids = {uuid for one in (*before, *after) for uuid in one.holds}
     if len(uuids) > 2 * MOST_PROVIDERS:
-        raise BadRequest(f"allocations: one request changes them on at most {2 * MOST_PROVIDERS} resource providers.")
+        raise BadRequest(f"allocations: one request can affect at most {2 * MOST_PROVIDERS} resource providers.")
     touched = providers.found(uuids)
     was = {uuid: provider.used.copy() for uuid, provider in touched.items()}
     for old in before:
@@ -162,7 +162,7 @@ def _move(before: list[Consumer], after: list[Consumer], counting: set[str]) -> 
         _keep(old, new)
     for uuid, provider in touched.items():
         if AllocationRow.select().where(AllocationRow.provider == uuid).count() > MOST_OF_PROVIDER:
-            raise Conflict(f"Resource provider {uuid} may have {MOST_OF_PROVIDER} allocations, and no more.")
+            raise Conflict(f"Resource provider {uuid} can have at most {MOST_OF_PROVIDER} allocations.")
         providers.set_used(provider, counts=uuid in counting)
 
 
@@ -171,9 +171,9 @@ def _take(provider: Provider, name: str, amount: int, was_used: int) -> None:
     inventory = provider.inventories.get(name)
     unable = f"Unable to allocate inventory: {amount} {name} on resource provider {provider.uuid}"
     if inventory is None:
-        raise Conflict(f"{unable}, which has none.")
+        raise Conflict(f"{unable}, which has no inventory of that class.")
     if not inventory.allows(amount):
-        raise Conflict(f"{unable}, which gives {inventory.units}.")
+        raise Conflict(f"{unable}, which allows {inventory.units}.")
     if provider.used[name] + amount > max(inventory.whole, was_used):
         raise Conflict(f"{unable} would exceed the capacity: {provider.used[name]} of {inventory.whole} are used.")
     provider.used[name] += amount

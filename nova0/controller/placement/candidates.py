@@ -73,7 +73,9 @@ def search(wanted: Wanted, providers: Sequence[Provider]) -> Iterator[Candidate]
     for tried, chosen in enumerate(_combinations(wanted, [part for _, part in parts], providers)):
         let_others()
         if tried >= MOST_TRIED:
-            raise BadRequest(f"More than {MOST_TRIED} combinations of providers fit: give a limit, or ask for less.")
+            raise BadRequest(
+                f"More than {MOST_TRIED} combinations of providers match: specify a limit, or narrow the request."
+            )
         key = tuple(provider.uuid for provider in chosen)
         if key not in seen:
             seen.add(key)

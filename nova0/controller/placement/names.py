@@ -80,7 +80,7 @@ class Names:
         if CustomNameRow.get_or_none(kind=self.kind, name=name):
             return False
         if CustomNameRow.select().where(CustomNameRow.kind == self.kind).count() >= MOST_CUSTOM:
-            raise Conflict(f"There are {MOST_CUSTOM} names for a custom {self.kind}, and there may be no more.")
+            raise Conflict(f"The limit of {MOST_CUSTOM} custom {self.kind} names has been reached.")
         CustomNameRow.create(kind=self.kind, name=name)
         return True
 

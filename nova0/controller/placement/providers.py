@@ -112,7 +112,7 @@ def create(uuid: str, name: str) -> Provider:
     if found([uuid]):
         raise Conflict(f"Conflicting resource provider uuid: {uuid} already exists.", "placement.duplicate_name")
     if ProviderRow.select().count() >= MOST_PROVIDERS:
-        raise Conflict(f"There are {MOST_PROVIDERS} resource providers that are no host, and there may be no more.")
+        raise Conflict(f"The limit of {MOST_PROVIDERS} resource providers, excluding compute hosts, has been reached.")
     ProviderRow.create(uuid=uuid, name=name)
     return get(uuid)
 
@@ -120,7 +120,9 @@ def create(uuid: str, name: str) -> Provider:
 def rename(provider: Provider, name: str) -> Provider:
     if name != provider.name:
         if provider.is_host:
-            raise Conflict(f"Resource provider {provider.uuid} is the compute host {provider.name}, and has its name.")
+            raise Conflict(
+                f"Resource provider {provider.uuid} is the compute host {provider.name} and cannot be renamed."
+            )
         _refuse_name(name)
         ProviderRow.change({"uuid": provider.uuid}, name=name)
     return get(provider.uuid)
@@ -131,7 +133,7 @@ def delete(provider: Provider) -> None:
     if +provider.used:
         raise Conflict(f"{unable}: it has allocations.", "placement.resource_provider.inuse")
     if provider.is_host:
-        raise Conflict(f"{unable}: it is the compute host {provider.name}, and goes with its compute service.")
+        raise Conflict(f"{unable}: it is the compute host {provider.name}. Delete its compute service instead.")
     ProviderRow.delete().where(ProviderRow.uuid == provider.uuid).execute()
 
 
@@ -139,7 +141,7 @@ def set_inventories(provider: Provider, wanted: dict[str, Inventory]) -> Provide
     """A class that is left out is gone, or as its host reports it. Raises Conflict where one that is used would go."""
     written = differences(provider.own_inventories, wanted)
     if len(written) > MOST_CLASSES:
-        raise Conflict(f"Resource provider {provider.uuid} may be given {MOST_CLASSES} inventories, and no more.")
+        raise Conflict(f"Resource provider {provider.uuid} can have at most {MOST_CLASSES} inventories.")
     after = _write(provider, inventories=written)
     if lost := [name for name in provider.inventories if provider.used[name] and name not in after.inventories]:
         raise Conflict(
@@ -161,7 +163,9 @@ def set_aggregates(provider: Provider, wanted: dict[str, str], *, counts: bool) 
     ours = {row.uuid: row for row in AggregateRow.select()} if provider.is_host else {}
     leaves, joins = provider.own_aggregates.difference(wanted), (ours.keys() & wanted.keys()) - provider.own_aggregates
     if len(leaves) + len(joins) > MOST_AGGREGATES_CHANGED:
-        raise Conflict(f"aggregates: a host joins or leaves at most {MOST_AGGREGATES_CHANGED} host aggregates at once.")
+        raise Conflict(
+            f"aggregates: a host can join or leave at most {MOST_AGGREGATES_CHANGED} host aggregates per request."
+        )
     for uuid in sorted(leaves):
         aggregates.remove_host(ours[uuid], provider.name)
     for uuid in sorted(joins):

@@ -50,7 +50,7 @@ class StoreCatalog:
         if running := server_actions.unfinished(id):
             raise CaptureInterrupted(f"the operation {running[0].kind} is in progress")
         if not row.host:
-            raise RecoveryRefused("the server is on no host: restore or delete it")
+            raise RecoveryRefused("the server is not assigned to a host: restore or delete it")
         return SavedServer(
             instance=instance_of(row, self._cluster_id, tuple(networks.ports_of_each([id], rules=False)[id])),
             host=row.host,
@@ -69,7 +69,7 @@ def _volume(id: str) -> SavedVolume | None:
     if running := work.under_way(id):
         raise CaptureInterrupted(f"the operation {running[0].kind} is in progress")
     if not row.host:
-        raise RecoveryRefused(f"volume {id} is in no pool: restore or delete it")
+        raise RecoveryRefused(f"volume {id} is not assigned to a pool: restore or delete it")
     return SavedVolume(
         volume=on_the_wire(row),
         label=label_of(row),

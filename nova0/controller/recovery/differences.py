@@ -67,7 +67,7 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     if host is None and running == [newest] and lead >= 0 and newest != row.host:
         host = newest
     listed = ", ".join(f"{at} ({'running' if at in running else 'stopped'})" for at in names)
-    found = finding("conflict", f"has copies on {listed}; the store uses {host or row.host or 'none'}", host)
+    found = finding("conflict", f"has copies on {listed}; the database uses {host or row.host or 'none'}", host)
     found.spare_copies = [name for at, name in names.items() if at != row.host and row.host in copies and not host]
     return found
 
@@ -80,7 +80,7 @@ def _new_server(uuid: str, copies: dict[str, ServerCopy]) -> Finding:
         id=uuid,
         name=instance.name if instance else "",
         state="new",
-        detail=f"is on {host}, and is newer than the store",
+        detail=f"is on {host}, and is newer than the database",
         copies=[f"{uuid}@{at}" for at in sorted(copies)],
     )
     return Finding(shown, partial(server_rows.adopt, uuid, host, copies), is_optional=True)
@@ -137,7 +137,7 @@ def of_volume(inventory: Inventory, id: str, choose: Collection[str], is_needed:
     newest = max(copies, key=lambda one: copies[one][1].volume.generation)
     host, volume = copies[newest][0], copies[newest][1].volume
     if row is None:
-        found = finding("new", f"is on {host}, and is newer than the store", newest)
+        found = finding("new", f"is on {host}, and is newer than the database", newest)
         found.is_optional = not is_needed
         return found
     current = f"{row.id_in_pool}@{row.host}"
@@ -152,7 +152,7 @@ def of_volume(inventory: Inventory, id: str, choose: Collection[str], is_needed:
     use = next((one for one in copies if one in choose), None)
     if use is None and newest != current and volume.generation > row.generation:
         use = newest
-    found = finding("conflict", f"has a conflicting copy; the store uses {use or current}", use)
+    found = finding("conflict", f"has a conflicting copy; the database uses {use or current}", use)
     found.spare_copies = [one for one in copies if one != current and current in copies and not use]
     return found
 

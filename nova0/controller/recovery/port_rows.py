@@ -22,7 +22,7 @@ def refuse_taken_addresses(instance: Instance) -> None:
                 if held is not None and held.port_id != port.id:
                     owner = PortRow.known("id", held.port_id).device_id or held.port_id
                     raise Conflict(
-                        f"Its address {address.ip} belongs to {owner} in the store. If that was deleted after the "
+                        f"The address {address.ip} belongs to {owner} in the database. If that was deleted after the "
                         "backup, delete it again, and repeat this command."
                     )
 

@@ -123,7 +123,7 @@ def _if_lost(context: OperationContext, kind: Kind, id: str, begin: Callable[[],
 
 def _is_lost(inventory: Inventory, kind: Kind, id: str) -> bool:
     if inventory.ahead:
-        raise RecoveryRefused(f"{min(inventory.ahead)} has seen a newer store: run `nova0 store accept` first")
+        raise RecoveryRefused(f"{min(inventory.ahead)} has seen a newer database: run `nova0 store accept` first")
     if kind == "server":
         row = InstanceRow.one("uuid", id)
         is_placed = row is not None and bool(row.host)

@@ -43,7 +43,9 @@ def adopt(uuid: str, host: str, copies: dict[str, ServerCopy]) -> list[str]:
     saved = _described(host, copies[host])
     other = InstanceRow.one("id", saved.instance.number)
     if other is not None and other.uuid != uuid:  # The number is part of the guest's name in the hypervisor.
-        raise Conflict(f"Server {other.name} has taken its number. Use `nova0 export --local` on {host} to save it.")
+        raise Conflict(
+            f"Server {other.name} now has this server's internal ID. Use `nova0 export --local` on {host} to save it."
+        )
     port_rows.refuse_taken_addresses(saved.instance)
     create(saved)
     return follow(uuid, host, copies)

@@ -25,7 +25,7 @@ from nova0.objects.recovery import VolumeCopy
 def require_project(project_id: str) -> None:
     """Raise Conflict if the project does not exist."""
     if ProjectRow.one("id", project_id) is None:
-        raise Conflict(f"Its project {project_id} is not in the store. Use `nova0 export` to save its data.")
+        raise Conflict(f"Its project {project_id} is not in the database. Use `nova0 export` to save its data.")
 
 
 def create(saved: SavedVolume) -> VolumeRow:
@@ -33,13 +33,15 @@ def create(saved: SavedVolume) -> VolumeRow:
     label, encrypted = saved.label, saved.volume.encrypted
     require_project(label.project_id)
     if encrypted and not saved.wrapped_key:
-        raise Conflict("The volume is encrypted, and only the store that was replaced has its key.")
+        raise Conflict("The volume is encrypted, and only the database that was replaced has its key.")
     candidates = sorted(
         [types.default_of(label.project_id), *types.everything()], key=lambda one: one.id != label.type_id
     )
     kind = next((one for one in candidates if types.is_encrypted(one) == encrypted), None)
     if kind is None:
-        raise Conflict(f"Its volume type is gone. Create an {'' if encrypted else 'un'}encrypted volume type first.")
+        raise Conflict(
+            f"The volume type no longer exists. Create an {'' if encrypted else 'un'}encrypted volume type first."
+        )
     row: VolumeRow = VolumeRow.create(
         id=label.id,
         project_id=label.project_id,
@@ -68,7 +70,7 @@ def follow(volume_id: str, host: str, copy: VolumeCopy) -> list[str]:
             raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume` on {host} to save its data.")
         row = create(SavedVolume(volume=volume, label=volume.label, host=host))
     if volume.encrypted != (row.key_id is not None):
-        raise Conflict(f"The copy on {host} and the store disagree on whether the volume is encrypted.")
+        raise Conflict(f"The copy on {host} and the database disagree on whether the volume is encrypted.")
     if volume.size_gb != row.size_gb:
         usage.close(row)
     # A backup that was taken during the migration has a second row for this copy. Deleting that would delete the data.

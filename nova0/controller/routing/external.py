@@ -53,7 +53,7 @@ def default(project_id: str) -> NetworkRow | None:
 def set_default(network: NetworkRow, is_default: bool) -> None:
     """The caller saves it. ApiError 400, 409."""
     if is_default and not network.external:
-        raise errors.BadRequest("is_default: only a network with router:external is the default.", "InvalidInput")
+        raise errors.BadRequest("is_default: only a network with router:external can be the default.", "InvalidInput")
     for other in NetworkRow.where("is_default AND id != ?", network.id) if is_default else ():
         raise errors.Conflict(f"A default external network already exists: {other.id}.", "DefaultExternalNetworkExists")
     network.is_default = is_default
@@ -80,7 +80,7 @@ def revoke(network: NetworkRow, target: str | None = None) -> None:
     losing = users - left - {network.project_id} if target == EVERYBODY else users & {target} - {network.project_id}
     if (losing and EVERYBODY not in left) or (users and not left):
         raise errors.Conflict(
-            f"External network {network.id} is in use: the gateways of routers and floating IPs on it must go first.",
+            f"External network {network.id} is in use: remove its router gateways and floating IPs first.",
             "RbacPolicyInUse" if target else "ExternalNetworkInUse",
         )
     table = RbacPolicyRow
@@ -100,10 +100,12 @@ def subnets_change(network_id: str, context: RequestContext) -> None:
     """Of any network. Routers on an external one are told its ranges again. ApiError 403."""
     network = NetworkRow.known("id", network_id)
     if network.physical_network is not None and not context.is_admin:
-        raise errors.Forbidden("Only an admin changes the subnets of a provider network.", "PolicyNotAuthorized")
+        raise errors.Forbidden("Only an admin can change the subnets of a provider network.", "PolicyNotAuthorized")
     if network.external:
         if not context.is_admin:
-            raise errors.Forbidden("Only an admin changes the subnets of an external network.", "PolicyNotAuthorized")
+            raise errors.Forbidden(
+                "Only an admin can change the subnets of an external network.", "PolicyNotAuthorized"
+            )
         changes.changed(*(row.id for row in RouterRow.where("external_network_id = ?", network_id, names=("id",))))
 
 

@@ -103,7 +103,7 @@ def _target(row: FloatingIpRow, port: PortRow, fixed_ip: str | None) -> Held:
     if port.project_id != row.project_id:
         why = f"is associated with a different tenant than Floating IP {row.id} and therefore cannot be bound"
     elif port.device_owner in (own_ports.GATEWAY, own_ports.FLOATING):
-        why = f"has device owner {port.device_owner}, and takes no floating IP"
+        why = f"has device owner {port.device_owner} and cannot have a floating IP"
     elif not held:
         why = f"does not have {fixed_ip} as an IPv4 fixed_ip_address" if fixed_ip else "has no fixed IPv4 addresses"
     elif len(held) > 1:
@@ -124,7 +124,7 @@ def _router(row: FloatingIpRow, port: PortRow, held: Held) -> str:
         )
     router_id: str = min(found, key=lambda one: one[1] != held.gateway)[0]
     if len(fixed_behind(router_id)) >= MOST_BEHIND:
-        message = f"Router {router_id} has {MOST_BEHIND} floating IPs and port forwardings: no more fit."
+        message = f"Router {router_id} already has the maximum of {MOST_BEHIND} floating IPs and port forwardings."
         raise errors.Conflict(message, "OverQuota")
     return router_id
 
@@ -142,7 +142,7 @@ def forwardings_of(floating_ip_id: str) -> list[ForwardingRow]:
 def forward(row: FloatingIpRow, port: PortRow, fixed_ip: str, **values: Any) -> ForwardingRow:
     """`values`: the other columns of a new forwarding. ApiError 400, 404, 409."""
     if row.port_id:
-        message = f"Floating IP {row.id} is associated with port {row.port_id}: it can have no port forwarding."
+        message = f"Floating IP {row.id} is associated with port {row.port_id} and cannot have port forwardings."
         raise errors.Conflict(message, "FloatingIPPortAlreadyAssociated")
     held = _target(row, port, fixed_ip)
     if FloatingIpRow.where("port_id = ? LIMIT 1", port.id):
@@ -192,7 +192,7 @@ def check_targets(port_id: str) -> None:
         for target, fixed_ip in [*targets, (row.port_id, row.fixed_ip)]:
             if target == port_id and not _has(port_id, fixed_ip):
                 raise errors.BadRequest(
-                    f"fixed_ips: floating IP {row.address} leads to {fixed_ip} of port {port_id}. Disassociate it or "
+                    f"fixed_ips: floating IP {row.address} maps to {fixed_ip} of port {port_id}. Disassociate it or "
                     "delete its port forwarding first."
                 )
 

@@ -47,7 +47,7 @@ def replace(port: PortRow, fixed: list[dict[str, str]]) -> None:
     making.give_addresses(port, [before.get(one.get("subnet_id", ""), {}) | one for one in fixed])
     versions = [one.interface.version for one in own_ports.held_by(port.id)]
     if len(set(versions)) < len(versions):
-        message = "external_fixed_ips: nova0 has no gateways with several addresses of one IP version."
+        message = "external_fixed_ips: nova0 supports only one gateway address per IP version."
         raise errors.BadRequest(message, "InvalidInput")
     if 6 in versions:
         preconditions.all_hosts_have(SERVICE_VERSION, "A router gateway with an IPv6 address")

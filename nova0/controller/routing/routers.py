@@ -84,8 +84,8 @@ def _attach(router: RouterRow, port: PortRow) -> None:
     """An interface has one MAC on all hosts, which no switch of a physical network could follow."""
     if NetworkRow.known("id", port.network_id).physical_network is not None:
         raise errors.BadRequest(
-            "Bad router request: nova0 has no interfaces of routers on provider networks: make network "
-            f"{port.network_id} external, and the router's gateway."
+            "Bad router request: nova0 does not support router interfaces on provider networks. Make network "
+            f"{port.network_id} external and set it as the router's gateway."
         )
     for subnet in (SubnetRow.known("id", held.subnet_id) for held in own_ports.held_by(port.id)):
         if subnet.ipv6_address_mode and not subnet.ipv6_ra_mode:
@@ -206,7 +206,7 @@ def plain_routes(routes: list[Route]) -> list[Route]:
         except ValueError as error:
             raise _invalid(route, str(error)) from None
         if destination.version != nexthop.version or "%" in route["destination"] + route["nexthop"]:
-            raise _invalid(route, "destination and nexthop are of one family, and have no scope")
+            raise _invalid(route, "destination and nexthop must have the same IP version and no scope ID")
         found.append({"destination": str(destination), "nexthop": str(nexthop)})
     return found
 
@@ -223,7 +223,7 @@ def set_routes(router: RouterRow, routes: list[Route]) -> None:
     for route in routes:
         nexthop = ip_address(route["nexthop"])
         if routes.count(route) > 1:
-            raise _invalid(route, "it is named twice")
+            raise _invalid(route, "the route is specified twice")
         if not any(nexthop in one.network and nexthop not in _no_hosts(one.network) for one in held):
             raise _invalid(route, "the nexthop is not connected with router")
         if any(nexthop == one.ip for one in held):

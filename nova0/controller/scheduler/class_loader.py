@@ -21,7 +21,9 @@ def load(name: str, package: str, base: type, more: dict[str, type] | None = Non
     else:
         if name not in known:
             names = ", ".join(sorted(n for n, c in known.items() if issubclass(c, base)))
-            raise ValueError(f"scheduler: there is no {base.__name__.lower()} {name!r}; built in are {names}")
+            raise ValueError(
+                f"scheduler: there is no {base.__name__.lower()} {name!r}; the built-in choices are {names}"
+            )
         found = known[name]
     if not issubclass(found, base):
         raise ValueError(f"scheduler: {name!r} is not a {base.__name__}")
@@ -44,14 +46,14 @@ def value_of(path: str) -> Any:
             return getattr(_file(Path(where)), name)
         return getattr(importlib.import_module(where.replace(":", ".")), name)
     except Exception as error:  # whatever a user's own file does wrong
-        raise ValueError(f"scheduler: {path!r} does not load: {error}") from error
+        raise ValueError(f"scheduler: {path!r} could not be loaded: {error}") from error
 
 
 @cache
 def _file(path: Path) -> ModuleType:
     """A file of Python outside of any package, run once."""
     if not path.is_absolute():
-        raise ImportError(f"{path}: write the whole path, from / on")
+        raise ImportError(f"{path}: the path must be absolute")
     spec = importlib.util.spec_from_file_location(f"nova0_scheduler_{path.stem}", path)
     assert spec is not None and spec.loader is not None  # it ends in .py
     module = importlib.util.module_from_spec(spec)

@@ -97,7 +97,7 @@ def forced(request: Request, hosts: list[HostView]) -> list[str] | None:
     room = (host.free_vcpus >= takes.vcpus, host.free_memory_mb >= takes.memory_mb, host.free_disk_gb >= takes.disk_gb)
     if not all(room) or any(host.free(name) < number for name, number in takes.resources.items()):
         raise NoValidHost(
-            f"No valid host was found. {host.host} was forced and has no room: {host.free_vcpus:g} vCPUs, "
+            f"No valid host was found. {host.host} was forced but lacks capacity: {host.free_vcpus:g} vCPUs, "
             f"{host.free_memory_mb:g} MiB and {host.free_disk_gb:g} GiB are free"
         )
     for name, number in takes.amounts.items():

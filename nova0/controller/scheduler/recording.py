@@ -56,7 +56,7 @@ def _server(row: InstanceRow, asked: dict[str, Any]) -> dict[str, Any] | None:
     try:
         spec = row.spec
     except msgspec.ValidationError as error:
-        LOG.warning("server %s: its record cannot be read (%s): left out of what is recorded", row.uuid, error)
+        LOG.warning("server %s: its record cannot be read (%s); omitting it from the recording", row.uuid, error)
         return None
     properties = spec.image_properties
     takes = taken_by(spec.flavor, properties, has_root=not spec.root_volume)

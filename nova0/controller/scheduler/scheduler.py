@@ -104,7 +104,7 @@ class Scheduler:
         filter left (`trace` in its data: also those that kept all)."""
         chosen = dispatch(self.driver, method, request, count=1 + ALTERNATES)
         if not chosen or not self.host_states.knows(chosen[0]):  # a policy of one's own may say anything
-            choice = f"named {chosen[0]}, and there is no such host" if chosen else "named none"
+            choice = f"selected {chosen[0]}, but there is no such host" if chosen else "selected no host"
             raise NoValidHost(f"No valid host was found. {type(self.driver).__name__} {choice}")
         return chosen
 
@@ -130,7 +130,7 @@ class Scheduler:
                 self.host_states.release(request.uuid)
             if len(requests) > 1:
                 raise NoValidHost(
-                    f"{error.message} (room for {len(placed)} of {len(requests)})", **error.data
+                    f"{error.message} (capacity for {len(placed)} of {len(requests)})", **error.data
                 ) from error
             raise
         return placed
@@ -145,7 +145,7 @@ class Scheduler:
                 and not one.host_passes(self.host_states.view(host), request)
             ):
                 lack = one.lack(self.host_states.view(host), request)
-                why = lack[1] if lack else f"{name} keeps that image off {host}: name another image"
+                why = lack[1] if lack else f"{name} does not allow the image on {host}: use another image"
                 raise NoValidHost(f"No valid host was found. {why}")
 
     def explain(self, request: Request) -> Trace:

@@ -131,4 +131,4 @@ class ServerMetrics:
             try:
                 self.sample()
             except Exception:
-                LOG.exception("sampling the servers' metrics failed; it is tried again in %d s", interval_s)
+                LOG.exception("sampling the servers' metrics failed; retrying in %d s", interval_s)

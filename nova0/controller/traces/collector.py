@@ -25,7 +25,10 @@ from nova0.trace.spans import MOST_SPANS, Span, Trace
 LOG = logging.getLogger(__name__)
 HOSTS_WITHIN_S = 2.0  # all are asked at once
 MOST_HOPS = 1000
-_NO_BEGINNING = "Its beginning: another controller took the request, or this one was restarted or has had many since."
+_NO_BEGINNING = (
+    "The start of the trace: another controller handled the request, or this one was restarted or has discarded "
+    "older traces."
+)
 
 
 class Collector(Recorder):
@@ -54,7 +57,7 @@ class Collector(Recorder):
         found += self._of_hosts(request_id, hops, missing, named=context.is_admin)
         found.sort(key=lambda hop: hop.start)
         if len(found) > MOST_HOPS:
-            missing.append(f"The last {len(found) - MOST_HOPS} steps: {MOST_HOPS} are shown.")
+            missing.append(f"The last {len(found) - MOST_HOPS} steps: only {MOST_HOPS} are shown.")
         if not context.is_admin:
             for hop in found:
                 hop.host = None
@@ -79,15 +82,15 @@ class Collector(Recorder):
         finally:
             gevent.killall(list(asking.values()), block=False)
         for host, answer in answers.items():
-            what = f"What {f'host {host}' if named else 'a host'} did"
+            what = f"Activity on {f'host {host}' if named else 'a host'}"
             if answer is None:
-                remedy = "see `nova0 agents` and the controller's log" if named else "ask again later"
-                missing.append(f"{what}: it does not answer; {remedy}.")
+                remedy = "see `nova0 agents` and the controller's log" if named else "retry later"
+                missing.append(f"{what}: the host is unreachable; {remedy}.")
                 continue
             if answer.dropped:
                 missing.append(f"{what} after its first {MOST_SPANS} steps.")
             elif _forgot(calls[host], answer):
-                missing.append(f"{what}: it was restarted, or has had many requests since.")
+                missing.append(f"{what}: the host was restarted or has discarded older traces.")
             yield from _placed(calls[host], answer)
 
     def _ask(self, host: str, request_id: str) -> HostSpans | None:
@@ -96,7 +99,7 @@ class Collector(Recorder):
         try:
             return self._bus.stub(ComputeAPI, host, timeout_s=HOSTS_WITHIN_S).spans(request_id)
         except MeshError as error:
-            LOG.info("%s gives no spans of %s: %s", host, request_id, error.message)
+            LOG.info("%s did not return the spans of %s: %s", host, request_id, error.message)
             return None
 
 
@@ -123,7 +126,7 @@ def _hop(span: Span) -> Hop:
 
 def _gaps(kept: Trace) -> list[str]:
     missing = [_NO_BEGINNING] if kept.trace_id and api_span(kept) is None else []
-    return [*missing, f"What the controller did after its first {MOST_SPANS} steps."] if kept.dropped else missing
+    return [*missing, f"Activity on the controller after its first {MOST_SPANS} steps."] if kept.dropped else missing
 
 
 def _forgot(calls: dict[str, Hop], answer: HostSpans) -> bool:

@@ -69,7 +69,7 @@ class _Diagram:
         notes = [line for text in path.missing for line in textwrap.wrap(f"Missing: {text}", 140)]
         height = bottom + 16 + NOTE_ROW * len(notes)
         last = max(hop.start if hop.end is None else hop.end for hop in path.hops)
-        took = duration((last - path.hops[0].start) * 1000) if path.finished else "under way"
+        took = duration((last - path.hops[0].start) * 1000) if path.finished else "in progress"
         parts = [
             f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height:g}" '
             f'viewBox="0 0 {WIDTH} {height:g}" role="img" font-family="Helvetica, Arial, sans-serif" font-size="12">',
@@ -124,7 +124,7 @@ class _Diagram:
         where = f" at {hop.host}" if hop.host and hop.target == "mesh" else ""
         words = [
             (textwrap.shorten(hop.name + where, 80, placeholder=" …"), INK),
-            ("under way" if took is None else duration(took), FAINT),
+            ("in progress" if took is None else duration(took), FAINT),
             *([(hop.error[:40], RED)] if hop.error else []),
         ]
         width = sum(len(text) * LETTER + 6 for text, _ in words)

@@ -38,7 +38,7 @@ class Authority:
         except (ValueError, UnsupportedAlgorithm):
             key = None
         if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-            raise BadArguments("public_key: a key on P-256, as DER", field="public_key")
+            raise BadArguments("public_key must be a DER-encoded P-256 key", field="public_key")
         name, ends = tls_name(host, public_key), [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
         made = (
             _begun(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]), key)

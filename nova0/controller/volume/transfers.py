@@ -76,7 +76,7 @@ def end(row: VolumeTransferRow) -> None:
 def _snapshots(volume: VolumeRow, no_snapshots: bool) -> list[VolumeSnapshotRow]:
     found = VolumeSnapshotRow.where("volume_id = ?", volume.id)
     if found and no_snapshots:
-        raise BadRequest("Invalid volume: its snapshots lie in it and cannot stay behind: delete them first.")
+        raise BadRequest("Invalid volume: a volume cannot be transferred without its snapshots: delete them first.")
     for one in found:
         if one.status != "available":
             raise BadRequest(f"Invalid snapshot: {one.id} status must be available, and it is {one.status}.")

@@ -50,13 +50,13 @@ def record(
     """The row of a volume of the caller's project, `creating`. A copy has the size, type and zone of its source unless
     they are given. `volume_type`: a name or an id."""
     if sum(one is not None for one in (image_id, snapshot_id, source_volume_id)) > 1:
-        raise BadRequest("Invalid input received: a volume is made of one of imageRef, snapshot_id and source_volid.")
+        raise BadRequest("Invalid input received: specify only one of imageRef, snapshot_id and source_volid.")
     row = VolumeRow(project_id=context.project_id, user_id=context.user_id, name=name, description=description)
     row.size_gb, row.zone, row.properties = size_gb or 0, zone or "", properties or {}
     row.snapshot_id, row.source_volume_id = snapshot_id, source_volume_id
     if snapshot_id is not None:
         snapshot = snapshots.get(snapshot_id, context)
-        work.require(snapshot, "make a volume of it", "available")
+        work.require(snapshot, "create a volume from it", "available")
         _inherit(row, snapshot, VolumeRow.known("id", snapshot.volume_id))
     elif source_volume_id is not None:
         source = get(source_volume_id, context)
@@ -158,4 +158,4 @@ def forget_host(host: str) -> None:
     """It was evicted, and has its disks still: its volumes keep its name."""
     for row in VolumeRow.where("host = ? AND status <> 'deleting'", host):
         work.change(row, status="error")
-        messages.record(row, "keep volume", "The host that kept it is out of the cloud: ask an administrator for it.")
+        messages.record(row, "keep volume", "The volume's host was removed from the cloud: ask an administrator.")

@@ -101,7 +101,9 @@ def refuse_while_migrated(row: VolumeRow | VolumeSnapshotRow) -> None:
     """Raises BadRequest."""
     volume = row if isinstance(row, VolumeRow) else VolumeRow.one("id", row.volume_id)
     if volume and is_migrated(volume):
-        raise BadRequest(f"Invalid volume: Volume {volume.id} must not be migrating: ask again when that is over.")
+        raise BadRequest(
+            f"Invalid volume: Volume {volume.id} must not be migrating. Retry when the migration has finished."
+        )
 
 
 def refuse_if_read_only(row: VolumeRow) -> None:
@@ -116,4 +118,6 @@ def refuse_while_copied(row: VolumeRow | VolumeSnapshotRow) -> None:
     """Raises BadRequest while a new volume is being made of it."""
     source = VolumeRow.source_volume_id if isinstance(row, VolumeRow) else VolumeRow.snapshot_id
     if VolumeRow.select().where(source == row.id, VolumeRow.status == "creating").exists():
-        raise BadRequest(f"Invalid input: a volume is being made of {row.id}: ask again when that is available.")
+        raise BadRequest(
+            f"Invalid input: a volume is being created from {row.id}. Retry when that volume is available."
+        )

@@ -40,7 +40,7 @@ def is_new(state: HostState) -> bool:
         return False
     for host, end in _ends(HostRow.host != state.host).items() if state.underlay else ():
         if state.underlay and end.public_key == state.underlay.public_key:
-            why = f"{state.host}: its WireGuard key is that of {host}: remove underlay/key from its state directory"
+            why = f"{state.host} has the same WireGuard key as {host}: remove underlay/key from its state directory"
             raise BadArguments(why, field="underlay")
     return True
 

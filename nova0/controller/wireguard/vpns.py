@@ -61,11 +61,11 @@ def make(project_id: str, network: NetworkRow, host: str | None, liveness: Liven
     others = of_project(project_id)
     for other in others:
         if other.network_id == network.id:
-            raise errors.Conflict(f"VPN {other.id} leads to network {network.id} already: add a client to that.")
+            raise errors.Conflict(f"VPN {other.id} already connects to network {network.id}: add a client to that VPN.")
     if len(others) >= CONF.vpns_per_project:
-        raise errors.Forbidden(f"A project has at most {CONF.vpns_per_project} VPNs here (option vpns_per_project).")
+        raise errors.Forbidden(f"A project can have at most {CONF.vpns_per_project} VPNs (option vpns_per_project).")
     if network.external:
-        raise errors.BadRequest(f"network_id: {network.id} is an external network: a VPN leads to one of servers.")
+        raise errors.BadRequest(f"network_id: {network.id} is an external network, which a VPN cannot connect to.")
     vpn_id, secured = new_id(), network.port_security_enabled
     port = making.port(
         network,
@@ -102,8 +102,8 @@ def _place(wanted: str | None, liveness: Liveness, needed: needs.Needs) -> tuple
         if free is not None and len(taken) < MOST_VPNS:
             return host, free
     if len(refusals) == len(able):
-        raise errors.Conflict(f"No host that could run the VPN can carry its network: {refusals[0]}.")
-    raise errors.Conflict(f"No UDP port is free for a VPN: a host has those of vpn_ports, at most {MOST_VPNS}.")
+        raise errors.Conflict(f"No host that could run the VPN can connect to its network: {refusals[0]}.")
+    raise errors.Conflict(f"No UDP port is free for a VPN: each host can use at most {MOST_VPNS} ports from vpn_ports.")
 
 
 def remove(row: VpnRow) -> list[str]:
@@ -144,18 +144,20 @@ def add_client(row: VpnRow, name: str, public_key: str) -> VpnClientRow:
     """With an address that no subnet of the network has. ApiError 403, 409."""
     others = clients_of(row.id)
     if any(other.name == name for other in others):
-        raise errors.Conflict(f"name: VPN {row.id} has a client {name}: revoke that, or choose another name.")
+        raise errors.Conflict(f"name: VPN {row.id} already has a client {name}: revoke it, or choose another name.")
     if public_key in (row.public_key, *(other.public_key for other in others)):
         raise errors.Conflict(f"public_key: VPN {row.id} has that key already: each client needs its own.")
     if len(others) >= MOST_VPN_CLIENTS:
-        raise errors.Forbidden(f"A VPN has at most {MOST_VPN_CLIENTS} clients: revoke one.")
+        raise errors.Forbidden(f"A VPN can have at most {MOST_VPN_CLIENTS} clients: revoke one.")
     subnets = [IPv4Network(subnet.cidr) for subnet in own_ports.ipv4_subnets(row.network_id)]
     apart = (one for one in CLIENT_RANGES if not any(map(one.overlaps, subnets)))
     taken = {other.address for other in others}
     address = next((str(ip) for one in apart for ip in one.hosts() if str(ip) not in taken), None)
     if address is None:
         ranges = " and ".join(map(str, CLIENT_RANGES))
-        raise errors.Conflict(f"Network {row.network_id} overlaps {ranges}: one of them is needed for clients.")
+        raise errors.Conflict(
+            f"Network {row.network_id} overlaps {ranges}, but one of these ranges must be free for VPN clients."
+        )
     _changed(row)
     return VpnClientRow.create(vpn_id=row.id, name=name, public_key=public_key, address=address)
 

@@ -47,7 +47,9 @@ def configured(state_dir: Path) -> Location:
     """Where this controller's store is. Raises StoreUnavailable for an option that names none."""
     found = located(CONF.store) if CONF.store else state_dir / "store.sqlite"
     if CONF.store and isinstance(found, Path):
-        raise StoreUnavailable("the option store is no URL", "write postgresql://USER@HOST/DATABASE, or leave it out")
+        raise StoreUnavailable(
+            "the option store is not a URL", "use postgresql://USER@HOST/DATABASE, or unset the option"
+        )
     return found
 
 
@@ -57,7 +59,9 @@ def located(text: str) -> Location:
     if scheme is None:
         return Path(text).absolute()
     if scheme[1] not in ("postgresql", "postgres"):
-        raise StoreUnavailable(f"nova0 keeps no store in {scheme[0]}", "use postgresql://, or a plain file for SQLite")
+        raise StoreUnavailable(
+            f"the database type {scheme[0]} is not supported", "use postgresql://, or a plain file for SQLite"
+        )
     return text
 
 
@@ -84,5 +88,5 @@ def _postgresql(name: str) -> Any:
     try:
         return importlib.import_module(f"{__name__}.{name}")
     except ImportError as error:
-        remedy = "in nova0's folder and environment, pip install '.[postgresql]'"
+        remedy = "run pip install '.[postgresql]' in nova0's source directory and Python environment"
         raise StoreUnavailable(f"PostgreSQL's driver is not installed ({error})", remedy, full=False) from None

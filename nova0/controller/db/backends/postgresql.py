@@ -112,7 +112,7 @@ class PostgresqlStore(Store):
             self._transact(connection, jobs, alone=False)
         except peewee.PeeweeException as error:
             if sqlstate(error) == _READ_ONLY:
-                raise StoreUnavailable("its database is read-only", "let it take writes", full=False) from error
+                raise StoreUnavailable("the database is read-only", "make it writable", full=False) from error
             if sqlstate(error) not in _CONFLICTS:
                 raise
             connection.abandon()
@@ -183,8 +183,9 @@ class PostgresqlStore(Store):
         if any(ours > (theirs or 0) for ours, theirs in zip(known, found, strict=True)):
             raise StoreDamaged(
                 self.shown,
-                "it lacks commits that were acknowledged, as a standby that was behind or a backup would",
-                "name the right server, or restart nova0 to go on with this one (docs/how-to/postgresql.md)",
+                "the database lacks commits that were acknowledged, so it may be a lagging standby or a restored "
+                "backup",
+                "configure the correct server, or restart nova0 to continue with this one (docs/how-to/postgresql.md)",
             )
 
     def _with_retries(self, connection: PostgresqlConnection, jobs: list[Job], attempt: Callable[[], None]) -> None:

@@ -44,24 +44,24 @@ _NUMBERED = (
     "SELECT table_name, column_name FROM information_schema.columns "
     "WHERE table_schema = current_schema() AND is_identity = 'YES'"
 )
-_AWAY = ("its database does not answer", "start PostgreSQL, or mend the option store")
-_RIGHTS = ("it lacks a right in its database", "ALTER DATABASE ... OWNER TO nova0's role")
+_AWAY = ("the database is unreachable", "start PostgreSQL, or correct the option store")
+_RIGHTS = ("the database role lacks a required privilege", "ALTER DATABASE ... OWNER TO nova0's role")
 _REFUSED = {  # SQLSTATE, or its class -> (what it is, the operator's remedy)
     "08": _AWAY,
     "57": _AWAY,
     "25P03": _AWAY,  # this process stood still in a transaction, which the server ended
-    "53100": ("the disk of its database is full", "free space on PostgreSQL's server"),
-    "53": ("its database is out of memory or connections", "see PostgreSQL's log; lower store_connections"),
-    "58": ("the disk of its database fails", "see PostgreSQL's log"),
+    "53100": ("the database disk is full", "free space on the PostgreSQL server"),
+    "53": ("the database is out of memory or connections", "see PostgreSQL's log; lower store_connections"),
+    "58": ("the database disk is failing", "see PostgreSQL's log"),
     "42501": _RIGHTS,
     "3F000": _RIGHTS,
 }
 _NOT_LET_IN = {  # a failed connection has no SQLSTATE: words of its message -> as above
-    "password": ("its database does not let it in", "mend the password, in the URL's passfile (0600)"),
-    "pg_hba.conf": ("its database does not let it in", "add this machine to pg_hba.conf"),
-    "does not exist": ("its database or role does not exist", "createuser ROLE; createdb --owner ROLE DATABASE"),
+    "password": ("database authentication failed", "correct the password in the URL's passfile (mode 0600)"),
+    "pg_hba.conf": ("database authentication failed", "add this machine to pg_hba.conf"),
+    "does not exist": ("the database or role does not exist", "createuser ROLE; createdb --owner ROLE DATABASE"),
     "permission denied for": _RIGHTS,
-    "read-only": ("its database is read-only", "promote the standby, or name the primary in the option store"),
+    "read-only": ("the database is read-only", "promote the standby, or set the option store to the primary"),
     "too many": _REFUSED["53"],
 }
 
@@ -81,7 +81,7 @@ class _Blocking(psycopg.Connection[Any]):
                 ready = poller.poll(self.timeout_s * 1000)
                 if not ready:
                     self.close()
-                    raise psycopg.OperationalError(f"no answer for {self.timeout_s:.1f} s")
+                    raise psycopg.OperationalError(f"no response for {self.timeout_s:.1f} s")
                 came = ready[0][1]
                 wanted = gen.send(
                     (Ready.R if came & ~select.POLLOUT else 0) | (Ready.W if came & select.POLLOUT else 0)
@@ -105,8 +105,8 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
             if "@" in place + given.get("dbname", ""):  # the rest of a password with @ or / in it
                 raise ValueError
         except (psycopg.ProgrammingError, ValueError):  # libpq's own words would repeat the password
-            remedy = "write postgresql://USER@HOST:PORT/DATABASE, with @, / and % in a password as %40, %2F and %25"
-            raise StoreUnavailable("the store's URL cannot be read", remedy, full=False) from None
+            remedy = "use postgresql://USER@HOST:PORT/DATABASE, and encode @, / and % in a password as %40, %2F and %25"
+            raise StoreUnavailable("the database URL is invalid", remedy, full=False) from None
         self.shown = f"postgresql://{place}/{given.get('dbname', '')}"
         self.timeout_s = timeout_s
         self.failure: Exception | None = None
@@ -139,9 +139,11 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
     def _check_server(self, server: psycopg.ConnectionInfo) -> None:
         version, encoding = server.server_version // 10_000, server.parameter_status("server_encoding")
         if version < OLDEST:
-            raise self._unavailable(f"its database is PostgreSQL {version}", f"upgrade it to {OLDEST} or later")
+            raise self._unavailable(f"PostgreSQL {version} is not supported", f"upgrade it to {OLDEST} or later")
         if encoding != "UTF8":
-            raise self._unavailable(f"its database is in {encoding}", "createdb --encoding UTF8 --template template0")
+            raise self._unavailable(
+                f"the database encoding {encoding} is not supported", "createdb --encoding UTF8 --template template0"
+            )
 
     def send(self, sql: str, params: Any) -> Result:
         self.statements += 1

@@ -32,11 +32,17 @@ _NEXT_MARK = "UPDATE fact SET value = CAST(value AS INTEGER) + 1 WHERE name = 'c
 _PRIMARY = 0xFF  # SQLite's extended codes say more in their upper bits
 _DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _REFUSED = {  # what SQLite says of a file that takes nothing now -> (what it is, the operator's remedy)
-    sqlite3.SQLITE_FULL: ("its disk is full", "free space there, or give state_path a larger disk"),
-    sqlite3.SQLITE_IOERR: ("its disk fails or is full", "free space there; look at quotas and at the kernel's log"),
-    sqlite3.SQLITE_READONLY: ("its disk is read-only", "mount it for writing, or give the file its rights back"),
-    sqlite3.SQLITE_CANTOPEN: ("its journal can't be made", "free space and inodes there, mend the folder's rights"),
-    sqlite3.SQLITE_BUSY: ("another program holds its store locked", "end that program: sqlite3?"),
+    sqlite3.SQLITE_FULL: ("the disk is full", "free space on the disk, or move state_path to a larger disk"),
+    sqlite3.SQLITE_IOERR: (
+        "the disk is failing or full",
+        "free space on the disk; check disk quotas and the kernel log",
+    ),
+    sqlite3.SQLITE_READONLY: ("the disk is read-only", "remount it read-write, or fix the database file's permissions"),
+    sqlite3.SQLITE_CANTOPEN: (
+        "the database journal cannot be created",
+        "free space and inodes, and check the directory's permissions",
+    ),
+    sqlite3.SQLITE_BUSY: ("the database is locked by another program", "stop that program, for example sqlite3"),
 }
 _WRITING = {
     "auto_vacuum": INCREMENTAL,  # before all else: it is decided when a file gets its first page
@@ -196,7 +202,7 @@ class SqliteStore(Store):
             DATABASE.execute_sql("VACUUM")
             DATABASE.execute_sql("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         except peewee.DatabaseError as error:
-            log.warning("%s was not written again, and cannot shrink: %s: tried at the next start", self.path, error)
+            log.warning("%s could not be vacuumed and cannot shrink: %s; retrying at the next start", self.path, error)
 
     def _overwritten(self) -> bool:
         """On the writing thread: what was written lies in the file itself and its journal is emptied, for that
@@ -221,11 +227,13 @@ class SqliteStore(Store):
         try:
             there = os.stat(self.path)
         except OSError as error:
-            raise _damaged(self.path, f"its file was taken away while nova0 runs ({error.strerror})") from None
+            raise _damaged(
+                self.path, f"the database file was removed while nova0 was running ({error.strerror})"
+            ) from None
         if not os.path.samestat(there, self._file):
-            raise _damaged(self.path, "another file was put in its place while nova0 runs")
+            raise _damaged(self.path, "the database file was replaced while nova0 was running")
         if not there.st_size:
-            raise _damaged(self.path, "it was emptied while nova0 runs")
+            raise _damaged(self.path, "the database file was emptied while nova0 was running")
 
 
 def _code(error: Exception) -> int:
@@ -238,7 +246,9 @@ def _pragma(name: str) -> int:
 
 def _damaged(path: Path, what: str) -> StoreDamaged:
     saving = f"sqlite3 {path} .recover | sqlite3 NEW.sqlite"
-    return StoreDamaged(path, what, f"put a backup back (docs/how-to/restore.md), or save what can be read: {saving}")
+    return StoreDamaged(
+        path, what, f"restore a backup (docs/how-to/restore.md), or recover the readable data: {saving}"
+    )
 
 
 def _room(path: Path) -> str:

@@ -31,8 +31,8 @@ def pending(connection: Connection) -> list[tuple[int, Path]]:
     reached, steps = connection.schema_version(), numbered()
     if reached > steps[-1][0]:
         raise StoreTooNew(
-            f"the store {connection.shown} has schema {reached}, this nova0 knows up to {steps[-1][0]}: "
-            "install the newer nova0 again, or restore the backup made before the upgrade"
+            f"the database {connection.shown} has schema {reached}, but this version of nova0 supports only up to "
+            f"{steps[-1][0]}: install the newer nova0 again, or restore the backup made before the upgrade"
             + (" into an empty database" if connection.dialect == "postgresql" else "")
         )
     return [(number, path) for number, path in steps if number > reached]
@@ -50,4 +50,4 @@ def run(connection: Connection) -> None:
                 connection.execute_sql(statement)
             connection.set_schema_version(number)
     for _, path in () if is_new else steps:
-        log.info("the store's schema was brought forward: %s", path.stem)
+        log.info("the database schema was upgraded: %s", path.stem)

@@ -69,8 +69,8 @@ def write(
                 gone += [path.name] if name.startswith(f"{IMAGES}/") else []
         if lost := set(gone) & set(images_without_bytes(source, state_dir)):
             raise StoreRefused(
-                f"the bytes of image {min(lost)} are not in {state_dir / IMAGES}: no backup was written; put them "
-                "back, delete that image, or say --no-images"
+                f"the data of image {min(lost)} is missing from {state_dir / IMAGES}, so no backup was written: "
+                "restore the file, delete that image, or use --no-images"
             )
         manifest = Manifest(made_at, rows, digests, elsewhere)
         text, entry = msgspec.json.encode(manifest), tarfile.TarInfo(MANIFEST)
@@ -95,7 +95,7 @@ def _copy_store(source: Connection, path: Path, progress: copying.Progress) -> i
         with source.snapshot():
             found = witness.found_in(source)
             if found is None or not found.store_id or found.copy_of:
-                raise StoreRefused(f"{source.shown} does not contain a complete store, so no backup was written")
+                raise StoreRefused(f"{source.shown} does not contain a complete database, so no backup was written")
             try:
                 source.connection().backup(target.connection())
             except sqlite3.Error as error:
@@ -116,7 +116,7 @@ def unpack(file: Path, into: Path, state_dir: Path, progress: copying.Progress) 
             for name in {STORE, *manifest.files}:
                 parts = PurePosixPath(name).parts
                 if not parts or parts[0] not in (STORE, IMAGES, *IDENTITY) or ".." in parts:
-                    raise ValueError(f"it names {name!r}")
+                    raise ValueError(f"unexpected entry {name!r}")
                 if parts[0] == IMAGES and (state_dir / name).exists():
                     continue
                 progress("unpack", name)
@@ -124,10 +124,10 @@ def unpack(file: Path, into: Path, state_dir: Path, progress: copying.Progress) 
                 with atomic_file.writing(into / name, archive.getmember(name).mode & 0o044 | 0o600) as out:
                     shutil.copyfileobj(hashed, out)
                 if hashed.digest.hexdigest() != manifest.files[name]:
-                    raise ValueError(f"{name} is not as it was written")
+                    raise ValueError(f"{name} is corrupt")
     except (tarfile.TarError, KeyError, ValueError, msgspec.MsgspecError) as error:
         raise StoreRefused(
-            f"{file} is no whole backup of nova0's ({error}): nothing was changed; take another"
+            f"{file} is not a complete nova0 backup ({error}): nothing was changed; use another backup"
         ) from None
     return manifest
 
@@ -153,7 +153,7 @@ def images_elsewhere(store: Connection) -> dict[str, str]:
 def left_out(elsewhere: dict[str, str]) -> list[str]:
     """For the operator: a line for each image store."""
     counts = sorted(Counter(elsewhere.values()).items())
-    return [f"not in the backup: the bytes of {n} image{'s' * (n > 1)} in the image store {name}" for name, n in counts]
+    return [f"not in the backup: the data of {n} image{'s' * (n > 1)} in the image store {name}" for name, n in counts]
 
 
 def count_disks(store: Connection) -> dict[str, int]:
@@ -192,7 +192,7 @@ def _identity(state_dir: Path) -> Iterator[str]:
 def _member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
     found = archive.extractfile(name) if archive.getmember(name).isreg() else None
     if found is None:
-        raise ValueError(f"{name} is no plain file")
+        raise ValueError(f"{name} is not a regular file")
     return found
 
 

@@ -42,8 +42,10 @@ def copy(source: Connection, target: Connection, progress: Progress) -> Copied:
         with target.snapshot():
             there = witness.found_in(target)
         if there is not None and there.copy_of != found.store_id:
-            what = "an unfinished copy of another store" if there.copy_of else "a store"
-            raise StoreRefused(f"{target.shown} holds {what} already: nothing was changed; name an empty database")
+            what = "an unfinished copy of another database" if there.copy_of else "a nova0 database"
+            raise StoreRefused(
+                f"{target.shown} already contains {what}: nothing was changed; specify an empty database"
+            )
         migrations.run(target)
         with target.alone():
             FactRow.put(name=UNFINISHED_COPY, value=found.store_id)
@@ -81,9 +83,9 @@ def present(source: Connection) -> Found:
     """In a transaction: what a whole store of this nova0's schema says of itself. Raises StoreRefused, StoreTooNew."""
     found = witness.found_in(source)
     if found is None or not found.store_id or found.copy_of:
-        raise StoreRefused(f"{source.shown} holds no whole store: name the one that a controller has worked with")
+        raise StoreRefused(f"{source.shown} is not a complete nova0 database: specify one that a controller has used")
     if migrations.pending(source):
-        raise StoreRefused(f"{source.shown} is of an earlier nova0: `nova0 up` brings it forward; then ask again")
+        raise StoreRefused(f"{source.shown} has an older schema: run `nova0 up` to upgrade it, then retry")
     return found
 
 
@@ -95,8 +97,8 @@ def _finish(source: Connection, target: Connection, progress: Progress) -> int:
             if ours != theirs and (differing := _without_nul(ours) ^ _without_nul(theirs)):
                 key = min(map(table.key, differing))
                 raise StoreRefused(
-                    f"row {', '.join(map(str, key))} of table {table.name} is not in {target.shown} as it is in "
-                    f"{source.shown}: change or delete it, then ask again"
+                    f"row {', '.join(map(str, key))} of table {table.name} differs between {target.shown} and "
+                    f"{source.shown}: change or delete it, then retry"
                 )
             count += len(ours)
     target.set_commit_mark(source.commit_mark())

@@ -91,13 +91,13 @@ class S3Store(ImageStore):
         """Of an error only its kind is repeated: S3's own words may hold the access key."""
         own = CONF.image
         if not (own.s3_access_key and own.s3_secret_key):
-            raise ImageStoreFailed(self.name, "its operator has not set s3_access_key and s3_secret_key")
+            raise ImageStoreFailed(self.name, "s3_access_key and s3_secret_key must be configured")
         try:
             client = _client(own.s3_url, own.s3_region, own.s3_access_key, own.s3_secret_key, own.s3_ca_file)
         except ImportError:
             raise ImageStoreFailed(self.name, "the controller lacks boto3 (pip install 'nova0[s3]')") from None
         except ValueError:
-            raise ImageStoreFailed(self.name, "its operator's s3_url or s3_region can't be read") from None
+            raise ImageStoreFailed(self.name, "s3_url or s3_region is invalid") from None
         from botocore.exceptions import BotoCoreError, ClientError
         from botocore.parsers import ResponseParserError
         from urllib3.exceptions import HTTPError
@@ -106,9 +106,9 @@ class S3Store(ImageStore):
             yield client, own.s3_bucket
         except ClientError as error:
             code = str(error.response.get("Error", {}).get("Code"))
-            raise ImageStoreFailed(self.name, f"its server answers {code[:64]!r}") from None
+            raise ImageStoreFailed(self.name, f"the S3 server returned {code[:64]!r}") from None
         except (BotoCoreError, ResponseParserError, HTTPError) as error:
-            raise ImageStoreFailed(self.name, f"its server does not answer ({type(error).__name__})") from None
+            raise ImageStoreFailed(self.name, f"the S3 server is unreachable ({type(error).__name__})") from None
 
 
 @lru_cache(maxsize=1)

@@ -62,9 +62,11 @@ def checked_domain(text: str) -> str:
     """A network's `dns_domain` as it is kept. ApiError 400."""
     bare = text.lower().removesuffix(".")
     if text and not (text.endswith(".") and _is_domain(bare) and len(bare) <= _MOST - 2):
-        raise errors.BadRequest(f"dns_domain: {text} is no domain with a last dot, as example.org.", "InvalidInput")
+        raise errors.BadRequest(
+            f"dns_domain: {text} must be a domain name with a trailing dot, such as example.org.", "InvalidInput"
+        )
     if _is_clouds(bare):
-        raise errors.BadRequest(f"dns_domain: the names below {CONF.dns_suffix} are those of projects.", "InvalidInput")
+        raise errors.BadRequest(f"dns_domain: names under {CONF.dns_suffix} are reserved for projects.", "InvalidInput")
     return text.lower()
 
 
@@ -76,14 +78,14 @@ def checked_name(text: str, network: NetworkRow, project_id: str) -> str:
         return ""
     domains = names.domains_of(network, project_id)
     if not (text.isascii() and _is_domain(name.removesuffix("."))):
-        why = "each label is 1 to 63 letters, digits and hyphens, with no hyphen at an end"
+        why = "each label must be 1 to 63 letters, digits and hyphens, without a leading or trailing hyphen"
     elif name.endswith(".") and not any(name.endswith(f".{domain}.") for domain in domains):
-        why = f"with a last dot it is a whole name, and must lie below {' or '.join(domains)}"
+        why = f"a fully qualified name must be under {' or '.join(domains)}"
     elif len(names.of_port(network, project_id, name)) < len(domains):
-        why = f"before {domains[0]} it is longer than {_MOST} characters, or one of the projects' names"
+        why = f"with {domains[0]} appended, it is longer than {_MOST} characters or is reserved for projects"
     else:
         return name
-    raise errors.BadRequest(f"dns_name: {text} can't be taken: {why}.", "InvalidInput")
+    raise errors.BadRequest(f"dns_name: {text} is invalid: {why}.", "InvalidInput")
 
 
 def short(dns_name: str, whole: str) -> str:

@@ -14,14 +14,14 @@ def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]
     ApiError where it can't have it."""
     port = PortRow.one("id", port_id)
     if port is None or not PortBindingRow.where("port_id = ? AND host = ?", port_id, host):
-        raise errors.Conflict(f"it is not bound to {host}")
+        raise errors.Conflict(f"the port is not bound to {host}")
     subnets = [one for one in making.subnets_of(port.network_id) if one.ip_version == 4]
     if NetworkRow.known("id", port.network_id).physical_network is None or any(one.enable_dhcp for one in subnets):
-        raise errors.Conflict("the addresses of its network are the cloud's to give")
+        raise errors.Conflict("the port's network does not use external DHCP")
     subnet = addresses.subnet_for(address, subnets, port.network_id)
     own = [one for one in FixedAddressRow.where("port_id = ? ORDER BY id", port_id) if ":" not in one.ip_address]
     if not own:
-        raise errors.Conflict("it has no IPv4 address")
+        raise errors.Conflict("the port has no IPv4 address")
     if any(one.ip_address == address for one in own):
         return [], []
     holder = FixedAddressRow.get_or_none(subnet_id=subnet.id, ip_address=address)
@@ -42,6 +42,8 @@ def _displace(held: FixedAddressRow, subnet: SubnetRow) -> PortRow:
         raise errors.Conflict(f"port {port.id} has that address")
     free = addresses.lowest_free(subnet, {})
     if free is None:
-        raise errors.Conflict(f"port {port.id} has that address, and the pools have no other for it")
+        raise errors.Conflict(
+            f"port {port.id} has that address, and the allocation pools have no free address to replace it"
+        )
     FixedAddressRow.change({"id": held.id}, ip_address=free)
     return port

@@ -39,7 +39,7 @@ def columns(kind: str | None, physical: str | None, number: int | None, mtu: int
     """Of a network that is asked for with these; none for a tunnel. ApiError 400, 409."""
     if kind in (None, "vxlan"):
         if physical:
-            raise _invalid("provider:physical_network specified for vxlan network: say provider:network_type flat")
+            raise _invalid("provider:physical_network specified for vxlan network: use provider:network_type flat")
         return {}
     if not physical:
         raise _invalid(f"provider:physical_network required for {kind} provider network")
@@ -56,7 +56,7 @@ def columns(kind: str | None, physical: str | None, number: int | None, mtu: int
             f"{known}): add {physical}:INTERFACE to physical_networks of the hosts on it"
         )
     if number and all("vlan" in one.kernel_lacks for one in hosts.values()):
-        raise _invalid(f"no host on physical network {physical} can carry a VLAN: {lacking(min(hosts), 'vlan')}")
+        raise _invalid(f"no host on physical network {physical} supports VLANs: {lacking(min(hosts), 'vlan')}")
     most = max(one.physical_networks[physical] for one in hosts.values())
     if mtu is not None and mtu > most:
         raise _invalid(f"Requested MTU is too big, maximum is {most} on physical network {physical}")
@@ -84,7 +84,7 @@ def check_named(network: NetworkRow, address: str, context: RequestContext) -> N
         if addresses.holds(subnet.cidr, address) and not ipv6.is_automatic(subnet):
             kept = addresses.canonical("fixed_ips", address)
             if not (addresses.in_pools(subnet, kept) or addresses.is_taken(subnet, kept)):
-                message = f"Only an admin gives {kept}: it is outside the pools of provider network {network.id}."
+                message = f"Only an admin can assign {kept}: it is outside the pools of provider network {network.id}."
                 raise errors.Forbidden(message, "PolicyNotAuthorized")
 
 

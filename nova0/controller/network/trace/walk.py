@@ -78,11 +78,15 @@ class _Walk:
         self._hop("port", f"sent by port {sender.id} ({packet.source}) on network {view.name}")
         if packet.destination in (*sender.ipv4, *sender.ipv6) and self.server_id in (None, sender.instance_uuid):
             self.trace.seen_as = packet.destination
-            self._end("passes", "port", "that is the guest's own address: it never leaves the guest")
+            self._end(
+                "passes", "port", "the destination is the guest's own address, so the packet never leaves the guest"
+            )
         receiver = self._send(sender, view)
         if self.server_id and (receiver is None or receiver.instance_uuid != self.server_id):
-            remedy = "join their networks by a router, or trace to a floating address of that server"
-            self._drop("link", f"from here {packet.destination} does not lead to that server", remedy)
+            remedy = "connect the networks with a router, or trace to a floating IP of the destination server"
+            self._drop(
+                "link", f"from this network, {packet.destination} does not route to the destination server", remedy
+            )
         if receiver is not None:
             self._judge(receiver, "ingress")
         self.trace.seen_as = self.packet.source if self._is_shown(self.packet.source) else None
@@ -90,7 +94,7 @@ class _Walk:
         if receiver is not None:
             back = self._send(receiver, self.model.network(receiver.network_id, self.host))
             if back is not None and back.id != sender.id:
-                self._drop("link", f"from there {self.packet.destination} is another port's address")
+                self._drop("link", f"on the return path, {self.packet.destination} is another port's address")
         self.host, self.packet = home, packet.answer()
         self._judge(sender, "ingress")
 
@@ -107,7 +111,12 @@ class _Walk:
         self._end("dropped", stage, text, remedy)
 
     def _not_known(self, stage: str, what: str) -> NoReturn:
-        self._end("unknown", stage, f"{what}: nothing is shown of other projects", "an administrator can trace it all")
+        self._end(
+            "unknown",
+            stage,
+            f"{what}: resources of other projects are hidden",
+            "an administrator can trace the full path",
+        )
 
     def _is_shown(self, address: str) -> bool:
         return address not in (self._hidden, UPLINKS)
@@ -121,25 +130,27 @@ class _Walk:
     def _judge(self, port: Port, direction: str) -> None:
         packet, whose = self.packet, f"port {port.id}"
         if not self.model.may_see(port):
-            self._not_known("rules", f"{whose} is not your project's")
+            self._not_known("rules", f"{whose} belongs to another project")
         if not port.admin_state_up:
-            self._drop("port", f"{whose} or its network is set down", f"openstack port set --enable {port.id}")
+            self._drop(
+                "port", f"{whose} or its network is administratively down", f"openstack port set --enable {port.id}"
+            )
         if not port.port_security:
             return self._hop("rules", f"{whose} has no port security: nothing is filtered")
         if self._needs_no_rule:
-            return self._hop("rules", "the network's own services need no rule")
+            return self._hop("rules", "built-in network services need no rule")
         if packet.is_answer and port.stateful:
-            return self._hop("rules", f"{whose} is stateful: an answer needs no rule")
+            return self._hop("rules", f"{whose} is stateful: replies need no rule")
         rule, stateless = rules.allowing(port, direction, packet), "" if port.stateful else "stateless "
         group = self.model.group(port, rule)
         if rule is not None:
             of = f" of {stateless}group {group[1]}" if group else ""
-            return self._hop("rules", f"{whose} allows it by the rule{of}: {rules.described(rule)}")
+            return self._hop("rules", f"{whose} allows the packet by a rule{of}: {rules.described(rule)}")
         remote = packet.remote(direction)
         named = "0.0.0.0/0" if remote == self._hidden else remote
         command = rules.command(port, group and group[0], direction, packet, named)
-        way = "out to" if direction == "egress" else "in from"
-        self._drop("rules", f"no rule of {stateless}{whose} lets it {way} {remote}", command)
+        way = "egress to" if direction == "egress" else "ingress from"
+        self._drop("rules", f"no rule of {stateless}{whose} allows {way} {remote}", command)
 
     def _send(self, port: Port, view: NetworkView) -> Port | None:
         """What the guest does with it, and what its port says."""
@@ -152,7 +163,7 @@ class _Walk:
         own = next((one for one in subnets if within(packet.source, [one.cidr])), None)
         routes = own.routes if isinstance(own, Subnet) else ()
         if route := _narrowest(packet.destination, ((one.destination, one.nexthop) for one in routes)):
-            self._hop("port", f"the subnet's host route {route[0]} leads to {route[1]}")
+            self._hop("port", f"the subnet's host route {route[0]} has next hop {route[1]}")
             return self._link(view, route[1])
         if own is not None and own.gateway is None:
             self._drop("port", "the subnet has no gateway", "openstack subnet set --gateway ADDRESS SUBNET")
@@ -165,8 +176,11 @@ class _Walk:
         packet = self.packet
         if packet.destination in _services(view):
             if not _is_served(view, packet):
-                self._drop("gateway", f"{packet.destination} is the network's own: it serves ping, DNS and metadata")
-            self._hop("gateway", f"network {view.name} answers by itself, on every host")
+                self._drop(
+                    "gateway",
+                    f"{packet.destination} is a network service address: it serves only ping, DNS and metadata",
+                )
+            self._hop("gateway", f"the built-in services of network {view.name} reply locally on each host")
             return None
         if router_id := next((one.router_id for one in view.router_ports if nexthop in one.ips), None):
             if nexthop not in _services(view) and not self.model.may_see(self.model.router(router_id)):
@@ -180,9 +194,9 @@ class _Walk:
 
     def _to_wire(self, physical_network: str, nexthop: str) -> None:
         if (self.packet.protocol, self.packet.port) in NEVER_OUT:
-            self._drop("link", f"nothing leaves for UDP port {self.packet.port}")
+            self._drop("link", f"outbound traffic to UDP port {self.packet.port} is blocked")
         where = f"the physical network {physical_network}" if self.model.shows_hosts else "a physical network"
-        self._hop("outside", f"it goes to {nexthop} on {where}: what happens there is not known here")
+        self._hop("outside", f"the packet goes to {nexthop} on {where}: it cannot be traced further")
         self.trace.verdict = "leaves"
 
     def _to_port(self, view: NetworkView, nexthop: str) -> Port | None:
@@ -199,42 +213,44 @@ class _Walk:
         if found is None or port is None:
             self._drop("link", f"no server's port has {nexthop} on network {view.name}")
         if found.host != self.host and not (found.tunnel_address or view.segment):
-            self._drop("tunnel", f"the host of {nexthop} has no address for tunnels", "set its option my_ip")
+            self._drop("tunnel", f"the host of {nexthop} has no tunnel address", "set my_ip on that host")
         if view.segment:
             self._cross(found.host, f"over the physical network {view.segment.physical_network}", "link")
         self._cross(found.host, f"by VXLAN {view.vni} at {found.tunnel_address}")
-        how = "" if holders else ", whose guest may take that address by a pair"
+        how = "" if holders else ", which has a matching allowed address pair"
         self._hop("link", f"on network {view.name} to {nexthop}: port {port.id}{how}")
         destination = self.packet.destination
         if port.port_security and not within(destination, [*found.addresses, *(one.address for one in port.pairs)]):
             named = destination if self._is_shown(destination) else "RANGE"
             remedy = f"openstack port set --allowed-address ip-address={named} {port.id}"
-            self._drop("port", f"port {port.id} takes nothing that is for {destination}", remedy)
+            self._drop("port", f"port {port.id} does not accept packets for {destination}", remedy)
         return port
 
     def _route(self, router_id: str) -> Port | None:
         """Each host has the router for its own guests."""
         router, packet = self.model.router(router_id), self.packet
         if not self.model.may_see(router):
-            self._not_known("router", "a router takes it that is not your project's")
+            self._not_known("router", "the packet reaches another project's router")
         name = _name(router)
         if (router_id, packet.destination, packet.is_answer) in self._routed:
-            self._drop("router", f"it comes to {name} again", "mend the static routes that lead in a circle")
+            self._drop(
+                "router", f"routing loop: the packet reaches {name} again", "fix the static routes that form the loop"
+            )
         self._routed.add((router_id, packet.destination, packet.is_answer))
         if any(packet.destination in port.ips for port in router.ports):
             if not packet.is_ping:
                 self._drop("router", f"{packet.destination} is an address of {name}, which answers only pings")
-            self._hop("router", f"{name} answers by itself")
+            self._hop("router", f"{name} replies")
             return None
         way = _way(router, packet.destination)
         if way is not None:
             network_id, route, nexthop = way
             view = self.model.network(network_id, self.host)
-            by = "its interface in" if nexthop == packet.destination else "its static route"
-            self._hop("router", f"{name} sends it to {nexthop} by {by} {route}")
+            by = "its interface on" if nexthop == packet.destination else "its static route"
+            self._hop("router", f"{name} forwards the packet to {nexthop} via {by} {route}")
             return self._link(view, nexthop)
         if packet.is_answer and router_id == self._came_in_by:
-            self._hop("nat", f"{name} translates it back, and it returns the way that it came")
+            self._hop("nat", f"{name} reverses the NAT, and the reply returns along the same path")
             return None
         if not packet.is_answer and packet.ethertype == "IPv6" and router.gateway and router.gateway.ipv6:
             if not router.gateway.on_link:
@@ -255,13 +271,15 @@ class _Walk:
         if floating is None or floating.host != self.host:
             self._to_holder(router)
         if floating is None and not gateway.snat:
-            remedy = f"give the server a floating address, or have an administrator enable SNAT of router {router.id}"
-            self._drop("nat", f"{name} has SNAT turned off, and {source} has no floating address", remedy)
+            remedy = f"give the server a floating IP, or ask an administrator to enable SNAT on router {router.id}"
+            self._drop("nat", f"{name} has SNAT turned off, and {source} has no floating IP", remedy)
         address = floating.address if floating else gateway.address
-        self._hop("nat", f"{name} gives it {'the floating address' if floating else 'by SNAT its address'} {address}")
+        self._hop(
+            "nat", f"{name} translates the source to {'the floating IP' if floating else 'its SNAT address'} {address}"
+        )
         if _way(router, source) is None:
             remedy = f"openstack router set --route destination=RANGE,gateway=ADDRESS {router.id}"
-            self._drop("router", f"{name} has no route by which answers reach {source}", remedy)
+            self._drop("router", f"{name} has no return route to {source}", remedy)
         self.packet, self._left_by = replace(self.packet, source=address), router.id
         return self._leave(by_host=not gateway.on_link)
 
@@ -269,9 +287,9 @@ class _Walk:
         packet, model = self.packet, self.model
         self._to_holder(router)
         if (packet.protocol, packet.port) == (UDP, 4789):
-            self._drop("nat", "nothing leaves for UDP port 4789, which the tunnels use")
+            self._drop("nat", "outbound traffic to UDP port 4789 (VXLAN) is blocked")
         if model.shows_hosts and packet.destination in gateway.host_addresses and model.guest_nat(self.host) != "all":
-            self._drop("nat", "guests are kept from the cluster's machines", "set the option guest_nat=all there")
+            self._drop("nat", "guest traffic to the cluster's machines is blocked", "set guest_nat=all on the host")
         if gateway.snat and within(packet.source, [UNIQUE_LOCAL]):
             self._hop("nat", f"{_name(router)} translates the source to {gateway.address.partition('/')[0]}")
         else:
@@ -281,19 +299,25 @@ class _Walk:
     def _to_holder(self, router: RouterView) -> None:
         candidates = [one.host for one in router.gateway.candidates] if router.gateway else []
         if not candidates:
-            self._drop("router", f"no host holds the external address of {_name(router)}", "see `nova0 agents`")
-        others = f" (or else {', '.join(candidates[1:])})" if candidates[1:] else ""
-        self._cross(candidates[0], f"which holds the external address of {_name(router)}{others}")
+            self._drop("router", f"no host is active for the external address of {_name(router)}", "see `nova0 agents`")
+        others = f" (standby: {', '.join(candidates[1:])})" if candidates[1:] else ""
+        self._cross(candidates[0], f"the active host for the external address of {_name(router)}{others}")
 
     def _without_router(self, view: NetworkView) -> Port | None:
         packet, remedy = self.packet, "openstack router add subnet ROUTER SUBNET"
         if packet.is_answer or packet.ethertype == "IPv6":
-            self._drop("gateway", f"no router is the gateway of {packet.source}: it goes no further", remedy)
+            self._drop(
+                "gateway", f"no router is the gateway of {packet.source}: the packet cannot leave the subnet", remedy
+            )
         if any(not subnet.nat and within(packet.source, [subnet.cidr]) for subnet in view.subnets):
-            self._drop("gateway", "the subnet's router is set down", "openstack router set --enable ROUTER")
+            self._drop(
+                "gateway", "the subnet's router is administratively down", "openstack router set --enable ROUTER"
+            )
         if self.model.guest_nat(self.host) == "none":
-            self._drop("gateway", "the subnet has no router, and the host lets nothing out (guest_nat=none)", remedy)
-        self._hop("gateway", f"the subnet has no router: network {view.name} hands it to the host")
+            self._drop(
+                "gateway", "the subnet has no router, and the host blocks outbound traffic (guest_nat=none)", remedy
+            )
+        self._hop("gateway", f"the subnet has no router: network {view.name} forwards the packet to the host")
         return self._leave(by_host=True)
 
     def _leave(self, *, by_host: bool) -> Port | None:
@@ -301,21 +325,24 @@ class _Walk:
         packet, model = self.packet, self.model
         nat, machines = model.guest_nat(self.host), model.addresses()
         if within(packet.destination, [LINK_LOCAL]) or (packet.protocol, packet.port) in NEVER_OUT:
-            self._drop("nat", "nothing leaves for a link-local address, or for UDP port 68 or the tunnels' 4789")
+            self._drop("nat", "outbound traffic to link-local addresses and to UDP ports 68 and 4789 is blocked")
         target = next((one for one in model.routers_at(packet.destination) if self._reaches(one)), None)
         holder = _translating(target, packet.destination) if target else None
         if by_host and nat == "none" and holder != self.host:
-            self._drop("nat", "the host lets nothing out (guest_nat=none)", "set that option otherwise there")
+            self._drop("nat", "the host blocks outbound traffic (guest_nat=none)", "change guest_nat on the host")
         if model.shows_hosts and packet.destination in machines.values():
             if packet.destination == machines.get(self.host):
-                self._drop("nat", "that is the host itself, which no guest reaches")
+                self._drop("nat", "guest traffic to the host itself is blocked")
             if nat == "internet":
-                self._drop("nat", "guests are kept from the cluster's machines", "set the option guest_nat=all there")
+                self._drop("nat", "guest traffic to the cluster's machines is blocked", "set guest_nat=all on the host")
         if by_host:
             address = machines.get(self.host, UPLINKS)
             self._hidden = None if model.shows_hosts else address
             self.packet = replace(packet, source=address)
-            self._hop("nat", f"the host gives it {'its own address' if self._hidden else address} (guest_nat={nat})")
+            self._hop(
+                "nat",
+                f"the host translates the source to {'its own address' if self._hidden else address} (guest_nat={nat})",
+            )
         if target is not None:
             return self._in(target)
         self._left()
@@ -323,7 +350,7 @@ class _Walk:
 
     def _left(self) -> None:
         unless = "" if self.model.shows_hosts else ", unless it is for one of the cluster's machines"
-        self._hop("outside", f"it leaves{unless}: what happens beyond is not known here")
+        self._hop("outside", f"the packet leaves the cloud{unless}: it cannot be traced further")
         self.trace.verdict = "leaves"
 
     def _reaches(self, router: RouterView) -> bool:
@@ -341,17 +368,17 @@ class _Walk:
         hairpin = " (hairpin)" if router.id == self._left_by else ""
         if floating is not None:
             self.packet = replace(packet, destination=floating.fixed)
-            self._hop("nat", f"{name} leads the floating address {floating.address} to {floating.fixed}{hairpin}")
+            self._hop("nat", f"{name} translates the floating IP {floating.address} to {floating.fixed}{hairpin}")
         elif forwarding is not None:
             self.packet = replace(packet, destination=forwarding.fixed, port=forwarding.fixed_port)
             to = f"{forwarding.fixed} port {forwarding.fixed_port}"
             self._hop("nat", f"{name} forwards {forwarding.address} port {forwarding.port} to {to}{hairpin}")
         elif packet.is_ping and router.gateway and packet.destination == router.gateway.address:
-            self._hop("router", f"{name} answers by itself")
+            self._hop("router", f"{name} replies")
             return None
         else:
             remedy = "see `openstack floating ip port forwarding create --help`"
-            self._drop("nat", f"{name} has {packet.destination}, and forwards nothing of this kind", remedy)
+            self._drop("nat", f"{name} owns {packet.destination}, but has no matching port forwarding", remedy)
         self._came_in_by = router.id
         return self._route(router.id)
 

@@ -41,7 +41,7 @@ class FilterScheduler(Driver):
 
     def schedule(self, request: Any, *, topic: str, method: str, count: int) -> list[str]:
         if topic != "compute" or not isinstance(request, Request):
-            raise NoValidHost(f"{type(self).__name__} places servers and volumes only, no {topic}")
+            raise NoValidHost(f"{type(self).__name__} schedules only servers and volumes, not {topic}")
         host_states, trace = self.context.host_states, Trace()
         if request.forced_host and (named := forced(request, host_states.views())):
             return named
@@ -98,8 +98,8 @@ class FilterScheduler(Driver):
 
 
 def no_valid_host(request: Request, trace: Trace) -> NoValidHost:
-    tried = f" (not again: {', '.join(request.tried)})" if request.tried else ""
-    wanted = f" ({request.wanted_host} was asked for)" if request.wanted_host else ""
+    tried = f" (already tried: {', '.join(request.tried)})" if request.tried else ""
+    wanted = f" ({request.wanted_host} was requested)" if request.wanted_host else ""
     return NoValidHost(
         f"No valid host was found{wanted}. {trace.left()}{tried}", trace=trace.whole(), request_id=request.uuid
     )

@@ -42,7 +42,7 @@ def cost_function(name: str) -> CostFunction:
     try:
         return value_of(name)  # type: ignore[no-any-return]
     except ValueError as error:
-        raise ValueError(f"{error}; least_cost_functions built in are {', '.join(BUILT_IN)}") from error
+        raise ValueError(f"{error}; the built-in least_cost_functions are {', '.join(BUILT_IN)}") from error
 
 
 class LeastCostScheduler(FilterScheduler):

@@ -103,8 +103,8 @@ def hold_to_group(request: Request, host: str) -> None:
     hosts = [row.host for row in rows]
     if group.policy == "affinity" and len(set(hosts)) > 1 and len({row.instance_uuid for row in rows}) == 1:
         raise NoValidHost(
-            f"No valid host was found. Server {rows[0].instance_uuid} of its affinity group is moving: try again when "
-            "that is confirmed or reverted"
+            f"No valid host was found. Server {rows[0].instance_uuid} in the same affinity group is migrating: try "
+            "again when that is confirmed or reverted"
         )
     crowded = group.policy == "anti-affinity" and hosts.count(host) >= group.most_per_host
     apart = group.policy == "affinity" and bool(hosts) and host not in hosts
@@ -151,7 +151,7 @@ def audit() -> list[str]:
     claims: Any = ClaimRow.select(ClaimRow.host, ClaimRow.instance_uuid)
     gone = claims.join(InstanceRow, JOIN.LEFT_OUTER, on=of_server).where(InstanceRow.id.is_null() | ended)
     for host, uuid in list(gone.tuples()):
-        corrected.append(f"{host}: a claim of {uuid}, which is gone, was freed")
+        corrected.append(f"{host}: released the allocation of {uuid}, which no longer exists")
         free(uuid)
     taken = (ClaimRow.vcpus, ClaimRow.memory_mb, ClaimRow.disk_gb)
     summed: Any = ClaimRow.select(ClaimRow.host, *map(fn.SUM, taken), fn.COUNT(ClaimRow.id)).group_by(ClaimRow.host)
@@ -173,6 +173,6 @@ def audit() -> list[str]:
         right = [*sums.get(host, [0, 0, 0, 0]), dict(resources.get(host, {}))]
         if used != right:
             wrong = {name: value for name, value, old in zip(names, right, used, strict=True) if value != old}
-            corrected.append(f"{host}: used values corrected to {wrong}")
+            corrected.append(f"{host}: resource usage corrected to {wrong}")
             HostRow.update(**wrong).where(HostRow.id == id).execute()
     return corrected

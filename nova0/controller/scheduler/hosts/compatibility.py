@@ -59,14 +59,14 @@ def refusal(spec: GuestSpec, source: HostState, target: HostState) -> str:
     """Why that server's guest can't go there while it runs; "" where it can. libvirt has the last word."""
     if family(source) != family(target):
         kinds = (" ".join(filter(None, family(one))) for one in (target, source))
-        return f"{target.host} is {next(kinds)}, and {source.host} {next(kinds)}"
+        return f"{target.host} is {next(kinds)}, but {source.host} is {next(kinds)}"
     if target.hypervisor_version // 1000 < source.hypervisor_version // 1000:
         return f"{target.host} has {version(target)}, older than {version(source)} of {source.host}: upgrade it"
     machine_type = source.hardware.machine_type_for(spec, spec.image_properties)
     if machine_type and machine_type not in target.hardware.machine_types:
-        return f"{target.host} has no machine type {machine_type}"
+        return f"{target.host} does not support machine type {machine_type}"
     if lacks := target.hardware.lacks(source.hardware.cpu_for(spec)):
-        return f"{target.host} has no {named(lacks)} for its guests' processors (cpu_mode {target.hardware.cpu_mode})"
+        return f"{target.host} does not support {named(lacks)} for guest CPUs (cpu_mode {target.hardware.cpu_mode})"
     return ""
 
 

@@ -158,7 +158,9 @@ class HostStateCache:
                 from nova0.controller.scheduler.hosts.host_columns import HostColumns
             except ImportError:
                 self._numpy = False
-                LOG.warning("%d hosts, and no numpy: choosing takes longer; pip install nova0[large]", len(self._views))
+                LOG.warning(
+                    "scheduling across %d hosts is slower without numpy: pip install nova0[large]", len(self._views)
+                )
                 return None
             self._columns = HostColumns(list(self._views.values()), self._place)
         return self._columns

@@ -90,7 +90,7 @@ class HostView:
         inventory = self.units.get(resource_class)
         if inventory is None or not amount or inventory.allows(amount):
             return ""
-        return f"wanted {amount} {resource_class}, {self.host} gives {inventory.units}"
+        return f"wanted {amount} {resource_class}, {self.host} allows {inventory.units}"
 
     def consume(self, uuid: str, taken: Taken) -> None:
         """Deduct a server that was just placed here, so that the next pick sees it; it is under construction."""

@@ -46,14 +46,16 @@ def create(
     """It is `creating`, and its source `backing-up`. `force`: also of a volume that is in use."""
     source = snapshot or volume
     if snapshot and snapshot.volume_id != volume.id:
-        raise BadRequest(f"Invalid volume: Snapshot {snapshot.id} is not of volume {volume.id}.")
+        raise BadRequest(f"Invalid volume: Snapshot {snapshot.id} does not belong to volume {volume.id}.")
     work.require(source, "be backed up", "available", *(["in-use"] if force and not snapshot else []))
     row = VolumeBackupRow(project_id=volume.project_id, user_id=context.user_id, volume_id=volume.id, **columns)
     row.snapshot_id, row.size_gb = snapshot.id if snapshot else None, source.size_gb
     row.data_at, row.store = snapshot.created_at if snapshot else row.created_at, kept.default_store()
     if incremental:
         if context.project_id != volume.project_id:
-            raise BadRequest("Invalid backup: only the volume's project can add to its backups. Make a full backup.")
+            raise BadRequest(
+                "Invalid backup: only the volume's project can create incremental backups. Make a full backup."
+            )
         row.parent_id = _parent(row, volume).id
     quotas.check_backup(row.project_id, row.size_gb)
     row.key_id = keys.share(volume.key_id)
@@ -73,7 +75,9 @@ def _parent(row: VolumeBackupRow, volume: VolumeRow) -> VolumeBackupRow:
         *(volume.id, row.project_id, row.store, row.data_at),
     ):
         if len(chain(one)) >= LONGEST_CHAIN:
-            raise BadRequest(f"Invalid backup: {LONGEST_CHAIN} backups depend on each other: make a full one.")
+            raise BadRequest(
+                f"Invalid backup: the incremental chain has reached {LONGEST_CHAIN} backups: make a full one."
+            )
         return one
     raise BadRequest("Invalid backup: No backups available to do an incremental backup: make a full one first.")
 
@@ -85,7 +89,9 @@ def delete(row: VolumeBackupRow, *, force: bool = False) -> None:
     if VolumeBackupRow.select().where(VolumeBackupRow.parent_id == row.id).exists():
         raise BadRequest(f"Invalid backup: Incremental backups exist for backup {row.id}: delete them first.")
     if work.of_backup(row.id, "backup.restore"):
-        raise BadRequest(f"Invalid backup: Backup {row.id} is being restored: wait for that, or delete the volume.")
+        raise BadRequest(
+            f"Invalid backup: Backup {row.id} is being restored: wait for the restore, or delete the target volume."
+        )
     for operation in work.of_backup(row.id, "backup.create"):
         cancellation.turn_back(operation, "the backup was deleted")
     for status, event in (("deleting", "start"), ("deleted", "end")):
@@ -116,7 +122,7 @@ def restore_new(
     volume = volumes.record(context, **wanted)
     if types.is_encrypted(types.of(volume.type_id)) != (row.key_id is not None):
         need = "an encrypted type" if row.key_id else "a type that is not encrypted"
-        raise BadRequest(f"Invalid input received: backup {row.id} needs a volume of {need}: name one.")
+        raise BadRequest(f"Invalid input received: backup {row.id} must be restored to a volume of {need}.")
     types.refuse_other_encryption(types.of(volume.type_id), row.key_id)
     keys.release(volume.key_id)
     work.change(volume, key_id=keys.share(row.key_id))

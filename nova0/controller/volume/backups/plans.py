@@ -45,7 +45,7 @@ def rotate(plan: BackupPlanRow, volume_id: str, run: dict[str, Any], context: Re
 def failure(request_id: str) -> str:
     """Why its operation failed, as members may read it."""
     found = VolumeMessageRow.where("request_id = ?", request_id)
-    return str(found[0].text) if found else f"It failed: an administrator finds why in the log, under {request_id}."
+    return str(found[0].text) if found else f"The backup failed. An administrator can search the log for {request_id}."
 
 
 def _made(plan: BackupPlanRow, volume_id: str) -> list[Any]:

@@ -59,10 +59,10 @@ def read(state_dir: Path, text: str) -> tuple[Record, kept.Manifest]:
     try:
         record = msgspec.json.decode(base64.b64decode(text), type=Record)
         if record.store not in enabled.writable():
-            raise ValueError("this cloud does not have its image store")
+            raise ValueError("the backup's image store is not configured in this cloud")
         manifest = kept.Shelf(state_dir, record.store).manifest(record.stored_as, record.manifest_sha512)
         if manifest.id != record.stored_as or manifest.key_sha256 != hash_of(record.key):
-            raise ValueError("it does not fit its manifest")
+            raise ValueError("the record does not match the backup's manifest")
     except (ValueError, RecursionError, msgspec.MsgspecError, ImageStoreFailed) as error:
         raise BadRequest(f"Invalid backup record: {str(error)[:200]}") from None
     return record, manifest
@@ -74,10 +74,10 @@ def take_up(record: Record, manifest: kept.Manifest, context: RequestContext) ->
     if table.one("id", record.id):
         raise BadRequest(f"Invalid backup: Backup {record.id} already exists.")
     if ImageRemovalRow.select().where(kept.removals(manifest.id)).exists():
-        raise BadRequest("Invalid backup: it was deleted, and its bytes are being removed.")
+        raise BadRequest("Invalid backup: the backup was deleted, and its data is being removed.")
     parents = table.where("stored_as = ? AND project_id = ?", manifest.parent, context.project_id)
     if manifest.parent and not parents:
-        raise BadRequest(f"Invalid backup: it is incremental: import its parent {manifest.parent} here first.")
+        raise BadRequest(f"Invalid backup: the backup is incremental: import its parent {manifest.parent} first.")
     quotas.check_backup(context.project_id, manifest.size_gb)
     made: VolumeBackupRow = table.create(
         id=record.id,

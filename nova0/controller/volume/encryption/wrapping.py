@@ -73,11 +73,15 @@ def _unwrapped(wrapping: bytes, wrapped: str) -> VolumeKey | None:
 
 
 def _wrong(state_dir: Path) -> Locked:
-    return _locked(f"{_source(state_dir)} is not the secret that wrapped the keys in the store: put that one back")
+    return _locked(
+        f"{_source(state_dir)} is not the secret that wrapped the keys in the database: restore the original secret"
+    )
 
 
 def _source(state_dir: Path) -> str:
-    return "what key_encryption_key_command prints" if CONF.volume.key_encryption_key_command else str(state_dir / FILE)
+    return (
+        "the output of key_encryption_key_command" if CONF.volume.key_encryption_key_command else str(state_dir / FILE)
+    )
 
 
 def _read(state_dir: Path, may_make: bool = False) -> bytes:
@@ -85,7 +89,7 @@ def _read(state_dir: Path, may_make: bool = False) -> bytes:
     command = CONF.volume.key_encryption_key_command
     secret = (_printed(command) if command else _kept(state_dir / FILE, may_make)).strip()
     if len(secret) < LEAST:
-        raise _locked(f"{_source(state_dir)} has fewer than {LEAST} characters: see to that")
+        raise _locked(f"{_source(state_dir)} has fewer than {LEAST} characters, the minimum for a secret")
     return hashlib.sha256(b"nova0 key-encryption key\0" + secret).digest()
 
 
@@ -93,10 +97,10 @@ def _kept(path: Path, may_make: bool) -> bytes:
     try:
         if may_make and not path.exists():
             offload(atomic_file.create, path, secrets.token_hex(32) + "\n")
-            log.warning("%s is made: no encrypted volume can be read without it, so run `nova0 backup`", path)
+            log.warning("created %s: no encrypted volume can be read without it, so run `nova0 backup`", path)
         return path.read_bytes()
     except OSError as error:
-        raise _locked(f"{path}: {error.strerror}: put it back from a backup (docs/how-to/encrypt-volumes.md)") from None
+        raise _locked(f"{path}: {error.strerror}: restore it from a backup (docs/how-to/encrypt-volumes.md)") from None
 
 
 def _printed(command: str) -> bytes:
@@ -111,19 +115,19 @@ def _printed(command: str) -> bytes:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        why = f"does not end within {COMMAND_S:g} s"
+        why = f"timed out after {COMMAND_S:g} s"
     except (OSError, ValueError, IndexError) as error:
         why = f"can't be run ({error})"
     else:
         if not done.returncode:
             return done.stdout
-        why = f"ended with {done.returncode}"
+        why = f"exited with status {done.returncode}"
     raise _locked(f"key_encryption_key_command in [volume] {why}: try it by hand, as the controller's user")
 
 
 def _locked(why: str) -> Locked:
     log.error("the keys of encrypted volumes are locked: %s", why)
     return Locked(
-        "The keys of encrypted volumes are locked: the cloud's key-encryption key is missing or wrong. No volume is "
-        "harmed. An administrator finds the remedy in the controller's log."
+        "The keys of encrypted volumes are locked: the cloud's key-encryption key is missing or wrong. Volume data "
+        "is intact. Ask an administrator to check the controller's log."
     )

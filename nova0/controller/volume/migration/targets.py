@@ -45,7 +45,7 @@ def begin(
         work.require(snapshot, "migrate with its volume", "available")
         work.refuse_while_copied(snapshot)
     if busy := work.under_way(row.id):
-        raise BadRequest(f"Invalid volume: Volume {row.id} is at {busy[0].kind}: ask again when that is over.")
+        raise BadRequest(f"Invalid volume: Volume {row.id} is busy with {busy[0].kind}. Retry when that has finished.")
     mirrored_by = _running_server(row)
     kind = types.of(type_id or row.type_id)
     wanted = VolumeRow(project_id=row.project_id, type_id=kind.id, zone="" if to or types.zones(kind) else row.zone)
@@ -74,17 +74,22 @@ def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool])
     known = pools.everything(is_alive)
     own = next((view for view in known if (view.host, view.pool.backend) == (row.host, row.backend)), None)
     if own is None or not own.alive:
-        raise BadRequest(f"Invalid volume: the pool of volume {row.id} is not up: an admin sees why in `nova0 agents`.")
+        raise BadRequest(
+            f"Invalid volume: the pool of volume {row.id} is not up: ask an admin to check `nova0 agents`."
+        )
     if to:
         named = [view.name for view in known if to in (view.host, view.service, view.name)]
         if not named:
             raise BadRequest(f"Invalid host: No available service named {to}: see `openstack volume service list`.")
         if named == [own.name]:
             raise BadRequest("Invalid host: Destination host must be different than the current host.")
-        yield lambda view: view.name in named, "none is the one named"
-    yield lambda view: view.name != own.name, "none is another than its own: an admin adds one to volume_backends"
+        yield lambda view: view.name in named, "none is the requested destination"
+    yield (
+        lambda view: view.name != own.name,
+        "none differs from the current pool: ask an admin to add one to volume_backends",
+    )
     if own.pool.driver != "fake":
-        yield lambda view: view.pool.driver != "fake", "none keeps bytes: the fake back end does not"
+        yield lambda view: view.pool.driver != "fake", "none stores data: the fake backend is only simulated"
 
 
 def _running_server(row: VolumeRow) -> str | None:
@@ -98,7 +103,7 @@ def _running_server(row: VolumeRow) -> str | None:
     busy = server.vm_state in RESTS and OperationRow.where(f"subject = ? AND state IN {UNFINISHED}", server.uuid)
     if server.vm_state not in (*RUNS, *RESTS) or server.task_state or busy or its[0].status != "attached":
         raise BadRequest(
-            f"Invalid volume: Volume {row.id} is of server {server.uuid}, which is "
+            f"Invalid volume: Volume {row.id} is attached to server {server.uuid}, which is "
             f"{server.task_state or ('busy' if busy else server.vm_state)}: wait, or stop that server."
         )
     if server.vm_state in RUNS and its[0].read_only:
@@ -131,7 +136,7 @@ def decide(volume_id: str, target_id: str) -> None:
     """The target is whole, and nobody writes to either: from now on it is the volume. Raises Failed."""
     row, target = VolumeRow.one("id", volume_id), VolumeRow.one("id", target_id)
     if row is None or target is None or (row.migration_status, target.status) != ("migrating", "creating"):
-        raise Failed("The volume or its copy in the other pool was deleted or lost meanwhile.")
+        raise Failed("The volume or its copy in the destination pool was deleted or lost during the migration.")
     generation = max(row.generation, target.generation) + LEAP
     there, here = ({"host": one.host, "backend": one.backend, "zone": one.zone, "name_id": one.id_in_pool,
                     "type_id": one.type_id, "generation": generation} for one in (target, row))  # fmt: skip

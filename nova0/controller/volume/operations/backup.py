@@ -66,7 +66,7 @@ class OfBackup(Copying):
         except (ImageStoreFailed, storage.StorageFull) as error:
             raise Failed(str(error)) from error
         except OSError as error:
-            raise Failed(f"The controller's disk fails: {error.strerror}. Ask an administrator.") from error
+            raise Failed(f"A disk error occurred on the controller: {error.strerror}. Ask an administrator.") from error
 
     def drop(self) -> Done:
         offload(storage.remove, self.context.state_dir, f"copy-{self.data['copy']}")
@@ -106,14 +106,14 @@ class CreateBackup(OfBackup):
                     if (inspection.inspect(file.fileno(), "qcow2") or 0) > self._size(row):
                         raise BadFormat("it is larger than the volume")
             except BadFormat as error:
-                raise Failed(f"What the volume's host sent is refused: {error}") from error
+                raise Failed(f"The volume's host sent invalid data: {error}") from error
         return Done()
 
     def _fetch(self, path: Path, shelf: kept.Shelf) -> None:
         offer = self.tell("offer_copy", self.data["copy"], self.context.bus.host)
         offer.ticket.check_of(self.volume().host)
         if offer.size > self.data["most_bytes"]:
-            raise Failed(f"The volume's host offers {offer.size} bytes, more than it was allowed.")
+            raise Failed(f"The volume's host offered {offer.size} bytes, which exceeds the allowed size.")
         fetch_offered(Files(self.context.bus), offer, path, lambda *_: shelf.watch_room())
 
     def _size(self, row: VolumeBackupRow) -> int:
@@ -130,8 +130,8 @@ class CreateBackup(OfBackup):
         with self.shelf(row) as shelf:
             if not was_cut and shelf.has(row.id):
                 raise Failed(
-                    "The store was restored since this was asked, and the backup had been made meanwhile: its bytes "
-                    "were not written over. An administrator who has its record imports that."
+                    "The database was restored to a point before this backup completed. The existing backup data was "
+                    "not overwritten. An administrator who has the backup record can import it."
                 )
             data, index = self.new_file("blocks") if parent else self.file("qcow2"), self.new_file("index")
             with (
@@ -157,7 +157,7 @@ class CreateBackup(OfBackup):
         The manifest is uploaded last, so it proves that the other objects are complete. They are kept even if this
         step fails, because the image store may only be unreachable."""
         self.write(ImageRemovalRow.delete().where(kept.removals(row.id)).execute)
-        mismatch = Failed("The store was restored, and the uploaded files do not match this backup. They were kept.")
+        mismatch = Failed("The database was restored, and the uploaded files do not match this backup. They were kept.")
         with self.shelf(row) as shelf:
             try:
                 found = shelf.manifest(row.id)
@@ -237,7 +237,7 @@ class RestoreBackup(OfBackup):
 
     def _refuse_attached(self) -> None:
         if self.context.store.read(lambda: attachments.of_volume(self.uuid)):
-            raise Failed("The volume was attached meanwhile: detach it, and restore again.")
+            raise Failed("The volume was attached during the restore: detach it, and restore again.")
 
     def assemble(self) -> Done:
         chain = self.chain()

@@ -94,7 +94,7 @@ class VolumeOperation(Operation):
         while True:
             row = self.volume()
             if not row.host:
-                raise Failed("the volume was never made in a pool: it can only be deleted")
+                raise Failed("the volume was never created in a pool: it can only be deleted")
             try:
                 return self.ask(row.host, method, on_the_wire(row), *args, timeout_s=ASK_S)
             except Stale as error:
@@ -108,8 +108,8 @@ class VolumeOperation(Operation):
             raise error
         if self.overwrites and self.step == "act":  # the step before has caught up: so this is a backup's operation
             raise Failed(
-                "The store was restored since this was asked, and the volume has been used meanwhile: it was not "
-                "written over again. An administrator resets its status."
+                "The database was restored, and the volume has been used since this request, so it was not "
+                "overwritten again. Ask an administrator to reset its status."
             )
         self.data["caught_up"] = True
         self.write(lambda: self.raise_generation(known))
@@ -170,11 +170,11 @@ def for_its_user(error: Exception, request_id: str) -> str:
     if isinstance(error, Failed | NoValidHost | wrapping.Locked):
         return error.message
     if isinstance(error, HostSilent):
-        what = "The host that keeps the volume does not answer."
+        what = "The volume's host is unreachable."
     elif isinstance(error, NoSpace):
         what = "The volume's pool is full."
     elif isinstance(error, ImageUnusable):
         what = "The image can't be fetched, is damaged, or does not fit the volume."
     else:
         what = "The volume's back end failed."
-    return f"{what} An administrator finds more in the controller's log, under {request_id}."
+    return f"{what} An administrator can search the controller's log for {request_id}."

@@ -34,8 +34,8 @@ class Copying(VolumeOperation):
             if error.data.get("over") is not True:
                 raise
             raise Failed(
-                f"Its bytes are more than the {most_bytes // 2**20} MiB for which there is quota and room in the "
-                "cloud's image storage: delete images or backups, or ask an administrator."
+                f"The volume data exceeds the {most_bytes // 2**20} MiB allowed by the quota and the free space in "
+                "image storage: delete images or backups, or ask an administrator."
             ) from error
 
     def drop_copy(self) -> None:
@@ -44,7 +44,11 @@ class Copying(VolumeOperation):
         except HostSilent:
             self.write(lambda: work.drop_copy_later(self.row, self.stored(), self.data["copy"]))
         except MeshError as error:
-            log.warning("a copy of volume %s stays on its host until that is deleted: %s", self.uuid, error.message)
+            log.warning(
+                "a temporary copy of volume %s remains on its host until the volume is deleted: %s",
+                self.uuid,
+                error.message,
+            )
 
     def failure(self, error: Exception) -> str:
         """After the way back only this is left of the error."""
@@ -67,5 +71,5 @@ class DropCopy(VolumeOperation):
         except HostSilent:
             return RetryAfter(seconds=DROP_LOOK_S)
         except MeshError as error:
-            log.warning("a copy stays on %s until its volume is deleted: %s", host, error.message)
+            log.warning("a temporary copy remains on %s until its volume is deleted: %s", host, error.message)
         return Done()

@@ -47,7 +47,7 @@ def _source(row: VolumeRow) -> Source | None:
         return None if row.source_volume_id is None else Source(volume_id=_in_pool(row.source_volume_id))
     snapshot = VolumeSnapshotRow.one("id", row.snapshot_id)
     if snapshot is None:
-        raise Failed(f"snapshot {row.snapshot_id} was deleted meanwhile")
+        raise Failed(f"snapshot {row.snapshot_id} was deleted while the volume was being created")
     return Source(volume_id=_in_pool(snapshot.volume_id), snapshot_id=snapshot.id)
 
 

@@ -58,7 +58,7 @@ class Delete(VolumeOperation):
             self._find_successor()
             return RetryAfter(seconds=LOOK_S)
         except MeshError as error:
-            log.warning("%s keeps the deleted volume %s, and is asked again: %s", host, self.uuid, error.message)
+            log.warning("%s could not remove the deleted volume %s; retrying: %s", host, self.uuid, error.message)
             self.next_round()
             if known := newer(error, self.data["volume"]["generation"]):
                 if self.data.get("of_migration"):
@@ -77,7 +77,9 @@ class Delete(VolumeOperation):
 
     def _catch_up(self, error: Stale, generation: int) -> None:
         if self.data.get("of_migration"):
-            raise Failed("The store was restored, and does not know that this became the volume: its bytes are kept.")
+            raise Failed(
+                "The database was restored to a point before this copy became the active volume, so its data was kept."
+            )
         super()._catch_up(error, generation)
 
     def following(self, step: str) -> str | None:

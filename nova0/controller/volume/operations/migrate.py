@@ -112,7 +112,7 @@ class Migrate(VolumeOperation):
         def commit() -> None:
             server = InstanceRow.one("uuid", self.data["mirrored_by"])
             if server is None or server.deleted_at is not None:
-                raise Failed("Its server was deleted meanwhile: migrate it again.")
+                raise Failed("The volume's server was deleted during the migration: migrate the volume again.")
             context = replace(server_actions.system_context(server), request_id=self.row.request_id)
             wanted = {"volume_id": self.uuid, "target": self.data["target"]}
             server_actions.begin_task(SWAP.name, SWAP, server.uuid, context, wanted)
@@ -130,7 +130,7 @@ class Migrate(VolumeOperation):
             return RetryAfter(seconds=SWAP_LOOK_S, at_work=True)
         if status != "completing":
             raise Failed(
-                f"Its guest could not mirror it: see `openstack server event list {self.data['mirrored_by']}`."
+                f"The server could not mirror the volume: see `openstack server event list {self.data['mirrored_by']}`."
             )
         return Done(next="settle")
 
@@ -188,7 +188,7 @@ class Migrate(VolumeOperation):
     def _target(self) -> VolumeRow:
         row = self.context.store.read(lambda: VolumeRow.one("id", self.data["target"]))
         if row is None or row.status != "creating":
-            raise Failed("Its copy in the other pool was deleted or lost meanwhile.")
+            raise Failed("The copy in the destination pool was deleted or lost during the migration.")
         return row
 
     def _ask_target(self, method: str, *args: Any, **changes: int) -> None:

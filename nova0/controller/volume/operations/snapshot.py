@@ -27,7 +27,7 @@ class CreateSnapshot(OfSnapshot):
             row = self.stored()
             for view in pools.everything(lambda _: True):  # which count this snapshot already
                 if (view.host, view.pool.backend) == (row.host, row.backend) and view.room_gb < 0 < view.pool.total_gb:
-                    raise Failed("The volume's pool has no room for a snapshot: delete volumes or snapshots.")
+                    raise Failed("The volume's pool has no capacity for a snapshot: delete volumes or snapshots.")
             self.raise_generation()
 
         return Done(commit=commit)

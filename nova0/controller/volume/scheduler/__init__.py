@@ -37,12 +37,14 @@ def choose(
     whether a volume may have the `size_gb` or `type_id` just written. An empty `zone` is any. Raises NoValidHost."""
     type_, known = types.of(volume.type_id), pools.everything(is_alive)
     if not known:
-        raise NoValidHost("No valid host was found. No host keeps volumes: an admin sets volume_backends on one.")
+        raise NoValidHost(
+            "No valid host was found. No host provides volume storage: ask an admin to set volume_backends on one."
+        )
     left = known
     for holds, why in (*also, *_conditions(volume, type_, hints or {})):
         before, left = len(left), [view for view in left if holds(view)]
         if not left:
-            raise NoValidHost(f"No valid host was found. Of {before} pool(s) {why}.")
+            raise NoValidHost(f"No valid host was found. Of {before} pool(s), {why}.")
     if volume.host is None and _bound_to(volume) is None:
         host = _by_policy(volume, type_, left, known)
         left = [view for view in left if view.host == host]
@@ -67,24 +69,24 @@ def offers(view: PoolView, key: str, wanted: str) -> bool:
 
 def _conditions(volume: VolumeRow, type_: VolumeTypeRow, hints: Mapping[str, Any]) -> Iterator[Condition]:
     if bound := _bound_to(volume):
-        yield lambda view: (view.host, view.pool.backend) == bound, "none is that of the volume or its source"
-    yield lambda view: view.alive, "none is on a host that is up: an admin sees why in `nova0 agents`"
+        yield lambda view: (view.host, view.pool.backend) == bound, "none contains the volume or its source"
+    yield lambda view: view.alive, "none is on a host that is up: ask an admin to check `nova0 agents`"
     if volume.host is None:
-        yield lambda view: not view.disabled, "none is enabled: an admin sees why in `openstack volume service list`"
-    yield lambda view: not view.pool.trouble, "none works now: an admin sees why in `nova0 doctor`"
+        yield lambda view: not view.disabled, "none is enabled: ask an admin to check `openstack volume service list`"
+    yield lambda view: not view.pool.trouble, "none is healthy: ask an admin to run `nova0 doctor`"
     if volume.zone and not bound:
-        yield lambda view: view.zone == volume.zone, f"none is in the zone {volume.zone}: name another"
+        yield lambda view: view.zone == volume.zone, f"none is in the zone {volume.zone}: use another zone"
     if confined := types.zones(type_):
-        yield lambda view: view.zone in confined, f"none is in a zone of the type {type_.name}: name another type"
+        yield lambda view: view.zone in confined, f"none is in a zone of the type {type_.name}: use another type"
     yield (
         lambda view: all(offers(view, key, wanted) for key, wanted in type_.extra_specs.items()),
-        f"none has what the extra specs of the type {type_.name} ask for: name another type",
+        f"none matches the extra specs of the type {type_.name}: use another type",
     )
     yield from _hinted(volume.project_id, hints)
     more_gb = 0 if volume.host else volume.size_gb  # one that has a pool is counted there
     yield (
         lambda view: view.room_gb >= more_gb,
-        f"none has room for {volume.size_gb} GiB: ask for less, or delete volumes or snapshots",
+        f"none has capacity for {volume.size_gb} GiB: request a smaller size, or delete volumes or snapshots",
     )
 
 
@@ -107,16 +109,16 @@ def _hinted(project_id: str, hints: Mapping[str, Any]) -> Iterator[Condition]:
 
     if hints.get("same_host"):
         same = hosts_of("same_host")
-        yield lambda view: view.host in same, "none is beside a volume of the hint same_host"
+        yield lambda view: view.host in same, "none satisfies the hint same_host"
     if hints.get("different_host"):
         others = hosts_of("different_host")
-        yield lambda view: view.host not in others, "each is beside a volume of the hint different_host"
+        yield lambda view: view.host not in others, "none satisfies the hint different_host"
     if hints.get("local_to_instance"):
         named = InstanceRow.uuid.in_(as_list(hints["local_to_instance"])) & InstanceRow.deleted_at.is_null()
         local = {
             row.host for row in InstanceRow.select(InstanceRow.host).where(named, InstanceRow.project_id == project_id)
         }
-        yield lambda view: view.host in local, "none is on the host of the server of the hint local_to_instance"
+        yield lambda view: view.host in local, "none satisfies the hint local_to_instance"
 
 
 def _by_policy(volume: VolumeRow, type_: VolumeTypeRow, left: list[PoolView], known: list[PoolView]) -> str:
@@ -136,5 +138,5 @@ def _by_policy(volume: VolumeRow, type_: VolumeTypeRow, left: list[PoolView], kn
     policy = policies.for_volumes(list(hosts.values()))
     chosen = dispatch(policy, "create_volume", request, topic="volume")
     if not chosen or chosen[0] not in hosts:  # a policy of one's own may say anything
-        raise NoValidHost(f"No valid host was found. {type(policy).__name__} named none that can take the volume.")
+        raise NoValidHost(f"No valid host was found. {type(policy).__name__} returned no eligible host for the volume.")
     return chosen[0]

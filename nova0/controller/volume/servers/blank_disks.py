@@ -27,13 +27,17 @@ def of_boot(devices: list[dict[str, Any]], flavor: Flavor) -> tuple[BlankDisk, .
         raise BadRequest(f"Swap drive requested is larger than flavor {flavor.name} allows: {flavor.swap_mb} MiB.")
     if sum(one["volume_size"] for one in ephemeral) > flavor.ephemeral_gb:
         raise BadRequest(
-            f"Ephemeral disks requested are larger than flavor {flavor.name} allows: {flavor.ephemeral_gb} GiB "
-            "together. One that names no size takes all of that."
+            f"Ephemeral disks requested are larger than flavor {flavor.name} allows: {flavor.ephemeral_gb} GiB in "
+            "total. A disk without a size uses the full amount."
         )
     if (swap and not flavor.swap_mb) or (ephemeral and not flavor.ephemeral_gb):
-        raise BadRequest(f"Flavor {flavor.name} has no room for that swap or ephemeral disk: choose another.")
+        raise BadRequest(
+            f"Flavor {flavor.name} has no space for the requested swap or ephemeral disk: choose another flavor."
+        )
     if len(ephemeral) > MOST_BLANK_DISKS:
-        raise BadRequest(f"Block Device Mapping is Invalid: a server has at most {MOST_BLANK_DISKS} ephemeral disks.")
+        raise BadRequest(
+            f"Block Device Mapping is Invalid: a server can have at most {MOST_BLANK_DISKS} ephemeral disks."
+        )
     if flavor.ephemeral_gb and not ephemeral:
         ephemeral = [{"guest_format": "ext4", "volume_size": flavor.ephemeral_gb}]
     if flavor.swap_mb and not swap:
@@ -54,8 +58,8 @@ def of_resize(row: InstanceRow, flavor: Flavor) -> tuple[BlankDisk, ...]:
     """Ephemeral disks stay as they are, and swap is the new flavor's."""
     if (had_gb := sum(one.size_mb for one in row.spec.ephemeral_disks) // 1024) > flavor.ephemeral_gb:
         raise BadRequest(
-            f"flavorRef: a disk can't shrink: the server has {had_gb} GiB of ephemeral disks, {flavor.name} "
-            f"{flavor.ephemeral_gb}."
+            f"flavorRef: a disk can't shrink: the server has {had_gb} GiB of ephemeral disks, but {flavor.name} has "
+            f"{flavor.ephemeral_gb} GiB."
         )
     if not flavor.swap_mb or any(one.is_swap for one in row.spec.blanks):
         return row.spec.blanks

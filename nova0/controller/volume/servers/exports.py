@@ -46,14 +46,14 @@ def connection(
         exports, targets = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
     except MeshError as error:
         log.warning("%s can't reach volume %s: %s", host, volume_id, error.message)
-        what = "does not answer" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
+        what = "is unreachable" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
         raise VolumeError(
-            f"the host that keeps volume {volume_id} {what}: try again; an administrator finds more in `nova0 status` "
-            "and the controller's log"
+            f"the host of volume {volume_id} {what}: try again, or ask an administrator to check `nova0 status` and "
+            "the controller's log"
         ) from error
     export = next((one for one in exports if one.name == name), None)
     if export is None or (target := target_of(export, targets)) is None:
-        raise VolumeError(f"volume {volume_id} was taken from server {uuid} meanwhile")
+        raise VolumeError(f"volume {volume_id} is no longer attached to server {uuid}")
     return Connection(export=export, target=target, key=key)
 
 
@@ -67,11 +67,11 @@ def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
     server, attachment = InstanceRow.one("uuid", uuid), VolumeAttachmentRow.one("id", attachment_id)
     hosts = _may_run(server) if server else set()
     if host not in hosts:
-        raise InstanceNotFound(f"{host}: server {uuid} is not placed there")
+        raise InstanceNotFound(f"{host}: server {uuid} is not assigned to this host")
     if attachment is None or attachment.server_id != uuid or not attachment.device or attachment.status == "reserved":
         raise VolumeError(f"{host}: server {uuid} has no attachment {attachment_id}")
     if holds.is_copied(attachment.volume_id):
-        raise VolumeError(f"volume {attachment.volume_id} is being migrated: start the server when that is over")
+        raise VolumeError(f"volume {attachment.volume_id} is being migrated: start the server afterwards")
     if holds.is_extended_offline(attachment.volume_id):
         raise VolumeError(f"volume {attachment.volume_id} is being extended: start the server afterwards")
     table = VolumeExportRow
@@ -142,7 +142,7 @@ def pay(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) -> i
                 volume = store.read(partial(VolumeRow.one, "id", volume_id))
                 silent.add(volume.host or "" if volume else "")
             else:
-                log.warning("exports of volume %s are closed later: %s", volume_id, error.message)
+                log.warning("closing the exports of volume %s failed and will be retried: %s", volume_id, error.message)
     return left
 
 

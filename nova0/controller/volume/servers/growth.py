@@ -60,8 +60,8 @@ def refuse_until_notified(volume: VolumeRow) -> None:
         owed = [debt for debt in debts.of_server(str(one.server_id)) if debt.method == KIND]
         if any(row.data["attachment_id"] == one.id for row in telling) or any(one.id in d.arguments for d in owed):
             raise Conflict(
-                f"Server {one.server_id} has not yet been told of the last size of volume {volume.id}: ask again "
-                "when it has, or detach the volume."
+                f"Server {one.server_id} has not yet been notified of the previous resize of volume {volume.id}: "
+                "retry later, or detach the volume."
             )
 
 

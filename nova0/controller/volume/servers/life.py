@@ -43,7 +43,9 @@ def check_named_by(image_id: str, devices: list[Device], context: RequestContext
         table = VolumeRow if device.get("source_type") == "volume" else VolumeSnapshotRow
         row = table.one("id", device.get("uuid", ""))
         if row and row.project_id != owner and context.can_see(row.project_id):
-            raise BadRequest(f"{_INVALID}: image {image_id} names {row.id}, which is another project's than its own.")
+            raise BadRequest(
+                f"{_INVALID}: image {image_id} refers to {row.id}, which does not belong to the image's project."
+            )
 
 
 def root_of(device: Device, context: RequestContext, *, beside_image: bool) -> RootVolume:
@@ -57,7 +59,9 @@ def root_of(device: Device, context: RequestContext, *, beside_image: bool) -> R
         elif source == "volume":
             volume = volumes.get(device["uuid"], context)
             if not volume.bootable and not beside_image:
-                raise BadRequest(f"Block Device {volume.id} is not bootable: openstack volume set --bootable.")
+                raise BadRequest(
+                    f"Block Device {volume.id} is not bootable. Use `openstack volume set --bootable` to change that."
+                )
             properties = volume.image_properties
     except NotFound as error:
         raise BadRequest(f"{_INVALID}: {error.message}") from None

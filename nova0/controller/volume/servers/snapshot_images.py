@@ -23,7 +23,7 @@ def take(server: InstanceRow, context: RequestContext, name: str) -> tuple[list[
     """The ids of the new snapshots, and the properties that name them, as Nova writes those. Raises ApiError."""
     held = is_quiesced(server)
     if server.spec.image_says("os_require_quiesce") and not (held or server.vm_state == VmState.STOPPED):
-        raise Conflict("Its image says os_require_quiesce, and no guest agent runs in it: stop the server first.")
+        raise Conflict("The image sets os_require_quiesce, but no guest agent is running: stop the server first.")
     listed = []
     for one in attachments.of_server(server.uuid):
         volume = VolumeRow.known("id", one.volume_id)

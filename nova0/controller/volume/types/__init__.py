@@ -68,7 +68,7 @@ def default_of(project_id: str) -> VolumeTypeRow:
     if found := of(DEFAULT_ID) if name == DEFAULT else VolumeTypeRow.one("name", name):
         return found
     raise NotFound(
-        f"The default volume type {name} could not be found: name a type, or have an admin make that one or change "
+        f"The default volume type {name} could not be found: specify a type, or ask an admin to create it or change "
         "default_volume_type in [volume]."
     )
 
@@ -92,8 +92,9 @@ def refuse_other_encryption(row: VolumeTypeRow, key_id: str | None) -> None:
     """Raises BadRequest unless bytes that were written with that key, or with none, may have this type."""
     if is_encrypted(row) != (key_id is not None):
         raise BadRequest(
-            f"Invalid input received: the volume type {row.name} is {'not ' * bool(key_id)}encrypted, unlike these "
-            "bytes, and nova0 does not convert them: attach a new volume beside this one, and copy them in the guest."
+            f"Invalid input received: the volume type {row.name} is {'not ' * bool(key_id)}encrypted, unlike the "
+            "source data, and nova0 does not convert between the two. Attach a new volume and copy the data in the "
+            "guest."
         )
     if luks_version(row) != keys.luks_version(key_id):
         raise BadRequest(
@@ -134,12 +135,12 @@ def save(row: VolumeTypeRow) -> VolumeTypeRow:
     for kind in ("min", "max"):
         _size_limit(row, kind)
     if is_encrypted(row) and is_multiattach(row):
-        raise BadRequest("Invalid volume type: multiattach and encryption do not go together.")
+        raise BadRequest("Invalid volume type: multiattach and encryption cannot be combined.")
     for other in everything():
         if other.id != row.id and row.name in (other.name, other.id):
             raise Conflict(f"Volume Type {row.name} already exists.")
         if other.id == row.id and other.name != row.name and _is_clouds_default(other):
-            raise BadRequest(f"The volume type {other.name} is the cloud's default and keeps its name.")
+            raise BadRequest(f"The volume type {other.name} is the cloud's default and cannot be renamed.")
     VolumeTypeRow.put(**row.__data__)
     return row
 

@@ -20,12 +20,14 @@ def limits_of(type_id: str) -> IoLimits:
 
 def checked(row: VolumeQosRow) -> IoLimits:
     """Raises BadRequest for specs that would not be kept."""
-    refused = f"Invalid qos specs: {row.name} cannot be a volume type's:"
+    refused = f"Invalid qos specs: {row.name} cannot be associated with a volume type:"
     if row.specs and row.consumer == "back-end":
-        raise BadRequest(f"{refused} nova0 has no limits in back ends. Set consumer=front-end.")
+        raise BadRequest(f"{refused} nova0 does not support back-end limits. Set consumer=front-end.")
     if unknown := sorted(set(row.specs) - set(IoLimits.__struct_fields__)):
-        raise BadRequest(f"{refused} nova0 has no {', '.join(unknown)}, only {', '.join(IoLimits.__struct_fields__)}.")
+        raise BadRequest(
+            f"{refused} nova0 does not support {', '.join(unknown)}, only {', '.join(IoLimits.__struct_fields__)}."
+        )
     try:
         return msgspec.convert({key: whole(value) for key, value in row.specs.items()}, IoLimits)
     except msgspec.ValidationError as error:
-        raise BadRequest(f"{refused} limits are whole numbers, and {error}.") from None
+        raise BadRequest(f"{refused} limits must be whole numbers, and {error}.") from None
