@@ -13,7 +13,7 @@ def confirm(question: str, yes: bool) -> None:
     if yes:
         return
     if not sys.stdin.isatty():
-        raise Failure(f"{question} Say --yes", code=2)
+        raise Failure(f"{question} Use --yes to confirm", code=2)
     if not agrees(question):
         raise Failure("nothing was done")
 

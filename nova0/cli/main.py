@@ -185,7 +185,7 @@ def _one_line(error: Exception) -> str:
     line = " ".join(str(message).split())
     if isinstance(error, OSError) or getattr(error, "kind", None) or type(error).__module__.startswith("oslo_config"):
         return line  # these carry host, step and remedy already
-    return f"{type(error).__name__}: {line} (a fault of nova0: `--debug` shows where)"
+    return f"{type(error).__name__}: {line} (this is a bug in nova0: `--debug` shows the traceback)"
 
 
 if __name__ == "__main__":

@@ -15,9 +15,9 @@ def whole(least: int, most: int = 2**31 - 1) -> Callable[[str], int]:
         try:
             number = int(text) if text.isascii() and len(text) <= 20 else most + 1
         except ValueError:
-            raise argparse.ArgumentTypeError(f"{text[:80]!r} is no whole number") from None
+            raise argparse.ArgumentTypeError(f"{text[:80]!r} is not an integer") from None
         if not least <= number <= most:
-            raise argparse.ArgumentTypeError(f"{text[:80]}: it takes {least} to {most}")
+            raise argparse.ArgumentTypeError(f"{text[:80]}: must be between {least} and {most}")
         return number
 
     return read
@@ -30,9 +30,9 @@ def real(least: float, most: float = FOREVER_S) -> Callable[[str], float]:
         try:
             number = float(text)
         except ValueError:
-            raise argparse.ArgumentTypeError(f"{text[:80]!r} is no number") from None
+            raise argparse.ArgumentTypeError(f"{text[:80]!r} is not a number") from None
         if not least <= number <= most:  # nan is not
-            raise argparse.ArgumentTypeError(f"{text[:80]}: it takes {least:.15g} to {most:.15g}")
+            raise argparse.ArgumentTypeError(f"{text[:80]}: must be between {least:.15g} and {most:.15g}")
         return number
 
     return read

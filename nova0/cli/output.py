@@ -12,6 +12,8 @@ from typing import Any
 from nova0.cli import terminal
 from nova0.cli.table import Table, flowing, has_colours, width
 
+PIPED_INTERVAL_S = 10.0  # Without a terminal, a long stage is printed again at this interval.
+
 
 def show_json(value: Any) -> None:
     """One JSON document on standard output."""
@@ -37,7 +39,7 @@ def show_table(
     for line in table.lines(coloured=shows and has_colours()):
         print(line, file=out)
     if table.left_out:
-        say(f"(no room for {', '.join(table.left_out)}: `| cat` shows all)")
+        say(f"(hidden columns: {', '.join(table.left_out)}; add `| cat` to show all)")
 
 
 def say(text: str) -> None:
@@ -92,20 +94,22 @@ class Progress:
     """Stages with their times, on standard error: rewritten in place on a terminal, a line each otherwise."""
 
     def __init__(self, quiet: bool = False) -> None:
-        self.started = self._stage_started = time.monotonic()
+        self.started = self._stage_started = self._printed_at = time.monotonic()
         self.stages: list[tuple[str, float]] = []  # (stage, seconds it took), finished ones
         self._stage = ""
         self._quiet = quiet
         self._line = Passing(quiet)
 
-    def stage(self, name: str, detail: str = "") -> None:
-        """Now at `name`; the same name again only updates the detail."""
-        if name != self._stage:
+    def stage(self, name: str, detail: str = "", *, label: str = "") -> None:
+        """Enter the stage `name`, or update its detail. `label` replaces the name while the stage is in progress."""
+        now, is_new, shown = time.monotonic(), name != self._stage, label or name
+        if is_new:
             self._finish()
-            self._stage, self._stage_started = name, time.monotonic()
-            if not self._line.moves and not self._quiet:
-                print(f"{self.elapsed():5.1f} s  {name}{f': {detail}' if detail else ''}", file=sys.stderr, flush=True)
-        self._line.draw(f"{name}{f' ({detail})' if detail else ''} ...", self._done())
+            self._stage, self._stage_started = name, now
+        if not self._line.moves and not self._quiet and (is_new or now - self._printed_at >= PIPED_INTERVAL_S):
+            print(f"{self.elapsed():5.1f} s  {shown}{f': {detail}' if detail else ''}", file=sys.stderr, flush=True)
+            self._printed_at = now
+        self._line.draw(f"{shown}{f' ({detail})' if detail else ''} ...", self._done())
 
     def elapsed(self) -> float:
         """Seconds since the start."""

@@ -115,8 +115,8 @@ class Parser(argparse.ArgumentParser):
             wrong = left[0].partition("=")[0]
             if wrong.startswith("-"):
                 close = near.nearest(wrong, options)
-                of.error(f"no option {wrong}" + (f": did you mean {close}?" if close else ""))
-            of.error(f"too many words: {' '.join(left)}")
+                of.error(f"unknown option {wrong}" + (f": did you mean {close}?" if close else ""))
+            of.error(f"unexpected arguments: {' '.join(left)}")
         return found
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
@@ -127,7 +127,7 @@ class Parser(argparse.ArgumentParser):
             raise argparse.ArgumentError(action, f"{value!r}: {near.instead(str(value), known)}")
         close = near.nearest(str(value), known)
         meant = f"did you mean `{self.prog} {close}`? " if close else ""
-        terminal.complain(f"no command {value!r}: {meant}`{self.prog} --help` lists them")
+        terminal.complain(f"unknown command {value!r}: {meant}`{self.prog} --help` lists the commands")
         self.exit(2)
 
     def error(self, message: str) -> NoReturn:

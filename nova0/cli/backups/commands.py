@@ -48,7 +48,7 @@ def backup(args: argparse.Namespace) -> int:
     elif args.list:
         columns = ("servers", "volumes", "failed")
         rows = [[one["name"], one["made"], *(str(len(one[key])) for key in columns)] for one in result["backups"]]
-        show_table(["BACKUP", "MADE", "SERVERS", "VOLUMES", "NOT SAVED"], rows, empty=f"{path} has no backups")
+        show_table(["BACKUP", "CREATED", "SERVERS", "VOLUMES", "NOT SAVED"], rows, empty=f"{path} has no backups")
     return 1 if result.get("failed") or result.get("damaged") else 0
 
 

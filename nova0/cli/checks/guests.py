@@ -6,7 +6,7 @@ import json
 
 from nova0.drivers.findings import WARNING, Finding, Look
 
-REMEDY = "nova0 guests shows them; compare with nova0 ps --all on the controller, then nova0 guests release"
+REMEDY = "compare `nova0 guests` with `nova0 ps --all` on the controller, then run `nova0 guests release`"
 
 
 def check(look: Look) -> list[Finding]:
@@ -20,7 +20,10 @@ def check(look: Look) -> list[Finding]:
         return []
     if not kept:
         return []
-    found = f"{kept} guests are kept in doubt: not placed here by the cloud, and over max_unassigned_removals"
+    found = (
+        f"{kept} guests are orphaned (not assigned to this host); they were kept because they exceed "
+        "max_unassigned_removals"
+    )
     return [Finding("guests", WARNING, found, REMEDY)]
 
 

@@ -25,7 +25,7 @@ def multicast() -> Finding:
 
     others = [address for address in addresses_of() if not address.startswith("127.") and address != "::1"]
     if not others:
-        return Finding("multicast", WARNING, "this machine has no address but loopback", "give it one")
+        return Finding("multicast", WARNING, "this machine has only a loopback address", "configure an IP address")
     problem = ""
     for address in others:
         try:
@@ -33,7 +33,7 @@ def multicast() -> Finding:
             return Finding("multicast", OK, f"{MDNS_GROUP_6 if ':' in address else MDNS_GROUP} can be joined")
         except OSError as error:
             problem = problem or f"{address}: {error.strerror or error}"
-    remedy = "let UDP 5353 out and in, or name a peer: nova0 up --join HOST"
+    remedy = "allow UDP port 5353 in both directions, or specify a peer: nova0 up --join HOST"
     return Finding("multicast", WARNING, f"mDNS cannot be sent here ({problem})", remedy)
 
 
@@ -57,10 +57,10 @@ def _ask_the_group(address: str) -> None:
 
 def _bridge(look: Look) -> Finding:
     if (look.root / "sys/class/net").is_dir() and os.geteuid() != 0:
-        return Finding("bridges", BLOCKS, "making them needs root", "sudo nova0 up, or nova0 up --fake")
+        return Finding("bridges", BLOCKS, "creating bridges requires root", "sudo nova0 up, or nova0 up --fake")
     known = look.text("/proc/modules") + look.text("/lib/modules/" + os.uname().release + "/modules.builtin")
     if "bridge" in known or (look.root / "sys/module/bridge").exists() or _kernel_makes_bridges():
-        return Finding("bridges", OK, "the kernel makes them")
+        return Finding("bridges", OK, "supported by the kernel")
     return Finding("bridges", BLOCKS, "the kernel has no bridge driver loaded", "modprobe bridge")
 
 

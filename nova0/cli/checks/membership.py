@@ -38,8 +38,8 @@ def _evicted(look: Look) -> list[Finding]:
     if tombstone is None:
         return []
     remedy = (
-        "its servers still run: nova0 leave --without-controller removes them; or back in: nova0 token on a "
-        "controller, then here nova0 down, nova0 join -"
+        "its servers are still running. To remove them, run `nova0 leave --without-controller`. To rejoin, run "
+        "`nova0 token` on a controller, then `nova0 down` and `nova0 join -` here"
     )
     return [Finding("membership", BLOCKS, eviction_text(tombstone), remedy)]
 
@@ -47,17 +47,12 @@ def _evicted(look: Look) -> list[Finding]:
 def _root_key(look: Look) -> Finding:
     path = look.state_path / "mesh" / "root.key"
     roots = _roots(look)
-    version = f"; version {len(roots)} counts" if len(roots) > 1 else ""
+    version = f"; the current root is version {len(roots)}" if len(roots) > 1 else ""
     if not path.exists():
         return Finding("root key", OK, f"not on this machine{version}")
     if _public(path) in roots[:-1]:
-        return Finding("root key", WARNING, f"{path} is of an earlier root, of no use{version}", f"shred -u {path}")
-    return Finding(
-        "root key",
-        WARNING,
-        f"{path}: who reads it can make signers of their own{version}",
-        f"copy it to two safe places, then shred -u {path}; `nova0 mesh rotate --root-key FILE` takes it from there",
-    )
+        return Finding("root key", WARNING, f"{path} is an obsolete root key{version}", f"shred -u {path}")
+    return Finding("root key", OK, f"stored in {path}; keep it secret, because it controls the cluster{version}")
 
 
 def _roots(look: Look) -> tuple[bytes, ...]:
@@ -90,9 +85,12 @@ def _machine(look: Look) -> Finding:
     settings.dmi_file, settings.machine_id_file = root + settings.dmi_file, root + settings.machine_id_file
     differs = machine.changed(settings)
     if not differs:
-        return Finding("machine", OK, "the one its keys were made on")
-    remedy = "a copy: nova0 leave --without-controller, then join; its disk moved here for good: nova0 node rekey"
-    return Finding("machine", BLOCKS, f"its keys were made on another ({differs})", remedy)
+        return Finding("machine", OK, "the keys were created on this machine")
+    remedy = (
+        "if this is a clone, run `nova0 leave --without-controller` and join again; if the disk was moved here "
+        "permanently, run `nova0 node rekey`"
+    )
+    return Finding("machine", BLOCKS, f"the keys were created on another machine ({differs})", remedy)
 
 
 def _others(look: Look) -> list[Finding]:
@@ -122,11 +120,13 @@ def _silent(members: list[dict[str, Any]], look: Look) -> list[Finding]:
     last = min(controllers, key=lambda member: member["beat_age_s"] or float("inf"))
     last_seen = f", last seen {age(last['beat_age_s'])} ago" if last["beat_age_s"] else ""
     remedy = (
-        f"`nova0 up` on {last['host']}. When that machine is gone for good: put its backup on another one; "
-        f"without a backup, copy what you need of the disks in {look.state_path}/instances, then "
-        "`nova0 leave --without-controller`"
+        f"run `nova0 up` on {last['host']}. If that machine is lost, restore its backup on another one. Without a "
+        f"backup, copy the disks you need from {look.state_path}/instances, then run `nova0 leave "
+        "--without-controller`"
     )
-    message = f"{last['host']} does not answer{last_seen}; guests run on, `nova0 start` and `stop` work here"
+    message = (
+        f"{last['host']} is unreachable{last_seen}; guests keep running, and `nova0 start` and `stop` still work here"
+    )
     return [Finding("controller", WARNING, message, remedy)]
 
 
@@ -151,7 +151,7 @@ def _clocks(node: LocalClient, members: list[dict[str, Any]]) -> list[Finding]:
 
 def _copies(members: list[dict[str, Any]]) -> list[Finding]:
     held = {m["host"]: m["quarantine"] for m in members if m["quarantine"]}
-    remedy = "stop the copy; or, on the one to keep, nova0 down, nova0 node rekey, nova0 up"
+    remedy = "stop the clone, or run `nova0 down`, `nova0 node rekey` and `nova0 up` on the machine to keep"
     return [Finding("copies", WARNING, f"{host}: {why}", remedy) for host, why in held.items()]
 
 
@@ -166,8 +166,8 @@ def _wrong_servers(members: list[dict[str, Any]]) -> list[Finding]:
         if topics := m.get("wrong_topics"):
             users = m["node"].partition("/")[2].startswith("user-")
             name, known = m["node"] if users else m["host"], users or any(declared(topic) for topic in topics)
-            asked = "a newer nova0? a topic of your own (nova0 token --topic)? else "
-            message = f"{m['node']} offers {', '.join(topics)} and may not; it is not asked"
+            asked = "check for a newer nova0 version or a custom topic (nova0 token --topic); otherwise run "
+            message = f"{m['node']} offers {', '.join(topics)} without permission, so those calls are not sent to it"
             remedy = f"{'' if known else asked}nova0 evict {name}"
             found.append(Finding("wrong server", WARNING, message, remedy))
     return found

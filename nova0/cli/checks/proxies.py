@@ -26,4 +26,4 @@ def of(api_url: str) -> Finding | None:
     known = os.environ.get("no_proxy") or os.environ.get("NO_PROXY")
     remedy = f"export no_proxy={f'{known},' if known else ''}{host}"
     shown = urlsplit(proxy).netloc.rpartition("@")[2] or proxy
-    return Finding("proxy", WARNING, f"clients such as openstack ask the proxy {shown} for {api_url}", remedy)
+    return Finding("proxy", WARNING, f"OpenStack clients will use the proxy {shown} for {api_url}", remedy)

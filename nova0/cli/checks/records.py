@@ -27,7 +27,7 @@ def check(look: Look) -> list[Finding]:
             "records",
             WARNING,
             f"{len(bad)} can't be read: {named}",
-            f"their guests run on and are taken up again from the store: look at nova0 ps --all, then remove "
+            "their guests keep running and are recovered from the database: check `nova0 ps --all`, then remove "
             f"{folder}/*.unreadable",
         )
     ]

@@ -39,15 +39,17 @@ def check(look: Look) -> list[Finding]:
                 if not (one.what.startswith(FIREWALL_BLOCKS) and host == tested_here)
             ]
             if more := host_state.troubles[MOST:]:
-                found.append(Finding("guests", WARNING, f"{host}: {len(more)} more like these", "see its log"))
+                found.append(Finding("guests", WARNING, f"{host}: {len(more)} more health issues", "see its log"))
             found += [
-                Finding("volumes", WARNING, f"{host}: {pool.trouble}", "it takes no volumes until that is mended")
+                Finding(
+                    "volumes", WARNING, f"{host}: {pool.trouble}", "the pool accepts no volumes until this is fixed"
+                )
                 for pool in host_state.pools
                 if pool.trouble
             ]
         except (msgspec.MsgspecError, ValueError, TypeError) as error:
-            remedy = f"mend what {host} reports (see its log), and it comes back; gone for good: nova0 evict {host}"
-            what = f"{host}: its report cannot be read ({error}): no server goes there"
+            remedy = f"check the log on {host} and fix the cause; if the host is lost, run `nova0 evict {host}`"
+            what = f"{host}: its report cannot be read ({error}), so no servers are scheduled there"
             found.append(Finding("hosts", WARNING, what, remedy))
     if hosts > 1 and (look.networks or any(state.underlay for state in states)):
         found += tunnels.privacy(states)
@@ -64,15 +66,29 @@ def unlike(states: list[HostState]) -> list[Finding]:
     found = []
     for number, (family, hosts) in enumerate(sorted(families.items(), key=lambda item: -len(item[1]))):
         if number:
-            what = f"{_names(hosts)}: {' '.join(filter(None, family))}, unlike most"
-            found.append(Finding("hosts", WARNING, what, "no live migration to or from others: nova0 migrate --cold"))
+            what = f"{_names(hosts)}: {' '.join(filter(None, family))}, unlike most hosts"
+            found.append(
+                Finding(
+                    "hosts",
+                    WARNING,
+                    what,
+                    "live migration to or from other hosts is not possible: use `nova0 migrate --cold`",
+                )
+            )
         newest = max(hosts, key=lambda host: host.hypervisor_version)
         if older := [host for host in hosts if compatibility.version(host) != compatibility.version(newest)]:
             what = f"{_names(older)}: older than {compatibility.version(newest)} of {newest.host}"
-            found.append(Finding("hosts", WARNING, what, "no live migration from there to them: upgrade their QEMU"))
+            found.append(
+                Finding(
+                    "hosts", WARNING, what, "upgrade QEMU on these hosts to allow live migration from the newer host"
+                )
+            )
         for odd, gain in compatibility.gains([host for host in hosts if host.hardware.cpu_mode == "baseline"]):
-            what = f"{_names(odd)}: without it new servers everywhere would have {compatibility.named(gain)}"
-            remedy = "to leave it out: cpu_mode = host-model in [libvirt] there; new servers then can't migrate to it"
+            what = f"{_names(odd)}: prevents new servers on all hosts from using {compatibility.named(gain)}"
+            remedy = (
+                "to exclude the host, set cpu_mode = host-model in [libvirt] there; new servers then cannot migrate "
+                "to it"
+            )
             found.append(Finding("processors", WARNING, what, remedy))
     return found
 

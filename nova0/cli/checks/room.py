@@ -24,11 +24,17 @@ def check(look: Look) -> list[Finding]:
 
 def _ports(look: Look) -> list[Finding]:
     if look.running:
-        return [Finding("ports", OK, "nova0 is up here and has them")]
+        return [Finding("ports", OK, "in use by the running nova0")]
     findings = []
     for name, listen, port, level, remedy in (
-        ("API port", look.listen, look.port, BLOCKS, "stop what uses it, or nova0 up --port N"),
-        ("mesh door", "", DOOR_PORT, WARNING, "nova0 up takes another, which hosts without mDNS must be told"),
+        ("API port", look.listen, look.port, BLOCKS, "stop the process that uses the port, or run `nova0 up --port N`"),
+        (
+            "mesh door",
+            "",
+            DOOR_PORT,
+            WARNING,
+            "`nova0 up` will choose another port, which you must specify on hosts without mDNS",
+        ),
     ):
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -57,19 +63,19 @@ def _memory(look: Look) -> Finding:
             free_mb = int(line.split()[1]) // 1024
             level = WARNING if free_mb < MEMORY_WARNS_MB else OK
             return Finding("memory", level, f"{free_mb} MB free", "" if level == OK else "few guests will fit")
-    return Finding("memory", WARNING, "the kernel does not say how much there is", "mount /proc")
+    return Finding("memory", WARNING, "the kernel does not report the available memory", "mount /proc")
 
 
 def _clock(look: Look) -> Finding:
     if not EARLIEST <= time.time() < LATEST:
-        found = time.strftime("it is %Y-%m-%d here: certificates and tokens fail by such a clock")
+        found = time.strftime("the system date is %Y-%m-%d, so certificates and tokens will fail validation")
         remedy = f"set it: date -s 'YYYY-MM-DD HH:MM'; then {install_hint('chrony', look.root)}"
         return Finding("clock", BLOCKS, found, remedy)
     synced = (look.root / "run/systemd/timesync/synchronized").exists()
     keeper = next((name for name in ("chronyd", "ntpd", "systemd-timesyncd") if _runs(look, name)), None)
     if synced or keeper:
-        return Finding("clock", OK, f"kept by {keeper or 'systemd-timesyncd'}")
-    return Finding("clock", WARNING, "nothing seen that keeps it right", install_hint("chrony", look.root))
+        return Finding("clock", OK, f"synchronized by {keeper or 'systemd-timesyncd'}")
+    return Finding("clock", WARNING, "no time synchronization service was found", install_hint("chrony", look.root))
 
 
 def _runs(look: Look, name: str) -> bool:

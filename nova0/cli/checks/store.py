@@ -36,7 +36,7 @@ def _store(look: Look) -> Finding:
     from nova0.controller.db.store import StoreUnavailable
     from nova0.controller.db.witness import StoreRefused
 
-    restore = "put a backup back (docs/how-to/restore.md); or nova0 up --new-store, to start over"
+    restore = "restore a backup (docs/how-to/restore.md), or run `nova0 up --new-store` to start over"
     try:
         location = backends.configured(look.state_path)
         path = backends.connect(location).shown
@@ -50,27 +50,29 @@ def _store(look: Look) -> Finding:
         )
     if found is None:
         ran = held is not None and not held.new_wanted
-        state = "is gone" if isinstance(location, Path) and not location.exists() else "is empty"
+        state = "is missing" if isinstance(location, Path) and not location.exists() else "is empty"
         if ran:
-            return Finding("store", BLOCKS, f"{path} {state}, but this cloud had a store", restore)
-        return Finding("store", OK, "none yet: the next start makes it")
+            return Finding("store", BLOCKS, f"{path} {state}, but this cloud had a database", restore)
+        return Finding("store", OK, "no database yet; the next start creates it")
     if found.copy_of:
-        return Finding("store", BLOCKS, f"{path} is a copy that was not finished", "the same nova0 store copy again")
+        return Finding(
+            "store", BLOCKS, f"{path} is an incomplete copy", "run the same `nova0 store copy` command again"
+        )
     where = f"{location.stat().st_size >> 20} MB" if isinstance(location, Path) else f"in {path}"
     about = f"{found.store_id[:8] or 'no id yet'}, commit {found.mark}, {where}"
     if held is not None and held.store_id and held.store_id != found.store_id:
         return Finding(
             "store",
             BLOCKS,
-            f"{about}: this machine worked with another ({held.store_id[:8]})",
-            "put the right one back; or nova0 up --this-store, then nova0 store accept",
+            f"{about}: this machine previously used another database ({held.store_id[:8]})",
+            "restore the correct database, or run `nova0 up --this-store`, then `nova0 store accept`",
         )
     if held is not None and found.mark < held.mark:
         return Finding(
             "store",
             WARNING,
             f"{about}: an older copy, commit {held.mark} was seen here",
-            "compare nova0 ps --all with what runs, then nova0 store accept",
+            "compare `nova0 ps --all` with the running guests, then run `nova0 store accept`",
         )
     return Finding("store", OK, about)
 
@@ -83,9 +85,11 @@ def _room(path: Path) -> Finding:
     if inodes.f_files and not inodes.f_favail:
         return Finding("store's disk", BLOCKS, f"no inode is free in {place}", "remove files there")
     if inodes.f_flag & os.ST_RDONLY:
-        return Finding("store's disk", BLOCKS, f"{place} is mounted read-only", "mount it for writing")
+        return Finding("store's disk", BLOCKS, f"{place} is mounted read-only", "remount it read-write")
     if free_mb < ROOM_BLOCKS_MB:
-        return Finding("store's disk", BLOCKS, f"{found}: changes are answered 507 and work waits", remedy)
+        return Finding(
+            "store's disk", BLOCKS, f"{found}: write requests fail with HTTP 507 and operations are paused", remedy
+        )
     if free_mb < ROOM_WARNS_MB:
         return Finding("store's disk", WARNING, found, remedy)
     return Finding("store's disk", OK, found)
@@ -98,8 +102,8 @@ def _wal(path: Path) -> list[Finding]:
         return []
     if size_mb < WAL_WARNS_MB:
         return []
-    remedy = "end programs that read the store (sqlite3), then restart the controller"
-    return [Finding("store's journal", WARNING, f"{size_mb} MB wait in {path}-wal", remedy)]
+    remedy = "close programs that read the database (such as sqlite3), then restart the controller"
+    return [Finding("store's journal", WARNING, f"{size_mb} MB in {path}-wal are waiting for a checkpoint", remedy)]
 
 
 def _addresses(look: Look) -> list[Finding]:
@@ -112,8 +116,8 @@ def _addresses(look: Look) -> list[Finding]:
     except (Failure, OSError):  # no store, or one of an older schema
         return []
     if not found:
-        return [Finding("guests' addresses", OK, "none is leaked or doubled")]
-    remedy = f"`nova0 manage network audit` names all {len(found)}; see docs/how-to/troubleshooting.md"
+        return [Finding("guests' addresses", OK, "no leaked or duplicate addresses")]
+    remedy = f"`nova0 manage network audit` lists all {len(found)}; see docs/how-to/troubleshooting.md"
     return [Finding("guests' addresses", WARNING, found[0], remedy)]
 
 
@@ -133,13 +137,20 @@ def _clock(look: Look) -> list[Finding]:
         return []
     moved = clock.jumped_s(kept.at)
     if not moved:
-        return [Finding("clock and store", OK, f"as when the store was last open ({steady_clock.shown(kept.at.wall)})")]
+        return [
+            Finding(
+                "clock and store",
+                OK,
+                f"no clock jump since the database was last open ({steady_clock.shown(kept.at.wall)})",
+            )
+        ]
     way = "ahead" if moved > 0 else "back"
     return [
         Finding(
             "clock and store",
             WARNING,
             f"moved {way} by {abs(moved):.0f} s since {steady_clock.shown(kept.at.wall)}",
-            "set it right and keep it so (chrony); tokens and leases go by a clock of their own, times shown do not",
+            "correct the clock and synchronize it (chrony); displayed times are affected, but tokens and leases are "
+            "not",
         )
     ]

@@ -33,6 +33,8 @@ def privacy(states: list[HostState]) -> list[Finding]:
     if not clear:
         return [Finding("tunnels", OK, "VXLAN between hosts is encrypted (WireGuard)")] if tunnelling else []
     if len(clear) == len(tunnelling):
-        return [Finding("tunnels", WARNING, "VXLAN between hosts is clear text", f"where others share the wire, {SET}")]
+        return [Finding("tunnels", WARNING, "VXLAN between hosts is clear text", f"on an untrusted network, {SET}")]
     names = ", ".join(clear[:MOST]) + (" and more" if len(clear) > MOST else "")
-    return [Finding("tunnels", WARNING, f"{names}: VXLAN in clear text, which the hosts that encrypt refuse", SET)]
+    return [
+        Finding("tunnels", WARNING, f"{names}: VXLAN is in clear text, which hosts that use encryption reject", SET)
+    ]

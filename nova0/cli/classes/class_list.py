@@ -21,4 +21,4 @@ def read(path: Path, encoding: str | None = None) -> ClassList:
     except user_text.TextError as error:
         raise Failure(f"{path} is not a CSV file that nova0 can read: {error}", code=2) from None
     except ValueError as error:
-        raise Failure(f"{path}: {error}. Nothing was made", code=2) from None
+        raise Failure(f"{path}: {error}. Nothing was created", code=2) from None

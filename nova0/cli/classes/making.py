@@ -27,7 +27,10 @@ def check_names(name: str, students: list[Student], there: Members) -> None:
     named += [("project", one.project, there.projects) for one in students]
     taken = sorted({f"{kind} {one}" for kind, one, known in named if one in known and known[one].get(CLASS) != name})
     if taken:
-        raise Failure(f"there already, and not of class {name}: {', '.join(taken)}. Nothing was made: give other names")
+        raise Failure(
+            f"these names already exist outside class {name}: {', '.join(taken)}. Nothing was created: choose other "
+            "names"
+        )
 
 
 def make(

@@ -20,7 +20,9 @@ def administrator(args: argparse.Namespace) -> Cloud:
     """$OS_CLOUD, else this machine's own. Raises Failure."""
     cloud = Cloud.of(args, os.environ.get("OS_CLOUD") or "nova0-admin")
     if not cloud.is_admin:
-        raise Failure(f"classes are an administrator's, and {cloud.name} is none: set OS_CLOUD=nova0-admin")
+        raise Failure(
+            f"managing classes requires the admin role, which {cloud.name} does not have: set OS_CLOUD=nova0-admin"
+        )
     return cloud
 
 

@@ -52,8 +52,8 @@ def remove(admin: Cloud, members: Members, begun: Callable[[str], None]) -> None
         deadline = time.monotonic() + SERVERS_GONE_WITHIN_S
         while kind in ("servers", "volumes") and (left := owned(admin, members, kind)):
             if time.monotonic() > deadline:
-                where = "nova0 ps --all" if kind == "servers" else "openstack volume list --all-projects"
-                raise Failure(f"{len(left)} {kind} are not gone yet: see `{where}`")
+                where = "nova0 ps --all" if kind == "servers" else f"{admin.openstack} volume list --all-projects"
+                raise Failure(f"{len(left)} {kind} have not been deleted yet: see `{where}`")
             time.sleep(0.2)  # polling: as any client of the API
     for kind, named in (("projects", members.projects), ("users", members.users)):
         begun(kind)

@@ -48,7 +48,7 @@ def read() -> Entry:
     if sys.stdin is not None and sys.stdin.isatty():
         from getpass import getpass
 
-        text = getpass("the word that `nova0 client` printed on the controller: ")
+        text = getpass("Credentials printed by `nova0 client` on the controller: ")
     else:
         text = sys.stdin.readline(MOST) if sys.stdin is not None else ""
     try:
@@ -56,10 +56,10 @@ def read() -> Entry:
         packed = base64.b64decode(text.strip(), altchars=b"-_", validate=True)
         entry = msgspec.json.decode(unpacker.decompress(packed, MOST), type=Entry)
     except (ValueError, binascii.Error, zlib.error, msgspec.DecodeError):
-        raise Failure("that is no word of `nova0 client`: copy the whole line that it prints", code=2) from None
+        raise Failure("the input is not from `nova0 client`: copy the whole line that it prints", code=2) from None
     whole = _URL.fullmatch(entry.url) and _LINE.fullmatch(entry.user) and _LINE.fullmatch(entry.password)
     if not whole or (entry.ca and not entry.ca.startswith("-----BEGIN CERTIFICATE-----")):
-        raise Failure("that word of `nova0 client` is damaged: make a new one", code=2)
+        raise Failure("the credentials are damaged: run `nova0 client` on the controller again", code=2)
     return entry
 
 
@@ -71,7 +71,7 @@ def put(entry: Entry, name: str, path: Path, person: Person) -> None:
         auth = there[name].get("auth") if isinstance(there[name], dict) else None
         known = (auth.get("auth_url"), auth.get("username")) if isinstance(auth, dict) else None
         if known != (new["auth"]["auth_url"], entry.user):
-            raise Failure(f"{path} has another entry {name} already: it stays; give --name OTHER")
+            raise Failure(f"{path} already has a different entry named {name}: use --name OTHER")
     if entry.ca:
         new["cacert"] = str(_ca(entry.ca.encode(), path, person))
     clouds.merge(path, {name: new}, person)

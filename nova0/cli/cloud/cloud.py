@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from nova0.cli.cloud import hints
 from nova0.cli.cloud.http_client import READ_WITHIN_S, Answer, HttpClient
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.machine import kept_token
@@ -130,6 +131,15 @@ class Cloud:
                     self._endpoints.setdefault(service["type"], endpoint["url"].rstrip("/"))
         self.token = token
 
+    @property
+    def openstack(self) -> str:
+        """Return the start of an `openstack` command line that uses this session's credentials."""
+        return hints.client(self.name)
+
+    def qualify_hints(self, text: str) -> str:
+        """Add `--os-cloud` to the `openstack` commands that a message from the API suggests."""
+        return hints.qualify(text, self.name, self.name if self.is_admin else f"{self.name}-admin")
+
     def endpoint(self, service: str) -> str:
         """Base URL of `service` ("compute", "image", "network", "identity"), as the catalogue has it; "nova0" is
         what nova0 offers beside them."""
@@ -139,7 +149,7 @@ class Cloud:
         try:
             url = self._endpoints[service]
         except KeyError:
-            raise Failure(f"{self.name} offers no {service} service: see `openstack catalog list`") from None
+            raise Failure(f"{self.name} offers no {service} service: see `{self.openstack} catalog list`") from None
         version = {"identity": "/v3", "image": "/v2", "network": "/v2.0"}.get(service, "")
         return url if not version or url.endswith(version) else url + version
 
@@ -191,12 +201,14 @@ class Cloud:
             return self.client.request(method, url, **more)
         except ssl.SSLCertVerificationError as error:
             why = error.verify_message or error.reason
-            raise Failure(f"{url}: its certificate is not one clouds.yaml trusts (cacert): {why}") from error
+            raise Failure(f"{url}: the certificate is not trusted (check cacert in clouds.yaml): {why}") from error
         except ssl.SSLError as error:
-            raise Failure(f"{url}: no TLS there ({error.reason}): check auth_url of {self.name}") from error
+            raise Failure(
+                f"{url}: the TLS connection failed ({error.reason}): check auth_url of {self.name}"
+            ) from error
         except ConnectionError as error:
             where = urlsplit(url)
-            away = f"nothing answers at {where.scheme}://{where.netloc}"
+            away = f"cannot connect to {where.scheme}://{where.netloc}"
             raise NoCloud(f"{away}: is the controller up? `nova0 up` starts it") from error
         except TimeoutError as error:
             timeout_s = more.get("within_s", READ_WITHIN_S)
@@ -204,16 +216,15 @@ class Cloud:
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise Failure(f"{url}: {error}: check auth_url of {self.name} in clouds.yaml") from error
 
-    @staticmethod
-    def _check(answer: Answer, what: str) -> None:
+    def _check(self, answer: Answer, what: str) -> None:
         if answer.status_code < 400:
             return
         kind = NotFound if answer.status_code == 404 else Failure
         asked = f"{answer.status_code} to {what}"
         message = reason(answer.content) or f"{answer.text.strip()[:200] or answer.reason} ({asked})"
         if answer.status_code == 403 and message.startswith("Policy doesn't allow"):
-            message = f"{message.rstrip('.')}: an administrator may, on the controller by OS_CLOUD=nova0-admin"
-        raise kind(message) from Refused(asked)
+            message = f"{message.rstrip('.')}. To act as an administrator, set OS_CLOUD=nova0-admin on the controller"
+        raise kind(self.qualify_hints(message)) from Refused(asked)
 
 
 def reason(body_text: str | bytes) -> str:
@@ -235,10 +246,10 @@ def _asked_password(cloud: str, user: Any) -> str:
     if os.environ.get("OS_PASSWORD"):
         return os.environ["OS_PASSWORD"]
     if sys.stdin is None or not sys.stdin.isatty():
-        raise Failure(f"{cloud}: clouds.yaml has no password for {user}: put it there under auth, or into OS_PASSWORD")
+        raise Failure(f"{cloud}: clouds.yaml has no password for {user}: add it under auth, or set OS_PASSWORD")
     from getpass import getpass
 
-    return getpass(f"Password of {user}: ")
+    return getpass(f"Password for {user}: ")
 
 
 def _entry(name: str, state_path: Path) -> dict[str, Any]:
@@ -257,5 +268,5 @@ def _not_roots(state_path: Path) -> None:
 
     if os.geteuid() != 0 and state_path != mesh_door.ROOTS_STATE and processes.holder(mesh_door.ROOTS_STATE, "up"):
         raise Failure(
-            "the cloud on this machine is root's: use sudo, or give here the line that `sudo nova0 client` prints"
+            "the cloud on this machine belongs to root: use sudo, or run the command that `sudo nova0 client` prints"
         )

@@ -42,7 +42,7 @@ def merge(path: Path, entries: Mapping[str, Mapping[str, Any] | None], person: P
         before = user_text.read(target).checked(with_comments=True) if target.exists() else ""
         document = yaml.load(before) if before.strip() else None
     except Exception as error:
-        raise Failure(f"{path} is no YAML we can add to ({_first_line(error)}): correct or move it") from error
+        raise Failure(f"{path} is not valid YAML ({_first_line(error)}): correct or move it") from error
     if document is None:
         document = {}
     if not isinstance(document, dict) or not isinstance(document.get("clouds") or {}, dict):
@@ -198,6 +198,6 @@ def _entry_in(path: Path, name: str) -> dict[str, Any] | None:
     except (yaml.YAMLError, user_text.TextError) as error:
         mark = getattr(error, "problem_mark", None)
         cause = f"line {mark.line + 1}: {getattr(error, 'problem', '')}" if mark else _first_line(error)
-        raise Failure(f"{path} is no YAML ({cause}): correct it") from error
+        raise Failure(f"{path} is not valid YAML ({cause}): correct it") from error
     clouds = document.get("clouds") if isinstance(document, dict) else None
     return dict(clouds[name]) if isinstance(clouds, dict) and isinstance(clouds.get(name), dict) else None

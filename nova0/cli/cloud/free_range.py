@@ -23,7 +23,10 @@ def choose(taken: Iterable[Network]) -> Network:
     for candidate in CANDIDATES:
         if not any(candidate.overlaps(network) for network in taken):
             return candidate
-    raise Failure("every private range is routed here already: make a network with `openstack network create`")
+    raise Failure(
+        "all private IP ranges are already routed on this machine: create a network with `openstack --os-cloud nova0 "
+        "network create NAME`"
+    )
 
 
 def routed_here(table: Path = Path("/proc/net/route"), resolver: Path = Path("/etc/resolv.conf")) -> list[Network]:

@@ -58,7 +58,7 @@ class HttpClient:
         what is no URL."""
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError("no http:// or https:// address")
+            raise ValueError("the URL must start with http:// or https://")
         path = quote(parts.path or "/", safe=_AS_IT_IS)
         query = "&".join(filter(None, (parts.query, urlencode(params or {}, doseq=True))))
         sent = dict(headers or {})

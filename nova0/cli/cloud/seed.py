@@ -63,7 +63,7 @@ def _built(folder: Path, say: Say) -> dict[str, Any]:
         except CannotBuild as error:
             if not path.exists():
                 raise
-            say(f"taking an earlier version's build: {error}")
+            say(f"using an earlier version's build: {error}")
     return dict(json.loads(path.read_text()))
 
 

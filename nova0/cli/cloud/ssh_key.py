@@ -82,7 +82,7 @@ def _public(path: Path) -> str:
     try:
         loaded = serialization.load_ssh_private_key(path.read_bytes(), password=None)
     except (ValueError, TypeError) as error:
-        raise Failure(f"{path} is no key that can be used without a passphrase ({error}): move it away") from error
+        raise Failure(f"{path} is not a valid key, or needs a passphrase ({error}): move it away") from error
     form = serialization.PublicFormat.OpenSSH
     return loaded.public_key().public_bytes(serialization.Encoding.OpenSSH, form).decode()
 

@@ -33,8 +33,8 @@ def described() -> dict[str, list[dict[str, Any]]]:
 def timeouts(row: dict[str, Any]) -> str:
     """How long a call may take: "normal: 60 s, 10 s in silence". A cast is not waited for."""
     if row["kind"] == "cast":
-        return "not waited for"
-    return f"{row['timeout']}: {row['total_s']:g} s, {row['silence_s']:g} s in silence"
+        return "no reply"
+    return f"{row['timeout']}: {row['total_s']:g} s, {row['silence_s']:g} s idle"
 
 
 def served_by(topic: str) -> str:
@@ -58,7 +58,7 @@ def page() -> str:
         "`nova0/mesh/local/local_agent.py`. `nova0 agents describe` shows the same information, and includes custom",
         "agents. To write an agent, see [the tutorial](../tutorial/custom-agent.md).",
         "",
-        "A call returns a result and has two timeouts: a total timeout, and an idle timeout (listed as `in silence`).",
+        "A call returns a result and has two timeouts: a total timeout and an idle timeout.",
         "A cast is a one-way message that may be lost and is safe to repeat. A number without a unit is a count or an",
         "identifier.",
     ]

@@ -30,7 +30,7 @@ class Project:
         self._cloud, self.id = cloud, cloud.project_id
         if name not in (None, self.id, (cloud.entry.get("auth") or {}).get("project_name")):
             if not cloud.is_admin:
-                raise Failure(f"{name} is not your project: an administrator may, by OS_CLOUD=nova0-admin")
+                raise Failure(f"{name} is not your project: to act as an administrator, set OS_CLOUD=nova0-admin")
             self.id = chosen(list(cloud.pages("identity", "/projects", "projects")), str(name), "project")["id"]
         self._network_id = None
         if network is not None:
@@ -48,13 +48,13 @@ class Project:
             raise Failure(f"--endpoint {address}: give a name or an address, without a port")
         vpn = self._only()
         if vpn is not None and host not in (None, vpn.get("host")):
-            raise Failure("--host: the VPN is there already, and does not move: `nova0 vpn --delete` ends it")
+            raise Failure("--host cannot move an existing VPN: run `nova0 vpn --delete` first")
         taken = {client["name"] for client in vpn["clients"]} if vpn else set()
         names = (f"vpn{number}" for number in itertools.count(1))
         name = name or next(one for one in names if one not in taken and not Path(f"{one}.conf").exists())
         file = output or f"{name}.conf"
         if file != "-" and Path(file).exists():
-            raise Failure(f"{file} is there already: name another with --output")
+            raise Failure(f"{file} already exists: choose another file with --output")
         made = ""
         try:
             if vpn is None:
@@ -67,9 +67,9 @@ class Project:
             made = made or f"{path}/{client['id']}"
             vpn = self._applied(vpn, "no client was added")
             if vpn["error"]:
-                raise Failure(f"the VPN does not run: {vpn['error']}")
+                raise Failure(f"the VPN is not running: {vpn['error']}")
             if not (address or vpn["endpoint_address"]):
-                raise Failure("the VPN's host has no address that others reach: name one with --endpoint")
+                raise Failure("the VPN's host has no externally reachable address: specify one with --endpoint")
             result = {**client, "vpn_id": vpn["id"], "routes": vpn["routes"], "endpoint": endpoint(vpn, address)}
             text = _config(key, client, vpn, result["endpoint"])
             if file == "-":
@@ -87,7 +87,7 @@ class Project:
         vpn = self._existing()
         client = chosen(vpn["clients"], name, "client")
         self._cloud.delete("nova0", f"/vpns/{vpn['id']}/clients/{client['id']}")
-        self._applied(vpn, f"{name} is revoked, but gets in until that host hears of it")
+        self._applied(vpn, f"{name} is revoked, but can connect until that host receives the change")
         return client
 
     def delete(self) -> Vpn:
@@ -98,20 +98,20 @@ class Project:
     def _only(self) -> Vpn | None:
         found = self.servers()
         if len(found) > 1:
-            raise Failure(f"the project has {len(found)} VPNs: say which with --network")
+            raise Failure(f"the project has {len(found)} VPNs: select one with --network")
         return found[0] if found else None
 
     def _existing(self) -> Vpn:
         vpn = self._only()
         if vpn is None:
-            raise Failure("there is no such VPN: `nova0 vpn --list` shows those of a project")
+            raise Failure("there is no such VPN: `nova0 vpn --list` shows the project's VPNs")
         return vpn
 
     def _applied(self, vpn: Vpn, otherwise: str) -> Vpn:
         deadline = time.monotonic() + WAIT_S
         while (vpn := self._cloud.get("nova0", f"/vpns/{vpn['id']}")["vpn"])["status"] == "PENDING":
             if time.monotonic() > deadline:
-                raise Failure(f"the VPN's host does not answer (`nova0 agents` shows whether it is up): {otherwise}")
+                raise Failure(f"the VPN's host is not responding (see `nova0 agents`): {otherwise}")
             time.sleep(0.1)  # polling: the API does not announce what a host has applied
         return vpn
 
@@ -135,13 +135,13 @@ def _config(key: X25519PrivateKey, client: dict[str, Any], vpn: Vpn, where: str)
         f"PersistentKeepalive = {KEEPALIVE_S}",
     ]
     if any(map(holds_control, lines)):  # wg-quick runs what a line of this file says, as root
-        raise Failure("the cloud's answer holds what does not belong in a client's file: none is written")
+        raise Failure("the API response contains invalid WireGuard settings, so no client file was written")
     return "".join(f"{line}\n" for line in lines)
 
 
 def _write(path: Path, text: str) -> None:
     try:
         if not atomic_file.create(path, text):
-            raise Failure(f"{path} is there already: name another with --output")
+            raise Failure(f"{path} already exists: choose another file with --output")
     except OSError as error:
-        raise Failure(f"{path}: {error.strerror}: name another with --output") from error
+        raise Failure(f"{path}: {error.strerror}: choose another file with --output") from error

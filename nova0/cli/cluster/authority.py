@@ -54,7 +54,7 @@ def operator(file: str | None, node: LocalClient) -> OperatorKey:
         try:
             operators.save(path, key)
         except OSError as error:
-            print(f"nova0: {path}: its new certificate cannot be written there: {error.strerror}", file=sys.stderr)
+            print(f"nova0: cannot write the renewed certificate to {path}: {error.strerror}", file=sys.stderr)
     return key
 
 
@@ -65,7 +65,9 @@ def held(path: Path) -> OperatorKey:
     try:
         return operators.load(path)
     except FileNotFoundError:
-        raise Failure(f"no operator's key in {path}: `nova0 operator create NAME` on a controller makes one") from None
+        raise Failure(
+            f"no operator key was found in {path}: run `nova0 operator create NAME` on a controller"
+        ) from None
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}") from error
 
@@ -81,8 +83,8 @@ def controller(args: argparse.Namespace) -> Identity:
             me.signer()
             return me
     except PermissionError:
-        raise Failure(f"{folder} is for root, or the user nova0 runs as: use sudo") from None
-    raise Failure("no signer of the cluster is here: run this on a controller (`nova0 agents` shows where it is)")
+        raise Failure(f"only root and the user that runs nova0 can access {folder}: use sudo") from None
+    raise Failure("this machine has no cluster signing key: run this on a controller (see `nova0 agents`)")
 
 
 def find(args: argparse.Namespace, file: str | None, node: LocalClient) -> Authority:
@@ -93,6 +95,6 @@ def find(args: argparse.Namespace, file: str | None, node: LocalClient) -> Autho
             return Authority(me.signer(), me.certificate.host)
         except Failure as none_here:
             if not default_file().exists():
-                raise Failure(f"{none_here.message}, or give an operator's key (--key FILE)") from None
+                raise Failure(f"{none_here.message}, or use an operator key (--key FILE)") from None
     key = operator(file, node)
     return Authority(key.private(), key.name, key.certificate)

@@ -38,7 +38,9 @@ def up(args: argparse.Namespace) -> int:
         others = first_start.not_as_it_runs(args, state_path)
         if others:
             other = " and ".join(others)
-            raise Failure(f"it is up here, but without this {other}: `nova0 down` first (guests run on), then this")
+            raise Failure(
+                f"nova0 is already running without this {other}: run `nova0 down` (guests keep running) and retry"
+            )
         print(already)
         return 0
     host_names.refuse_bad(args.host, conf)
@@ -69,15 +71,15 @@ def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
     with access.refusals():
         location = backends.configured(state_path)
         if not isinstance(location, Path) and witness.look(location) is not None:
-            raise Failure("nova0 empties no database: for --new-store name an empty one in the option store")
+            raise Failure("--new-store does not erase a PostgreSQL database: set the option `store` to an empty one")
     asking.confirm(
-        f"begin with an empty store in {state_path}? What was in the old one (servers, networks, images, users) is "
-        "known no more; guests run on, and are left alone.",
+        f"Start with an empty database in {state_path}? The cloud will forget all servers, networks, images and "
+        "users. Guests keep running.",
         args.yes,
     )
     aside = witness.want_new(state_path)
     if aside:
-        print(f"the old store is set aside: {aside}")
+        print(f"the old database was moved to {aside}")
 
 
 def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: float) -> int:
@@ -108,7 +110,7 @@ def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: flo
     try:
         return running.follow()
     except KeyboardInterrupt:
-        print("nova0: stopped; guests run on (`nova0 up` goes on with them)", file=sys.stderr)
+        print("nova0: stopped; guests keep running. Run `nova0 up` to resume", file=sys.stderr)
         return 130
 
 
@@ -132,14 +134,14 @@ def _already(state_path: Path) -> str:
         return ""
     facts = processes.facts(state_path, "controller") or processes.facts(state_path, "host")
     if facts is None:
-        return "nova0 is starting here already: `nova0 agents` tells when it is ready"
+        return "nova0 is already starting: check its status with `nova0 agents`"
     where = f" at {facts['api_url']}" if facts.get("api_url") else ""
     if processes.runs_other_version(state_path):
         return (
-            f"nova0 is up here already{where}, but it runs another version than the installed {__version__}: nothing "
+            f"nova0 is already running{where}, but with another version than the installed {__version__}: nothing "
             "changed. Run `nova0 down` and `nova0 up` to switch; guests keep running"
         )
-    return f"nova0 is up here already{where}: nothing changed (`nova0 down` stops it, guests run on)"
+    return f"nova0 is already running{where}: nothing changed (`nova0 down` stops it; guests keep running)"
 
 
 def _public_url(role: Role) -> None:
@@ -182,7 +184,7 @@ def _seed(role: Role, state_path: Path, demo: Cloud, admin_entry: dict[str, Any]
     key_file = ssh_key.path_of(person, state_path)
     if not seed.keypair(demo, ssh_key.ensure(key_file, person, state_path)):
         progress.end()
-        own = f"nova0: the cloud has a key `{seed.KEY}` of somebody's own: it stays; {key_file} is not in it"
+        own = f"nova0: a different key pair named `{seed.KEY}` already exists, so {key_file} was not imported"
         print(own, file=sys.stderr)
     if not role.seeded:
         seed.network(demo)
@@ -211,10 +213,11 @@ def _write_clouds(state_path: Path, api_url: str) -> dict[str, dict[str, Any]]:
     taken = clouds.of_others(usual, known)
     path = beside if taken else usual
     if clouds.of_others(path, known):
-        raise Failure(f"{path} has entries {', '.join(taken)} that are not this cloud's: rename them")
+        raise Failure(f"the entries {', '.join(taken)} in {path} belong to another cloud: rename them")
     if taken:
         print(
-            f"nova0: {usual} has entries of your own called {', '.join(taken)}: they stay, this cloud's are in {path}",
+            f"nova0: {usual} already has other entries named {', '.join(taken)}, so this cloud's entries were written "
+            f"to {path}",
             file=sys.stderr,
         )
     ca_file = _write_ca(state_path, path, person) if api_url.startswith("https:") else None
@@ -245,31 +248,33 @@ def _farewell(
     role: Role, state_path: Path, facts: dict[str, Any], took_s: float, answered_s: float, has_tiny: bool
 ) -> None:
     if "controller" not in role.runs:
-        print(f"this host is up after {took_s:.1f} s: `nova0 agents` shows who is there")
+        print(f"this host is up after {took_s:.1f} s: `nova0 agents` lists the cluster's nodes")
         try:
             clouds.find("nova0", state_path)
         except NoCloud:
-            print("to use the cloud from here: `sudo nova0 client` on the controller prints the line that sets it up")
+            print(
+                "to use the cloud from this machine, run the command that `sudo nova0 client` prints on the controller"
+            )
         return
     where = facts["controller"]["api_url"]
-    print(f"nova0 is up after {took_s:.1f} s: {where} (its first call was answered after {answered_s:.1f} s)")
+    print(f"nova0 is up after {took_s:.1f} s: {where} (first API response after {answered_s:.1f} s)")
     beside = state_path / "clouds.yaml"
     path = beside if beside.exists() else clouds.path_of(caller(), state_path)
     usual = path.parent == caller().home / ".config/openstack"
     if not usual and str(path) != os.environ.get("OS_CLIENT_CONFIG_FILE"):
         print(f"clouds.yaml: {path} (export OS_CLIENT_CONFIG_FILE={shlex.quote(str(path))})")
     print(f"try: {_try(role, has_tiny)}")
-    print(f"in a browser: {where}/ (`nova0 page` says how to sign in)")
+    print(f"web UI: {where}/ (`nova0 ui` shows how to sign in)")
     if (behind := proxies.of(where)) is not None:
         print(f"nova0: {behind.found}: `{behind.remedy}` first", file=sys.stderr)
     if "JOURNAL_STREAM" in os.environ:  # others read the machine's journal
-        print("second box: `sudo nova0 token` prints the line that joins it")
+        print("second host: `sudo nova0 token` prints the join command")
         return
     if facts["controller"].get("alone"):
         return
     from nova0.cli.cluster import joining_token, membership
 
-    print(f"second box: {joining_token.line(membership.mint(state_path), fake=role.is_simulated())}")
+    print(f"second host: {joining_token.line(membership.mint(state_path), fake=role.is_simulated())}")
 
 
 def _try(role: Role, has_tiny: bool) -> str:

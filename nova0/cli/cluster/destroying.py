@@ -41,12 +41,14 @@ def destroy(args: argparse.Namespace) -> int:
     state_path = Path(settings.load(args).state_path)
     if not state_path.exists():
         if not args.quiet:
-            print(f"no cloud is here ({state_path} does not exist)")
+            print(f"there is no cloud on this machine ({state_path} does not exist)")
         return 0
     state.refuse_if_not_ours(state_path)
     role = roles.load(state_path)
     if state.is_hosts(state_path) if role is None else "controller" not in role.runs:
-        raise Failure("this machine is a host of a cluster: `nova0 leave` takes it out, `destroy` is the controller's")
+        raise Failure(
+            "`nova0 destroy` runs only on the controller: use `nova0 leave` to remove this host from its cluster"
+        )
     roles.make_state(state_path)
     if role is not None:
         role.apply()
@@ -56,13 +58,13 @@ def destroy(args: argparse.Namespace) -> int:
     if there.elsewhere and not args.force:
         hosts = ", ".join(there.elsewhere)
         raise Failure(
-            f"other hosts are joined: {hosts}. `nova0 leave` on each first; or --force: what runs there is deleted "
-            "while they answer, and each must then be freed by `nova0 leave --without-controller` there"
+            f"other hosts are joined: {hosts}. Run `nova0 leave` on each first. Alternatively, --force deletes the "
+            "servers on reachable hosts; then run `nova0 leave --without-controller` on each host"
         )
     if there.servers and facts is None and not args.purge:
         raise Failure(
-            f"the controller does not answer, and the store would keep its {len(there.servers)} servers: "
-            "`nova0 up --daemon` first, or --purge to remove the store as well"
+            f"the controller is not responding, so {len(there.servers)} servers would remain in the database: run "
+            "`nova0 up --daemon` first, or add --purge to remove the database too"
         )
     confirm(_question(args, state_path, there), args.yes)
     crash_point("destroy.begun")
@@ -71,7 +73,7 @@ def destroy(args: argparse.Namespace) -> int:
     crash_point("destroy.servers_deleted")
     stopped = processes.stop(state_path)
     if stopped:
-        print(f"stopped: {', '.join(stopped)}")
+        print("nova0 is stopped")
     removed = take_down.remove_guests_and_networks(state_path, volumes=args.purge)
     crash_point("destroy.guests_removed")
     removed += take_down.remove_clouds(state_path)
@@ -82,7 +84,7 @@ def destroy(args: argparse.Namespace) -> int:
     if in_ceph := take_down.volumes_in_ceph(state_path):
         print(f"kept: {in_ceph}; docs/how-to/volume-pools.md says how to remove them")
     if not args.purge:
-        print(f"kept: store, images and keys in {state_path}; `nova0 up` begins with them, --purge removes them")
+        print(f"kept: database, images and keys in {state_path}; `nova0 up` reuses them, and --purge removes them")
         if volumes := take_down.volumes_here(state_path):
             print(f"kept: {volumes} on this machine")
         return 0
@@ -92,7 +94,7 @@ def destroy(args: argparse.Namespace) -> int:
     for line in state.remove(state_path):
         print(f"removed: {line}")
     if CONF.store:
-        print("kept: the store's database in PostgreSQL; `dropdb` there removes it")
+        print("kept: the PostgreSQL database; remove it with `dropdb`")
     if there.elsewhere:
         print(f"on {', '.join(there.elsewhere)}: `nova0 leave --without-controller`")
     return 0
@@ -107,9 +109,9 @@ def _question(args: argparse.Namespace, state_path: Path, there: Counted) -> str
     disks = "its disk" if len(there.servers) == 1 else "their disks"
     what = f"{servers}{where}{named} and {disks}, {held_guests.count(guests)} on this machine"
     if there.elsewhere:
-        what += f", those on {', '.join(there.elsewhere)} as far as they answer"
+        what += f", the guests on {', '.join(there.elsewhere)} (if reachable)"
     if args.purge:
-        what += f"; all of {state_path}: the store with {there.networks} networks, {there.images} images, all users"
+        what += f"; all of {state_path}: the database with {there.networks} networks, {there.images} images, all users"
         what += " and the cluster's keys"
         if volumes := take_down.volumes_here(state_path):
             what += f"; {volumes} on this machine"
@@ -147,7 +149,7 @@ def _count(state_path: Path, answering: set[str]) -> Counted:
             images = store.execute_sql("SELECT count(*) FROM image WHERE deleted_at IS NULL").fetchone()[0]
             networks = store.execute_sql("SELECT count(*) FROM network").fetchone()[0]
     except Failure as error:
-        raise Failure(f"the store cannot be read ({error.message}): nothing was removed") from error
+        raise Failure(f"the database cannot be read ({error.message}): nothing was removed") from error
     names = ["".join(c if c.isprintable() else "?" for c in name) for name, _ in servers]
     others = [name for name in hosts if name != me and name not in out]
     return Counted(names, len({project for _, project in servers}), others, images, networks)
@@ -180,7 +182,9 @@ def _delete_servers(args: argparse.Namespace, state_path: Path, facts: dict[str,
         print(f"deleted: {len(gone)} of {len(servers)} servers")
     if left and not args.purge:
         why = "; ".join(f"{server['name']}: {refused.get(server['id']) or _fault(server)}" for server in left[:5])
-        raise Failure(f"{len(left)} servers could not be deleted: {why}. Nothing else was removed; again, or --purge")
+        raise Failure(
+            f"{len(left)} servers could not be deleted: {why}. Nothing else was removed; retry, or add --purge"
+        )
 
 
 def _is_going(server: dict[str, Any]) -> bool:
@@ -189,7 +193,7 @@ def _is_going(server: dict[str, Any]) -> bool:
 
 
 def _fault(server: dict[str, Any]) -> str:
-    return str((server.get("fault") or {}).get("message", "its host is silent"))
+    return str((server.get("fault") or {}).get("message", "its host is unreachable"))
 
 
 def _all(admin: Cloud) -> list[dict[str, Any]]:

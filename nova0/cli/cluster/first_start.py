@@ -25,7 +25,7 @@ def role_of(args: argparse.Namespace, state_path: Path, conf: Any) -> Role:
     given = {name: value for name, _, value in _given(args) if name != "NOVA0_PUBLIC_ADDRESS"}
     if args.public:
         if "controller" not in role.runs:
-            raise Failure("--public is for the controller: this machine only runs a host", code=2)
+            raise Failure("--public applies only to the controller, and this machine is a compute host", code=2)
         given.update(public(args.public, state_path))
     elif (address := role.environment.get("NOVA0_PUBLIC_ADDRESS", "")) in ("0.0.0.0", "::"):  # noqa: S104
         given.update(public(address, state_path))  # The certificate must name the machine's current address.
@@ -104,8 +104,13 @@ def check_port(role: Role) -> None:
     port = int(role.environment.get("NOVA0_API__OSAPI_LISTEN_PORT", "8774"))
     if not is_free(listen, port):
         if os.geteuid() != 0 and processes.holder(ROOTS_STATE, "up"):
-            raise Failure("root's cloud runs on this machine: use it with sudo, or give --port for one beside it")
-        raise Failure(f"port {port} on {listen} is taken, or not ours: stop what uses it, or give --port")
+            raise Failure(
+                "root already runs a cloud on this machine: use it with sudo, or start a second one with --port"
+            )
+        raise Failure(
+            f"port {port} on {listen} is in use or cannot be bound: stop the process that uses it, or choose another "
+            "with --port"
+        )
 
 
 def is_free(listen: str, port: int) -> bool:

@@ -32,7 +32,7 @@ def doubt(guest: dict[str, Any]) -> str:
 
     if not guest["kept"]:
         return ""
-    return f"in doubt: {guest['kept']}, says the cloud, {age(max(0.0, time.time() - guest['since']))} ago"
+    return f"orphaned {age(max(0.0, time.time() - guest['since']))} ago (controller status: {guest['kept']})"
 
 
 def count(number: int, which: str = "") -> str:

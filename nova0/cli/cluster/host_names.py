@@ -20,7 +20,7 @@ def refuse_bad(given: str | None, conf: Any) -> None:
     if given is None and conf.host is not None and (why := names.fault(conf.host)):
         raise Failure(f"the option `host`: {why}", code=2)
     if given is None and conf.host is None and (why := names.fault(node_options.wanted_name())):
-        raise Failure(f"this machine's own name cannot be its name in a cluster: {why}: give --host NAME")
+        raise Failure(f"this machine's hostname is not valid in a cluster: {why}: use --host NAME")
 
 
 def settle(given: str | None, role: Role, state_path: Path, conf: Any) -> str:
@@ -39,10 +39,13 @@ def settle(given: str | None, role: Role, state_path: Path, conf: Any) -> str:
         return wanted
     if why := names.fault(joined):
         purge = "nova0 leave --purge" if "controller" not in role.runs else "nova0 destroy --purge"
-        raise Failure(f"this machine's name in its cluster cannot be one: {why}. `{purge}` empties {state_path}")
+        raise Failure(f"this machine joined its cluster with an invalid name: {why}. `{purge}` empties {state_path}")
     if given is not None and given != joined:
-        raise Failure(f"this machine is {joined} in its cluster, and keeps that name: leave out --host {given}", code=2)
+        raise Failure(f"this machine joined its cluster as {joined} and cannot be renamed: omit --host {given}", code=2)
     called = conf.host or stored or node_options.wanted_name()
     if called != joined:
-        print(f"nova0: this machine is called {called} now; in its cluster it stays {joined}", file=sys.stderr)
+        print(
+            f"nova0: the hostname is now {called}, but this machine's name in the cluster remains {joined}",
+            file=sys.stderr,
+        )
     return joined

@@ -29,14 +29,16 @@ def read(word: str, file: str | None) -> str:
         except (OSError, user_text.TextError) as error:
             raise Failure(f"--token-file {file}: {getattr(error, 'strerror', None) or error}") from error
         if not token.strip():
-            raise Failure(f"--token-file {file} is empty: `nova0 token` on the controller makes a token", code=2)
+            raise Failure(f"--token-file {file} is empty: create a token with `nova0 token` on the controller", code=2)
     elif sys.stdin is not None and sys.stdin.isatty():
         from getpass import getpass
 
-        token = getpass("token (as `nova0 token` on the controller prints it): ")
+        token = getpass("token (from `nova0 token` on the controller): ")
     else:
         token = sys.stdin.readline(MOST) if sys.stdin is not None else ""
     token = token.rpartition("<<<")[2].strip()  # The input may be the whole line that `nova0 token` printed.
     if not token:
-        raise Failure("no token came: `nova0 join -` reads it from standard input (`nova0 token` makes one)", code=2)
+        raise Failure(
+            "no token was given: `nova0 join -` reads it from standard input (create one with `nova0 token`)", code=2
+        )
     return token

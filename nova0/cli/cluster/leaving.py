@@ -28,8 +28,10 @@ if TYPE_CHECKING:
 
 KEPT = ("log", "images", "build", "own")  # unless --purge
 REACHED_WITHIN_S = 15.0
-CALL = ("Nothing was removed. With the controller gone for good: `nova0 leave --without-controller`; "
-        "else `nova0 up` goes on here")  # fmt: skip
+CALL = (
+    "Nothing was removed. If the controller is permanently lost, run `nova0 leave --without-controller`; "
+    "to stay in the cluster, run `nova0 up`"
+)
 
 
 class ControllerUnavailable(Failure):
@@ -39,7 +41,7 @@ class ControllerUnavailable(Failure):
 def refuse_if_leaving(state_path: Path) -> None:
     """A machine that has begun to leave starts nothing. Raises Failure."""
     if _noted(state_path):
-        raise Failure("this machine is leaving its cluster: `nova0 leave` goes on with it")
+        raise Failure("this machine is leaving its cluster: run `nova0 leave` to finish")
 
 
 def leave(args: argparse.Namespace) -> int:
@@ -47,12 +49,12 @@ def leave(args: argparse.Namespace) -> int:
     state_path = Path(settings.load(args).state_path)
     if not state_path.exists():
         if not args.quiet:
-            print(f"this machine is in no cluster ({state_path} does not exist)")
+            print(f"this machine is not in a cluster ({state_path} does not exist)")
         return 0
     state.refuse_if_not_ours(state_path)
     role = roles.load(state_path)
     if (state_path / "mesh/signer.key").exists() if role is None else "controller" in role.runs:
-        raise Failure("this machine is the controller of its cloud: `nova0 destroy` ends the whole cloud")
+        raise Failure("this machine is the controller and cannot leave: `nova0 destroy` removes the whole cloud")
     roles.make_state(state_path)
     if role is not None:
         role.apply()
@@ -68,9 +70,29 @@ def leave(args: argparse.Namespace) -> int:
 def _refuse_to_lose_volumes(args: argparse.Namespace, state_path: Path) -> None:
     if not args.delete_volumes and (volumes := take_down.volumes_here(state_path)):
         raise Failure(
-            f"this machine keeps the only copy of {volumes}; nothing was removed. Save and delete first "
-            "(`openstack image create --volume`, `openstack volume delete`), or give --delete-volumes"
+            f"this machine has the only copy of {volumes}; nothing was removed. Move the data first (`nova0 volume "
+            "migrate`), or save and delete it (`nova0 export --volume`, `nova0 volume rm`), or add --delete-volumes"
         )
+
+
+def _question(args: argparse.Namespace, state_path: Path, host: str) -> str:
+    """Return the confirmation prompt, with one sentence for each consequence that applies."""
+    effects = [f"{host} will leave its cluster"]
+    if guests := take_down.guests_here(args):
+        effects.append(
+            f"{held_guests.count(guests)} and {'its disk' if guests == 1 else 'their disks'} will be deleted"
+        )
+    if args.without_controller:
+        effects.append("The controller is NOT notified")
+    elif guests:
+        effects.append("This host's servers will show ERROR")
+    if volumes := take_down.volumes_here(state_path):
+        effects.append(f"{volumes} on this host will be DELETED, even if in use")
+    if in_ceph := take_down.volumes_in_ceph(state_path):
+        effects.append(f"The cloud loses access to {in_ceph} unless another host uses that pool; their data is kept")
+    if args.purge:
+        effects.append(f"{state_path} will be deleted, with the systemd unit and SSH key that nova0 created")
+    return ". ".join([*effects, "Continue?"])
 
 
 def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) -> None:
@@ -89,15 +111,7 @@ def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) ->
         return
     if out and not args.without_controller:
         raise ControllerUnavailable(f"{out}. To remove its guests here instead: `nova0 leave --without-controller`")
-    guests = take_down.guests_here(args)
-    what = f"{held_guests.count(guests)} and their disks are" if guests != 1 else "1 guest and its disk are"
-    more = f"; so is all of {state_path}, with the unit and ssh key that nova0 made" if args.purge else ""
-    if volumes := take_down.volumes_here(state_path):
-        more += f"; {volumes} kept here, whoever uses them, will be DELETED"
-    if in_ceph := take_down.volumes_in_ceph(state_path):
-        more += f"; {in_ceph} stay there, and the cloud loses them unless another host names that pool"
-    settled = "the controller is NOT notified" if args.without_controller else "its servers show ERROR in the cloud"
-    confirm(f"{host} leaves its cluster: {what} removed from this machine, {settled}{more}. Go on?", args.yes)
+    confirm(_question(args, state_path, host), args.yes)
     if not args.without_controller:
         _refuse_without_controller(args, state_path)
     crash_point("leave.begun")
@@ -111,15 +125,15 @@ def _begin(args: argparse.Namespace, state_path: Path, noted: dict[str, Any]) ->
         raise
     if args.without_controller:
         print(
-            f"the cloud still counts {host}, and its servers: on the controller, `nova0 evict {host}`, "
-            f"then `nova0 fence {host}`, and delete its servers"
+            f"the cloud still lists {host} and its servers: on the controller, run `nova0 evict {host}`, then `nova0 "
+            f"fence {host}`, and delete its servers"
         )
     else:
         if not args.debug:  # what its node logs of all this is for other readers
             logging.getLogger("nova0").addHandler(logging.NullHandler())
         servers = _notify_controller(state_path, me, before=bool(noted))
-        show = "1 server of it shows" if len(servers) == 1 else f"{len(servers)} servers of it show"
-        print(f"{host} left the cluster" + (f": {show} ERROR there" if servers else ""))
+        show = "1 server is" if len(servers) == 1 else f"{len(servers)} servers are"
+        print(f"{host} left the cluster" + (f": {show} now in ERROR" if servers else ""))
     _note(state_path, told=True)
     crash_point("leave.told")
 
@@ -131,7 +145,7 @@ def _refuse_without_controller(args: argparse.Namespace, state_path: Path) -> No
     with mesh_door.local_node(args, ("host",)) as node:
         up = [m for m in node.members() if "controller" in m["roles"] and m["status"] in ("up", "suspect")]
     if not up:
-        raise ControllerUnavailable(f"no controller answers. {CALL}")
+        raise ControllerUnavailable(f"the controller is unreachable. {CALL}")
 
 
 def _notify_controller(state_path: Path, me: Identity, before: bool) -> list[str]:
@@ -152,12 +166,13 @@ def _notify_controller(state_path: Path, me: Identity, before: bool) -> list[str
         deadline = time.monotonic() + REACHED_WITHIN_S
         while not any("controller" in m.roles and m.status == "up" for m in node.members()):
             if time.monotonic() > deadline:
-                raise ControllerUnavailable(f"no controller answers within {REACHED_WITHIN_S:g} s. {CALL}")
+                raise ControllerUnavailable(f"the controller did not respond within {REACHED_WITHIN_S:g} s. {CALL}")
             gevent.sleep(0.05)
         doubt = node.store_mismatch()
         if doubt:
             raise Failure(
-                f"the controller's store is in doubt here ({doubt}): `nova0 store accept` there first. {CALL}"
+                f"this host does not trust the controller's database ({doubt}): run `nova0 store accept` on the "
+                f"controller first. {CALL}"
             )
         answered = True
         try:
@@ -171,8 +186,8 @@ def _notify_controller(state_path: Path, me: Identity, before: bool) -> list[str
         return servers
     except MeshError as error:
         raise Failure(
-            f"{error.message}. Nothing was removed here; the controller may have settled some of it: give the same "
-            "command again, or with the controller gone for good `nova0 leave --without-controller`"
+            f"{error.message}. Nothing was removed here, but the controller may have applied part of the request. "
+            "Retry, or run `nova0 leave --without-controller` if the controller is permanently lost"
         ) from error
     finally:
         node.stop()
@@ -201,7 +216,7 @@ def _noted(state_path: Path) -> dict[str, Any]:
     except FileNotFoundError:
         return {}
     except ValueError as error:
-        raise Failure(f"{path} is damaged ({error}): remove it, and give `nova0 leave` again") from error
+        raise Failure(f"{path} is damaged ({error}): remove it and run `nova0 leave` again") from error
 
 
 def _note(state_path: Path, *, told: bool) -> None:

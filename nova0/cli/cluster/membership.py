@@ -28,7 +28,7 @@ def mint(
 
     facts = processes.facts(state_path, "controller")
     if facts is None:
-        raise Failure("no controller runs here: tokens are made on the controller (`nova0 agents` shows where it is)")
+        raise Failure("no controller runs here: create tokens on the controller (see `nova0 agents`)")
     settings = node_options.mesh_settings("controller", ("controller",))
     settings.door_port = int(facts["door_port"])
     settings.advertise = facts.get("address") or settings.advertise  # as others hear it, whatever this shell has set
@@ -64,18 +64,18 @@ def refuse_unfit(state_path: Path, token: str) -> None:
     from nova0.objects.errors import DriverError, NetworkError
     from nova0.processes import host_process, node_options
 
-    kept = "The token is not spent"
+    kept = "The token was not used"
     roles = tokens.parse(token).roles
     socket = os.fsencode(state_path / "run/mesh-controller.sock")
     if len(socket) > LONGEST_NAME:
-        raise Failure(f"{state_path} is too long a path for sockets: set a shorter NOVA0_STATE_PATH. {kept}")
+        raise Failure(f"{state_path} is too long for a socket path: set a shorter NOVA0_STATE_PATH. {kept}")
     if not is_free(CONF.mesh.listen, 0):
-        raise Failure(f"mesh.listen = {CONF.mesh.listen} is no address of this machine. {kept}")
+        raise Failure(f"mesh.listen = {CONF.mesh.listen} is not an address of this machine. {kept}")
     scraped = node_options.metrics_listen(CONF.mesh.metrics_listen, "host")
     if scraped:
         host, port = scraped.rsplit(":", 1)
         if not is_free(host.strip("[]"), int(port)):
-            raise Failure(f"mesh.metrics_listen = {scraped} is taken, or not ours. {kept}")
+            raise Failure(f"mesh.metrics_listen = {scraped} is in use or cannot be bound. {kept}")
     if roles and "host" not in roles:
         return  # no servers run on such a machine
     try:
@@ -95,8 +95,8 @@ def join(token: str, doors: list[str]) -> None:
     holds = identity.is_member(folder) and any((node_options.state_dir() / "instances-records").glob("*.json"))
     if holds and identity.load(folder).cluster != tokens.parse(token).cluster:  # it was evicted from the one it is in
         raise Failure(
-            "guests of the cluster that this machine was evicted from are here: `nova0 leave --without-controller` "
-            "removes them, then join another"
+            "this machine still has guests from the cluster that evicted it: remove them with `nova0 leave "
+            "--without-controller` before joining another"
         )
     settings = node_options.mesh_settings("host", ("host",))
     settings.host = node_options.wanted_name()  # one that was evicted may come back under another

@@ -30,7 +30,7 @@ def load(file: str) -> list[type[Surface]]:
         raise Failure(f"there is no file {file}")
     spec = importlib.util.spec_from_file_location(path.stem, path)
     if spec is None or spec.loader is None:
-        raise Failure(f"{file} is no Python file")
+        raise Failure(f"{file} is not a Python file")
     module = importlib.util.module_from_spec(spec)
     sys.modules[path.stem] = module
     sys.path.insert(0, str(path.parent.resolve()))
@@ -45,10 +45,10 @@ def load(file: str) -> list[type[Surface]]:
     ]
     leaves = [cls for cls in found if not any(other is not cls and issubclass(other, cls) for other in found)]
     if not leaves:
-        raise Failure(f"{file} defines no agent: a class of nova0.mesh.surface.Surface with a topic")
+        raise Failure(f"{file} defines no agent: add a subclass of nova0.mesh.surface.Surface with a topic")
     for cls in leaves:
         if not cls.topic.startswith("user/"):
-            raise Failure(f"{file}: {cls.__name__}.topic is {cls.topic!r}: topics of your own begin with user/")
+            raise Failure(f"{file}: {cls.__name__}.topic is {cls.topic!r}, but custom topics must begin with user/")
     return leaves
 
 
@@ -77,13 +77,15 @@ def run_file(file: str, args: argparse.Namespace) -> int:
         for agent in working:
             if hasattr(agent, "started"):
                 agent.started()
-        print(f"{node.node} answers {', '.join(agent.topic for agent in agents)}", flush=True)
+        print(f"{node.node} is serving {', '.join(agent.topic for agent in agents)}", flush=True)
         while not end.wait(1) and not node.out:
             if node.key_rotation.behind_its_machine():
                 try:
                     _have_certified(name, args)  # the node takes up what is on disk
                 except (Failure, Unreachable) as error:
-                    print(f"{node.node} is not certified again yet: {error}", file=sys.stderr, flush=True)
+                    print(
+                        f"the certificate of {node.node} has not been renewed yet: {error}", file=sys.stderr, flush=True
+                    )
         node.stop()  # when evicted: perhaps only this machine's key is another now, then it is certified again
     return 0
 

@@ -28,7 +28,7 @@ from nova0.mesh.errors import MeshError
 
 SHUTDOWN_TIMEOUT_S = 60.0  # as a stop by the API has
 CONSOLE_BYTES = 100 << 10
-NO_CLIENT = "no client of the cloud is set up here"
+NO_CLIENT = "this machine has no API credentials"
 ANSWERS_WITHIN_S = 2.0
 _HEARD = ("up", "suspect")
 
@@ -44,7 +44,7 @@ def listed(args: argparse.Namespace, why: NoCloud | None) -> int:
     show_table(
         ["NAME", "STATUS", "HOST", "ADDRESS"],
         [[held_guests.name(g), held_guests.state(g), host, " ".join(g["addresses"]) or "-"] for g in guests],
-        empty="no guest is on this machine",
+        empty="no guests on this machine",
     )
     return 0
 
@@ -65,7 +65,7 @@ def unless_asked(
 
 def start(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
     """Start those guests: all are looked up before one is touched. Exit code. Raises Failure."""
-    return _power(args, names, why, "start_here", {}, "runs")
+    return _power(args, names, why, "start_here", {}, "is running")
 
 
 def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
@@ -76,7 +76,7 @@ def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
 def restart(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
     """By a power cycle with `args.hard`. Else as `stop`."""
     timeout_s = 0.0 if args.hard else SHUTDOWN_TIMEOUT_S
-    return _power(args, names, why, "reboot_here", {"shutdown_timeout_s": timeout_s}, "runs again")
+    return _power(args, names, why, "reboot_here", {"shutdown_timeout_s": timeout_s}, "is restarted")
 
 
 @contextmanager
@@ -113,7 +113,7 @@ def explained(args: argparse.Namespace, why: NoCloud) -> str:
         role = roles.load(settings.folder(args))
         if role is None or "controller" in role.runs:
             return why.message
-        return "nova0 is stopped on this machine, a host of a cluster: `nova0 up` goes on"
+        return "nova0 is stopped on this compute host: run `nova0 up` to start it"
     except (Failure, MeshError):
         return why.message
     controllers = _controllers(members)
@@ -122,8 +122,8 @@ def explained(args: argparse.Namespace, why: NoCloud) -> str:
     if answering:
         return f"{NO_CLIENT}: {_client(answering[0])}" if isinstance(why, NoClient) else why.message
     return (
-        f"{_who(controllers)} does not answer. Guests run on, and `nova0 ps`, `start`, `stop`, `restart` and "
-        "`log` work for those of this host; `nova0 doctor` says what to do when it is gone for good"
+        f"{_who(controllers)} is unreachable. Guests keep running, and `nova0 ps`, `start`, `stop`, `restart` and "
+        "`log` work for this host's guests. If the controller is permanently lost, see `nova0 doctor`"
     )
 
 
@@ -143,9 +143,9 @@ def _power(
                 except MeshError as error:
                     yield Outcome(name, uuid, error=error.message)
                 else:
-                    yield Outcome(name, uuid, f"{done}; reported to its cloud when that answers")
+                    yield Outcome(name, uuid, f"{done}; the controller is notified as soon as it is reachable")
 
-        return tell(outcomes(), f"asking {host} ...", args.json)
+        return tell(outcomes(), f"waiting for {host} ...", args.json)
 
 
 def _find(guests: list[dict[str, Any]], name: str) -> dict[str, Any]:
@@ -153,10 +153,10 @@ def _find(guests: list[dict[str, Any]], name: str) -> dict[str, Any]:
     found = [guest for guest in guests if name in (guest["uuid"], guest["name"])]
     if not found:
         have = ", ".join(sorted(held_guests.name(guest) for guest in guests)) or "none"
-        raise Failure(f"no guest {name!r} is on this host: there is {have}; nothing was done")
+        raise Failure(f"no guest {name!r} is on this host (available: {have}); nothing was done")
     if len(found) > 1:
         ids = ", ".join(guest["uuid"] for guest in found)
-        raise Failure(f"{len(found)} guests here are called {name!r}: use the id ({ids}); nothing was done")
+        raise Failure(f"{len(found)} guests on this host are named {name!r}: use the ID ({ids}); nothing was done")
     return found[0]
 
 
@@ -172,7 +172,7 @@ def _node(args: argparse.Namespace, why: NoCloud, to_change: bool = False) -> It
         except NoNode as nobody:
             raise why from nobody
         except Failure as refused:
-            raise Failure(f"{why.message}; the guests of this host cannot be asked for: {refused.message}") from refused
+            raise Failure(f"{why.message}; this host's guests cannot be queried: {refused.message}") from refused
         try:
             members = node.members()
             if "compute" not in members[0]["topics"]:  # it only has agents of users
@@ -184,16 +184,19 @@ def _node(args: argparse.Namespace, why: NoCloud, to_change: bool = False) -> It
 
 
 def _reason(members: list[dict[str, Any]], answering: list[dict[str, Any]], why: NoCloud, to_change: bool) -> str:
-    only = "these are the guests of this host"
+    only = "only this host's guests are available"
     if answering:
         client = _client(answering[0])
         if isinstance(why, NoClient):
             return f"{NO_CLIENT} ({client}): {only}"
-        another = f"{why.message}. This machine's own cloud is another, or has another address: its controller answers"
+        another = (
+            f"{why.message}. This machine's controller is reachable, so clouds.yaml points to another cloud or an old "
+            "address"
+        )
         if to_change:
-            raise Failure(f"{another}. Nothing was done; to set up its client, {client}")
+            raise Failure(f"{another}. Nothing was done; {client}")
         return f"{another}; {only}"
-    return f"{_who(_controllers(members))} does not answer: {only}"
+    return f"{_who(_controllers(members))} is unreachable: {only}"
 
 
 def _controllers(members: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -212,7 +215,7 @@ def _answering(node: Any, members: list[dict[str, Any]]) -> list[dict[str, Any]]
 
 
 def _client(controller: dict[str, Any]) -> str:
-    return f"`nova0 client` on {controller['host']} prints the line that does it"
+    return f"`nova0 client` on {controller['host']} prints the command that sets up API access"
 
 
 def _who(controllers: list[dict[str, Any]]) -> str:

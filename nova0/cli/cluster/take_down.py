@@ -20,21 +20,21 @@ def down(args: argparse.Namespace) -> int:
     state_path = Path(settings.load(args).state_path)
     if not state_path.exists():
         if not args.quiet:
-            print(f"nova0 was never up here ({state_path} does not exist)")
+            print(f"nova0 is not set up on this machine ({state_path} does not exist)")
         return 0
     if not state.is_ours(state_path):
-        raise Failure(f"{state_path} is not nova0's: nothing of it runs here; see NOVA0_STATE_PATH")
+        raise Failure(f"{state_path} is not a nova0 state directory: check NOVA0_STATE_PATH")
     roles.make_state(state_path)  # says so at once where this user may not
     guests = running_guests(args)
     stopped = processes.stop(state_path)
     if stopped:
-        stay = "stays as it is" if guests == 1 else "stay as they are"
+        stay = "is unaffected" if guests == 1 else "are unaffected"
         on = f"; {held_guests.count(guests)} {stay}" if guests else ""
         if any(state_path.glob("volume-exports/*.qmp")):
             on += "; volumes in use are still served"
-        print(f"stopped: {', '.join(stopped)}{on}. `nova0 up` goes on with everything")
+        print(f"nova0 is stopped{on}; any ports exposed on this host are closed. Run `nova0 up` to resume")
     elif not args.quiet:
-        print("nothing of nova0 runs here")
+        print("nova0 is not running on this machine")
     return 0
 
 
@@ -57,7 +57,9 @@ def remove_guests_and_networks(state_path: Path, *, volumes: bool) -> list[str]:
         removed = host_process.remove_everything() + removal.stop_daemons(state_path)
         return removed + (removal.remove_volumes(state_path) if volumes else [])
     except (DriverError, NetworkError, VolumeError) as error:
-        raise Failure(f"{error.message}. The state is kept: mend that, and give the same command again") from error
+        raise Failure(
+            f"{error.message}. The state directory was kept: fix the error and run the command again"
+        ) from error
 
 
 def volumes_here(state_path: Path) -> str:

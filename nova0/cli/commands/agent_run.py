@@ -33,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
 
         return run_file(args.what, args)
     if args.what not in ("controller", "host"):
-        raise Failure(f"there is no agent {args.what!r}: controller, host, or a file ending in .py", code=2)
+        raise Failure(f"there is no agent {args.what!r}: specify controller, host, or a file ending in .py", code=2)
     from nova0.processes import lifecycle
 
     return lifecycle.run(args.what)

@@ -9,7 +9,7 @@ Example:
     lab1/controller  up      conductor images  10.0.0.11:40123  0.4 s
     lab2/host        down    compute network   10.0.0.12:40551  9.2 s
         stopped, says lab1
-    (no room for ROLES, VERSION: `| cat` shows all)
+    (hidden columns: ROLES, VERSION; add `| cat` to show all)
 
 If a node offers an RPC topic that its certificate does not allow, the DETAIL column shows the problem and the fix.
 The node receives no calls for that topic.

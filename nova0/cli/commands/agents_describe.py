@@ -2,9 +2,9 @@
 
 Example:
     $ nova0 agents describe conductor
-    conductor: call  may_start(uuid: str, generation: int) -> int   [host; short: 10 s, 5 s in silence]
-        Units: answer in milliseconds.
-        May the calling host start this instance now? Lease, counted by the asker from before it asked. ...
+    conductor: call  may_start(uuid: str, generation: int) -> int   [host; short: 10 s, 5 s idle]
+        Units: result in milliseconds.
+        ...
     $ nova0 agents describe user/hello --json
 """
 
@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
         for method in found[topic]:
             allow = ", ".join(method["allow"])
             print(cell(f"{topic}: {method['kind']}  {method['signature']}   [{allow}; {timeouts(method)}]"))
-            units = {**method.get("units", {}), **({"answer": unit} if (unit := method.get("returns_unit")) else {})}
+            units = {**method.get("units", {}), **({"result": unit} if (unit := method.get("returns_unit")) else {})}
             if units:
                 print(cell(f"    Units: {', '.join(f'{name} in {unit}' for name, unit in units.items())}."))
             for line in method["doc"].splitlines():

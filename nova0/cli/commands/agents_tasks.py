@@ -2,8 +2,8 @@
 
 Example:
     $ nova0 agents tasks lab1/controller
-    NODE             TASK                      EVERY  LAST      TOOK    RESULT
-    lab1/controller  poll_unconfirmed_resizes  60 s   12 s ago  1.2 ms  1 due
+    NODE             TASK                      INTERVAL  LAST      DURATION  RESULT
+    lab1/controller  poll_unconfirmed_resizes  60 s      12 s ago  1.2 ms    1 due
 """
 
 import argparse
@@ -33,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
             if (args.node in (one["node"], one["host"]) if args.node else one["status"] == "up")
         ]
         if not wanted:
-            raise Failure(f"nobody here is called {args.node!r}: `nova0 agents` lists them")
+            raise Failure(f"unknown node {args.node!r}: `nova0 agents` lists the nodes")
         for name in sorted(wanted):
             try:
                 answer = msgspec.convert(node.call(name, "tasks", timeout_s=10), list[TaskReport])
@@ -53,5 +53,5 @@ def run(args: argparse.Namespace) -> int:
         )
         for one in tasks
     ]
-    show_table(["NODE", "TASK", "EVERY", "LAST", "TOOK", "RESULT"], rows)
+    show_table(["NODE", "TASK", "INTERVAL", "LAST", "DURATION", "RESULT"], rows)
     return code

@@ -16,6 +16,7 @@ Example:
 import argparse
 
 JSON = True
+_STAGES = {"copy": "copying the database", "check": "verifying the copy", "pack": "writing the archive"}
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -50,13 +51,13 @@ def run(args: argparse.Namespace) -> int:
     state_path, file = settings.state_path(args), Path(args.file).absolute()
     location = access.own(state_path)
     if not (state_path / "mesh/signer.key").exists():
-        raise Failure(f"no controller's keys are in {state_path}: run this on the controller (see `nova0 agents`)")
+        raise Failure(f"{state_path} has no controller keys: run this on the controller (see `nova0 agents`)")
     if not file.parent.is_dir():
-        raise Failure(f"there is no folder {file.parent}: make it, or name another")
+        raise Failure(f"the directory {file.parent} does not exist")
     if file.is_dir():
         raise Failure(f"{file} is a directory: add --all to back up the whole cloud into it, or name a file")
     if file.exists() and not (file.is_file() and archive.is_backup(file)):
-        raise Failure(f"{file} is there and is no backup of nova0's: name another file")
+        raise Failure(f"{file} exists and is not a nova0 backup: choose another file")
     progress = Progress(args.json)
     try:
         with (
@@ -64,9 +65,17 @@ def run(args: argparse.Namespace) -> int:
             tempfile.TemporaryDirectory(".new", ".nova0", file.parent) as scratch,
         ):
             manifest, gone = archive.write(
-                file, source, state_path, Path(scratch), images=not args.no_images, progress=progress.stage
+                file,
+                source,
+                state_path,
+                Path(scratch),
+                images=not args.no_images,
+                progress=lambda stage, _: progress.stage(_STAGES.get(stage, stage)),
             )
             counts = archive.count_disks(source)
+            # Like `nova0 image list`, the summary does not count kernels and ramdisks.
+            parts = source.rows("SELECT id FROM image WHERE container_format IN ('aki', 'ari')")
+            image_count = manifest.images - sum(f"{archive.IMAGES}/{id}" in manifest.files for (id,) in parts)
     finally:
         progress.end()
     size = file.stat().st_size
@@ -75,11 +84,11 @@ def run(args: argparse.Namespace) -> int:
         disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}
         show_json({"file": file, "bytes": size, "rows": manifest.rows} | images | disks)
         return 0
-    print(f"{file}: {manifest.rows} rows, {manifest.images} images, the cluster's keys; {size / 1e6:.1f} MB")
+    print(f"{file}: the database, {counted(image_count, 'image')}, the cluster's keys; {size / 1e6:.1f} MB")
     omitted = f"{counted(counts['server'], 'server')} and {counted(counts['volume'], 'volume')}"
     print(f"not in the backup: the disks of {omitted}; `nova0 backup --all DIR` includes them")
     for line in archive.left_out(manifest.elsewhere):
         print(line)
     for image in gone:
-        print(f"image {image} is left out: it was deleted meanwhile")
+        print(f"image {image} was skipped because it was deleted during the backup")
     return 0

@@ -5,7 +5,7 @@ volumes, see `nova0 volume list --snapshots` or `nova0 volume backups`.
 
 Example:
     $ nova0 backup-plan
-    PLAN      OF        PERIOD  KEEP  LAST
+    PLAN      TARGET    PERIOD  KEEP  LAST
     3f2a9c1e  tag prod  daily   7     2026-12-25T03:00:12Z
 """
 
@@ -28,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json(plans)
     elif not plans:
-        print("no server is backed up regularly: `nova0 backup-plan add SERVER`")
+        print("no backup plans: create one with `nova0 backup-plan add SERVER`")
     else:
         names = {server["id"]: server["name"] for server in cloud.pages("compute", "/servers", "servers")}
         names |= {
@@ -51,5 +51,5 @@ def run(args: argparse.Namespace) -> int:
             ]
             for plan in plans
         ]
-        show_table(["PLAN", "OF", "PERIOD", "KEEP", "LAST", "ERROR"], rows, below="ERROR")
+        show_table(["PLAN", "TARGET", "PERIOD", "KEEP", "LAST", "ERROR"], rows, below="ERROR")
     return 0

@@ -5,7 +5,7 @@ the volume's host is lost. Use --backups to create volume backups instead.
 
 Example:
     $ nova0 backup-plan add web1
-    plan 3f2a9c1e: daily, the newest 7 are kept; the first begins in a minute
+    plan 3f2a9c1e: daily, the newest 7 are kept; the first backup starts in a minute
     $ nova0 backup-plan add --tag prod --weekly --keep 4
     $ nova0 backup-plan add --volume data --backups
 """
@@ -46,5 +46,8 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json(plan)
     else:
-        print(f"plan {plan['id'][:8]}: {plan['period']}, the newest {args.keep} are kept; the first begins in a minute")
+        print(
+            f"plan {plan['id'][:8]}: {plan['period']}, the newest {args.keep} are kept; the first backup starts in a "
+            "minute"
+        )
     return 0

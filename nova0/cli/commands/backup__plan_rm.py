@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 backup-plan rm 3f2a9c1e
-    plan 3f2a9c1e has ended; its backups stay: `nova0 image list`
+    plan 3f2a9c1e is deleted; its backups are kept: see `nova0 image list`
 """
 
 import argparse
@@ -21,5 +21,8 @@ def run(args: argparse.Namespace) -> int:
     plan = servers.chosen(plans, args.plan, "backup plan")
     cloud.delete("nova0", f"/backup-plans/{plan['id']}")
     where = "volume backups" if plan["makes"] == "backup" else "volume list --snapshots"
-    print(f"plan {plan['name']} has ended; its backups stay: `nova0 {where if plan['volume_id'] else 'image list'}`")
+    print(
+        f"plan {plan['name']} is deleted; its backups are kept: see `nova0 "
+        f"{where if plan['volume_id'] else 'image list'}`"
+    )
     return 0

@@ -1,8 +1,10 @@
 """Call an agent's RPC method and print the result.
 
-Values are parsed as JSON if possible, and otherwise passed as strings. The agent checks the caller's role. A call from
-a host's command line has the role `member`, plus `self` if the agent runs on the same machine. An operator key
-(`nova0 operator create`) grants the role `operator` on every host.
+Values are parsed as JSON if possible, and otherwise passed as strings. A parameter that is declared as `str` always
+gets a string.
+
+The agent checks the caller's role. A call from a host's command line has the role `member`, plus `self` if the agent
+runs on the same machine. An operator key (`nova0 operator create`) grants the role `operator` on every host.
 
 Example:
     $ nova0 call compute@lab1 inspect uuid=0d1c...
@@ -44,6 +46,7 @@ def run(args: argparse.Namespace) -> int:
     agent = mesh_door.agent_name(args.agent)
     values = mesh_door.arguments(args.arguments)
     with mesh_door.local_node(args) as node:
+        values |= mesh_door.declared_strings(node, agent, args.method, args.arguments)
         if args.as_operator or args.key:
             from nova0.mesh.trust import operators
 

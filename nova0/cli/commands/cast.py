@@ -22,6 +22,7 @@ def run(args: argparse.Namespace) -> int:
     agent = mesh_door.agent_name(args.agent)
     values = mesh_door.arguments(args.arguments)
     with mesh_door.local_node(args) as node:
+        values |= mesh_door.declared_strings(node, agent, args.method, args.arguments)
         node.cast(agent, args.method, values)
     if args.json:
         show_json({"sent": args.method, "to": agent})

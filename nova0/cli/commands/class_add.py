@@ -10,7 +10,7 @@ docs/how-to/teaching.md.
 
 Example:
     $ nova0 class add os101.csv --expires 2027-03-31
-    class os101: 30 users (30 new) in 30 projects; hand each their folder in os101/: it holds their password
+    class os101: 30 users (30 new) in 30 projects; give each user their credentials directory from os101/
 """
 
 import argparse
@@ -49,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
 
     listed, name = class_list.read(args.file, args.encoding), args.name or args.file.stem
     if not class_list.is_name(name):
-        raise Failure(f"{name!r} is no name for a class: give --name with {class_list.NAME_RULE}", code=2)
+        raise Failure(f"{name!r} is not a valid class name: use --name with {class_list.NAME_RULE}", code=2)
     students, folder = listed.students, args.out or Path(name)
     for one in students:
         one.expires = args.expires if one.expires is None else one.expires
@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
         )
     if not args.dry_run:
         confirm(f"Create or update these {len(students)} accounts?", args.yes or not is_interactive)
-        line, again = Passing(args.json), "the same command goes on where this one ended"
+        line, again = Passing(args.json), "run the same command again to resume"
         try:
             making.make(admin, name, students, there, folder, lambda one: line.draw(f"{one.user} ..."))
         except (Failure, OSError, KeyboardInterrupt) as error:
@@ -90,5 +90,5 @@ def run(args: argparse.Namespace) -> int:
         counts = (
             f"{len(rows)} users ({sum(row['new'] for row in rows)} new) in {len({one.project for one in students})}"
         )
-        say(f"class {name}: {counts} projects; hand each their folder in {folder}/: it holds their password")
+        say(f"class {name}: {counts} projects; give each user their credentials directory from {folder}/")
     return 0

@@ -41,5 +41,7 @@ def run(args: argparse.Namespace) -> int:
         show_json(rows)
     else:
         cells = [["-" if value is None else value for value in row.values()] for row in rows]
-        show_table(["CLASS", "USER", "PROJECT", "SERVERS", "EXPIRES"], cells, "no classes: `nova0 class add` makes one")
+        show_table(
+            ["CLASS", "USER", "PROJECT", "SERVERS", "EXPIRES"], cells, "no classes: create one with `nova0 class add`"
+        )
     return 0

@@ -4,8 +4,8 @@ Locked and protected resources are deleted too. The command shows what it will d
 
 Example:
     $ nova0 class rm os101
-    Delete class os101 for good: 30 users, 30 projects, 41 servers, 9 volumes, 3 backups, 2 images, 30 networks? [y/N] y
-    class os101 is gone
+    Permanently delete class os101: 30 users, 30 projects, 41 servers, 9 volumes, 2 images, 30 networks? [y/N] y
+    class os101 is deleted
 """
 
 import argparse
@@ -32,16 +32,18 @@ def run(args: argparse.Namespace) -> int:
         for kind in ("servers", "volumes", "backups", "images", "networks")
     }
     listed = ", ".join(f"{number} {kind}" for kind, number in counts.items())
-    confirm(f"Delete class {args.name} for good: {listed}?", args.yes)
+    confirm(f"Permanently delete class {args.name}: {listed}?", args.yes)
     progress = Progress(quiet=args.json)
     try:
         removing.remove(admin, found, progress.stage)
     except Failure as error:
-        raise Failure(f"{str(error).rstrip('.')}; the class has expired, and the same command goes on") from error
+        raise Failure(
+            f"{str(error).rstrip('.')}; the class is now expired. Run the same command again to resume"
+        ) from error
     finally:
         progress.end()
     if args.json:
         show_json({"removed": counts})
     else:
-        say(f"class {args.name} is gone")
+        say(f"class {args.name} is deleted")
     return 0

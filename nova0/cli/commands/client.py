@@ -27,7 +27,7 @@ def run(args: argparse.Namespace) -> int:
     state_path = settings.state_path(args)
     facts = processes.facts(state_path, "controller")
     if facts is None:
-        raise Failure("no controller runs here: give this command on the controller (`nova0 agents` shows where it is)")
+        raise Failure("no controller runs here: run this on the controller (see `nova0 agents`)")
     host = urlsplit(facts["api_url"]).hostname or ""
     try:
         loopback = ipaddress.ip_address(host).is_loopback
@@ -35,8 +35,8 @@ def run(args: argparse.Namespace) -> int:
         loopback = host == "localhost"
     if loopback:
         print(
-            f"nova0: the API listens for this machine's users only ({facts['api_url']}); for others `nova0 down`, then "
-            "`nova0 up --daemon --public ADDR` with an address they reach; guests run on",
+            f"nova0: the API is reachable only from this machine ({facts['api_url']}). For remote access, run `nova0 "
+            "down`, then `nova0 up --daemon --public ADDR`; guests keep running",
             file=sys.stderr,
         )
     print(f"nova0 client add <<< {client_entry.made(state_path, facts['api_url'])}")

@@ -5,7 +5,7 @@ need to be a cluster member.
 
 Example:
     $ nova0 client add <<< eNpVzr0KwjAUBeB3...
-    /home/me/.config/openstack/clouds.yaml has the cloud nova0 (https://10.0.0.11:8774): `nova0 ps`
+    added the cloud nova0 (https://10.0.0.11:8774) to /home/me/.config/openstack/clouds.yaml: try `nova0 ps`
 """
 
 import argparse
@@ -29,6 +29,6 @@ def run(args: argparse.Namespace) -> int:
     path = clouds.path_of(person, settings.state_path(args))
     client_entry.put(entry, args.name, path, person)
     how = "`nova0 ps`" if args.name == "nova0" else f"`OS_CLOUD={shlex.quote(args.name)} nova0 ps`"
-    print(f"{path} has the cloud {args.name} ({entry.url}): {how}")
+    print(f"added the cloud {args.name} ({entry.url}) to {path}: try {how}")
     Cloud(clouds.entries_of(path)[args.name], args.name).sign_in()
     return 0

@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 config show
-    OPTION                 VALUE           FROM
+    OPTION                 VALUE           SOURCE
     DEFAULT.host           lab1            /etc/nova0/nova0.conf
     DEFAULT.state_path     /var/lib/nova0  default
 
@@ -36,5 +36,5 @@ def run(args: argparse.Namespace) -> int:
     else:
         usual = "" if sys.stdout.isatty() else "default"  # where there is little room, only what somebody said
         shown = [[row.name, row.value, usual if row.origin == "default" else row.origin] for row in rows]
-        show_table(["OPTION", "VALUE", "FROM"], shown, below="FROM")
+        show_table(["OPTION", "VALUE", "SOURCE"], shown, below="SOURCE")
     return 0

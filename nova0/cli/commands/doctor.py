@@ -11,7 +11,7 @@ afterwards.
 
 Example:
     $ nova0 doctor
-    SUBJECT  STATE    FOUND
+    CHECK    STATE    DETAIL
     KVM      warning  KVM does not answer; emulating
         guests run emulated, slower; turn virtualisation on in the firmware ...
     dnsmasq  blocks   not installed (DHCP)
@@ -39,6 +39,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from dataclasses import asdict
 
+    from nova0.cli import doctor_output
     from nova0.cli.failure import Failure
     from nova0.cli.output import show_json, show_table
 
@@ -46,13 +47,13 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--fix changes the firewall of this machine, so it takes neither --host nor --fake", code=2)
     if args.yes and not args.fix:
         raise Failure("--yes needs --fix", code=2)
-    findings = _of_host(args) if args.host else _of_this_machine(args)
+    findings = doctor_output.without_symptoms(_of_host(args) if args.host else _of_this_machine(args))
     if args.json:
         show_json([asdict(finding) for finding in findings])
     else:
         show_table(
-            ["SUBJECT", "STATE", "FOUND", "REMEDY"],
-            [[finding.subject, finding.level, finding.found, finding.remedy] for finding in findings],
+            ["CHECK", "STATE", "DETAIL", "REMEDY"],
+            [doctor_output.row(finding) for finding in findings],
             below="REMEDY",
         )
     unfixed = args.fix and any(one.subject.startswith("firewall") and one.level != "ok" for one in findings)

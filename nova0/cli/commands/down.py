@@ -5,7 +5,7 @@ run `nova0 destroy` on the controller.
 
 Example:
     $ sudo nova0 down
-    stopped: up, controller, host; 3 guests stay as they are. `nova0 up` goes on with everything
+    nova0 is stopped; 3 guests are unaffected; any ports exposed on this host are closed. Run `nova0 up` to resume
 """
 
 import argparse

@@ -11,7 +11,7 @@ Example:
     web1 is on lab3
     db1 is on lab1
     volume data is in lab3@file
-    lab2 is empty: `nova0 undrain lab2` lets servers onto it again
+    lab2 is empty: run `nova0 undrain lab2` to enable scheduling again
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _FIRST = {  # what only its user can decide
     "RESCUE": "`nova0 unrescue`",
     "SUSPENDED": "`nova0 start`",
     "ERROR": "`nova0 restart --hard` or `nova0 rm`",
-    "SOFT_DELETED": "`openstack server restore` or `openstack server delete --force`",
+    "SOFT_DELETED": "`{openstack} server restore {id}` or `{openstack} server delete --force {id}`",
 }
 
 
@@ -71,10 +71,10 @@ def run(args: argparse.Namespace) -> int:
     if left := moving.report(args, outcomes()):
         kinds = Counter("volume" if one.id in volumes else "server" for one in left)
         count = " and ".join(f"{number} {kind}{'s' * (number > 1)}" for kind, number in kinds.items())
-        count += " stays" if len(left) == 1 else " stay"
-        raise Failure(f"{args.host} is not empty: {count}. It takes no new ones")
+        count += " remains" if len(left) == 1 else " remain"
+        raise Failure(f"{args.host} is not empty: {count}. Scheduling to it is disabled")
     if not args.json:
-        print(f"{args.host} is empty: `nova0 undrain {args.host}` lets servers onto it again")
+        print(f"{args.host} is empty: run `nova0 undrain {args.host}` to enable scheduling again")
     return 0
 
 
@@ -114,11 +114,12 @@ def _move(cloud: Cloud, args: argparse.Namespace, server_id: str) -> str:
             if failure.code == 130 or status == "PAUSED" or moving.shown(cloud, server_id)["status"] != "ACTIVE":
                 raise
             if not args.restart:
-                raise Failure(f"{failure.message}. With --restart it is shut down and moved") from failure
+                raise Failure(f"{failure.message}. Use --restart to shut it down and migrate it cold") from failure
             moving.cold(cloud, args, server, None)
-            return f"has booted again on {moving.shown(cloud, server_id)[moving.HOST]}"
+            return f"was restarted on {moving.shown(cloud, server_id)[moving.HOST]}"
     else:
-        raise Failure(f"it is {status}: {_FIRST.get(status, '`nova0 ps --all`')} first")
+        remedy = _FIRST.get(status, "`nova0 ps --all`").format(openstack=cloud.openstack, id=server_id)
+        raise Failure(f"the server is {status}: run {remedy} first")
     return f"is on {moving.shown(cloud, server_id)[moving.HOST]}"
 
 
@@ -136,7 +137,7 @@ def _at_rest(cloud: Cloud, server_id: str) -> dict[str, Any]:
             task = server["OS-EXT-STS:task_state"]
             if not task or server["status"] == "ERROR" or time.monotonic() > deadline:
                 return server
-            line.draw(f"{server['name']} is at {task} ...")
+            line.draw(f"waiting for {server['name']} ({task}) ...")
             time.sleep(0.5)  # polling: as any client of the compute API
     finally:
         line.clear()

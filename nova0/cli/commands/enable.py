@@ -21,12 +21,12 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import role, settings, unit
 
     if not unit.runs_systemd():
-        raise Failure("systemd does not run here: start `nova0 up` from this machine's own init at boot")
+        raise Failure("systemd is not running: configure this machine's init system to run `nova0 up` at boot")
     if os.geteuid() != 0:
-        raise Failure("writing a unit needs root: run it with sudo")
+        raise Failure("installing the systemd unit requires root: use sudo")
     stored = role.load(settings.state_path(args))
     if stored is None:
-        raise Failure("this machine has no role yet: `nova0 up` or `nova0 join -` first")
+        raise Failure("this machine has no role yet: run `nova0 up` or `nova0 join -` first")
     program = os.path.abspath(sys.argv[0]) if os.path.exists(sys.argv[0]) else shutil.which("nova0") or "nova0"
     unit.enable(program)
     print(f"{unit.PATH.name} is enabled: this machine resumes as {' and '.join(stored.runs)} after a reboot")

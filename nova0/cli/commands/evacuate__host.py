@@ -8,7 +8,7 @@ Power off the host and run `nova0 fence` first. This command requires the admin 
 Example:
     $ nova0 fence lab2
     $ nova0 evacuate-host lab2
-    The disks of web1, db1 are made from their images again: all that was on them is lost. Evacuate lab2? [y/N] y
+    The disks of web1, db1 will be rebuilt from their images, losing all data. Evacuate lab2? [y/N] y
     web1 is on lab3
     db1 is on lab1
 """
@@ -43,13 +43,14 @@ def run(args: argparse.Namespace) -> int:
         raise Failure(f"{args.host} is up: `nova0 drain {args.host}` moves its servers with their disks")
     if not service["forced_down"]:
         raise Failure(
-            f"{args.host} is silent, and may still run its servers: switch it off, then `nova0 fence {args.host}`"
+            f"{args.host} is unreachable and may still be running its servers: power it off, then run `nova0 fence "
+            f"{args.host}`"
         )
     there = moving.servers_on(cloud, args.host)
     chosen = [servers.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
     kept = cloud.get("nova0", f"/hosts/{quote(args.host, safe='')}/shared-disks")["shared_disks"]
     if names := ", ".join(server["name"] for server in chosen if server["id"] not in kept):
-        lost = f"The disks of {names} are made from their images again: all that was on them is lost."
+        lost = f"The disks of {names} will be rebuilt from their images, losing all data."
         asking.confirm(f"{lost} Evacuate {args.host}?", args.yes)
     elif not (chosen or args.json):
         print(f"{args.host} has no servers")

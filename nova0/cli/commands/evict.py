@@ -12,8 +12,8 @@ Eviction does not fence the machine: its servers show UNKNOWN and may still be r
 
 Example:
     $ sudo nova0 evict lab2 --reason stolen
-    evict lab2 from the cluster for good? [y/N] y
-    lab2 is evicted. Its servers may still run there: switch it off, then `nova0 fence lab2`
+    Permanently evict lab2 from the cluster? [y/N] y
+    lab2 is evicted. Its servers may still be running: power it off, then run `nova0 fence lab2`
     $ nova0 evict --list
     NAME  BY    WHEN  REASON  KEY
     lab2  lab1  5 s   stolen  1a241773a9ce
@@ -55,26 +55,29 @@ def run(args: argparse.Namespace) -> int:
         show_table(
             ["NAME", "BY", "WHEN", "REASON", "KEY"],
             [[r["name"], r["by"], age(max(0.0, time.time() - r["at"])), r["reason"], r["key"][:12]] for r in rows],
-            empty="nobody was evicted",
+            empty="no evicted hosts",
             least=["KEY", "BY"],
             below="REASON",
         )
         return 0
     if not args.host:
-        raise Failure("name a host, as `nova0 agents` shows it, or say --list", code=2)
+        raise Failure("specify a host (see `nova0 agents`) or --list", code=2)
     with mesh_door.local_node(args) as node:
         signer = authority.find(args, args.key, node)
         found = node.ask("key_of", name=args.host)
         if found["last_controller"] and not args.force:
-            raise Failure(f"{args.host} is the only controller that is up: join another first (--force if you must)")
-        confirm(f"evict {args.host} from the cluster for good?", args.yes)
+            raise Failure(f"{args.host} is the only controller that is up: join another first, or use --force")
+        confirm(f"Permanently evict {args.host} from the cluster?", args.yes)
         rows = node.ask("evict", tombstone=signer.tombstone(found, args.host, args.reason))
     if args.json:
         show_json(rows)
     elif not rows:
-        print(f"{args.host} was evicted already")
+        print(f"{args.host} is already evicted")
     elif "/" in args.host:
         print(f"{args.host} is evicted")
     else:
-        print(f"{args.host} is evicted. Its servers may still run there: switch it off, then `nova0 fence {args.host}`")
+        print(
+            f"{args.host} is evicted. Its servers may still be running: power it off, then run `nova0 fence "
+            f"{args.host}`"
+        )
     return 0

@@ -5,7 +5,7 @@ deleted, you can set a later time or `never` and start it again. Locked servers 
 
 Example:
     $ nova0 expire web1 12h
-    web1 expires at 2027-03-31T18:00:00Z: it is stopped then, and later deleted
+    web1 expires at 2027-03-31T18:00:00Z: it will be stopped, and later deleted
 """
 
 import argparse
@@ -39,7 +39,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json({"id": server["id"], "name": server["name"], "expires_at": args.when or None})
     elif args.when:
-        say(f"{server['name']} expires at {args.when}: it is stopped then, and later deleted")
+        say(f"{server['name']} expires at {args.when}: it will be stopped, and later deleted")
     else:
         say(f"{server['name']} does not expire")
     return 0

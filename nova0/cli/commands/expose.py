@@ -6,17 +6,20 @@ the command lists the forwarded ports.
 
 Example:
     $ nova0 expose web 80:8080
-    192.168.1.20:8080 leads to port 80 of web
+    192.168.1.20:8080 forwards to port 80 of web
     $ nova0 expose
-    SERVER  PORT  REACHED AT
+    SERVER  PORT  ADDRESS
     web     80    192.168.1.20:8080
     $ nova0 expose web 80 --rm
 """
 
 import argparse
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from nova0.cli import number
+
+if TYPE_CHECKING:
+    from nova0.cli.cloud.cloud import Cloud
 
 JSON = True
 
@@ -49,7 +52,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import servers
 
     if args.rm and not args.server:
-        raise Failure("--rm: name the server, as `nova0 expose` lists it", code=2)
+        raise Failure("--rm requires a server: `nova0 expose` lists them", code=2)
     cloud = moving.administrator(args) if args.host else Cloud.of(args)
     server = (moving.find if args.host else servers.find)(cloud, args.server) if args.server else {}
     port, host_port = args.ports or (None, None)
@@ -60,9 +63,9 @@ def run(args: argparse.Namespace) -> int:
         if args.json:
             show_json(made)
             return 0
-        say(f"{_address(made)} leads to port {port} of {server['name']}")
+        say(f"{_address(made)} forwards to port {port} of {server['name']}")
         if made["blocked"]:
-            say(_note(made))
+            say(_note(cloud, made))
         return 0
     found = [one for one in cloud.get("nova0", "/exposed-ports")["exposed_ports"] if one | wanted == one]
     if args.rm and not found:
@@ -70,13 +73,13 @@ def run(args: argparse.Namespace) -> int:
     for one in found if args.rm else ():
         cloud.delete("nova0", f"/exposed-ports/{one['id']}")
         if not args.json:
-            say(f"{_address(one)} leads to {server['name']} no more")
+            say(f"{_address(one)} no longer forwards to {server['name']}")
     if args.json:
         show_json(found)
     elif not args.rm:
-        rows = [[one["server_name"], one["port"], _address(one), _note(one)] for one in found]
+        rows = [[one["server_name"], one["port"], _address(one), _note(cloud, one)] for one in found]
         empty = "no port is exposed: `nova0 expose SERVER PORT`"
-        show_table(["SERVER", "PORT", "REACHED AT", "NOTE"], rows, empty=empty, below="NOTE")
+        show_table(["SERVER", "PORT", "ADDRESS", "NOTE"], rows, empty=empty, below="NOTE")
     return 0
 
 
@@ -85,7 +88,11 @@ def _address(exposed: dict[str, Any]) -> str:
     return f"[{address}]:{exposed['host_port']}" if ":" in address else f"{address}:{exposed['host_port']}"
 
 
-def _note(exposed: dict[str, Any]) -> str:
+def _note(cloud: "Cloud", exposed: dict[str, Any]) -> str:
     if not exposed["host_is_up"]:
-        return "the host that listens is down"
-    return f"the server does not let it in yet: {exposed['blocked']}" if exposed["blocked"] else ""
+        return "the listening host is down"
+    return (
+        f"traffic to the server is blocked; to allow it: {cloud.qualify_hints(exposed['blocked'])}"
+        if exposed["blocked"]
+        else ""
+    )

@@ -8,9 +8,9 @@ off or disable its network port first.
 
 Example:
     $ nova0 fence lab2
-    lab2 is fenced: nothing is placed there, and nothing waits for it
+    lab2 is fenced: no servers are scheduled there, and operations no longer wait for it
     $ nova0 fence --undo lab2
-    lab2 may come back
+    lab2 is no longer fenced
 """
 
 import argparse
@@ -37,16 +37,16 @@ def run(args: argparse.Namespace) -> int:
     admin = Cloud.named(os.environ.get("OS_CLOUD") or "nova0-admin")
     services = admin.get("compute", "/os-services", binary="nova-compute", host=args.host)["services"]
     if not services:
-        raise Failure(f"the cloud has no host {args.host}, and nothing waits for it: `nova0 agents` shows who is there")
+        raise Failure(f"the cloud has no host {args.host}: `nova0 agents` lists the hosts")
     if not args.undo and services[0]["state"] == "up" and not args.force:
         raise Failure(
-            f"{args.host} is up: switch it off first. Fencing a host that runs lets two guests have one address "
-            "(--force if you must)"
+            f"{args.host} is up: power it off first. Fencing a running host can leave two guests with the same "
+            "address (--force overrides this check)"
         )
     body = {"host": args.host, "binary": "nova-compute", "forced_down": not args.undo}
     admin.ask("PUT", "compute", "/os-services/force-down", json=body)
     if args.undo:
-        print(f"{args.host} may come back")
+        print(f"{args.host} is no longer fenced")
     else:
-        print(f"{args.host} is fenced: nothing is placed there, and nothing waits for it")
+        print(f"{args.host} is fenced: no servers are scheduled there, and operations no longer wait for it")
     return 0

@@ -9,7 +9,7 @@ Example:
     $ sudo nova0 guests
     SERVER                                NAME  STATE
     0d6f2a51-7c1e-4b8e-9a39-0f6c1b1f0c11  web1  RUNNING
-        in doubt: deleted, says the cloud, 3 min ago
+        orphaned 3 min ago (controller status: deleted)
 """
 
 import argparse
@@ -32,9 +32,9 @@ def run(args: argparse.Namespace) -> int:
         show_json(held)
         return 0
     show_table(
-        ["SERVER", "NAME", "STATE", "KEPT"],
+        ["SERVER", "NAME", "STATE", "NOTE"],
         [[g["uuid"], held_guests.name(g), held_guests.state(g), held_guests.doubt(g)] for g in held],
-        below="KEPT",
-        empty="no guest is on this machine",
+        below="NOTE",
+        empty="no guests on this machine",
     )
     return 0

@@ -5,10 +5,10 @@ action is needed for guests that the controller assigns to this host again or de
 
 Example:
     $ sudo nova0 guests release
-    0d6f2a51-7c1e-4b8e-9a39-0f6c1b1f0c11  web1  RUNNING  in doubt: deleted, says the cloud, 3 min ago
+    0d6f2a51-7c1e-4b8e-9a39-0f6c1b1f0c11  web1  RUNNING  orphaned 3 min ago (controller status: deleted)
     ...
     remove these 5 guests and their disks from this machine? [y/N] y
-    5 guests are gone
+    5 guests were removed
 """
 
 import argparse
@@ -36,14 +36,16 @@ def run(args: argparse.Namespace) -> int:
         kept = {guest["uuid"]: guest for guest in held_guests.all_of(node) if guest["kept"]}
         unknown = [uuid for uuid in args.server if uuid not in kept]
         if unknown:
-            raise Failure(f"{', '.join(unknown)}: not kept in doubt here; nothing was released: see `nova0 guests`")
+            raise Failure(
+                f"{', '.join(unknown)}: not an orphaned guest on this host; nothing was released: see `nova0 guests`"
+            )
         if args.server:
             kept = {uuid: kept[uuid] for uuid in args.server}
         if not kept:
             if args.json:
                 show_json({"released": [], "left": []})
             else:
-                print("no guest is kept in doubt here")
+                print("no orphaned guests on this host")
             return 0
         for guest in kept.values():
             words = (guest["uuid"], held_guests.name(guest), held_guests.state(guest), held_guests.doubt(guest))
@@ -54,7 +56,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json({"released": gone, "left": left})
     else:
-        print(f"{held_guests.count(len(gone))} {'is' if len(gone) == 1 else 'are'} gone")
+        print(f"{held_guests.count(len(gone))} {'was' if len(gone) == 1 else 'were'} removed")
     if left:
-        raise Failure(f"{', '.join(left)} stayed: see `nova0 guests` and the host's log")
+        raise Failure(f"could not remove {', '.join(left)}: see `nova0 guests` and the host's log")
     return 0

@@ -7,8 +7,8 @@ An interrupted run leaves nothing behind.
 
 Example:
     $ nova0 image add debian/12
-    fetching 31.0s  looking into it 0.1s  uploading 2.2s
-    the cloud has the image debian/12: nova0 launch debian/12 NAME, then nova0 ssh NAME (as debian)
+    fetching 31.0s  inspecting 0.1s  uploading 2.2s
+    added the image debian/12: nova0 launch debian/12 NAME, then nova0 ssh NAME (as debian)
 """
 
 import argparse
@@ -46,7 +46,7 @@ def run(args: argparse.Namespace) -> int:
     if args.list:
         return _list(args.json)
     if not args.source:
-        raise Failure("name a distribution (`nova0 image add --list`), an address or a file", code=2)
+        raise Failure("specify a distribution (`nova0 image add --list`), a URL or a file", code=2)
     conf = settings.load(args, {"image_mirror": args.mirror})
     cloud = Cloud.named()
     progress = Progress(quiet=args.json)
@@ -69,7 +69,7 @@ def run(args: argparse.Namespace) -> int:
     user = image.get("os_admin_user") or "root"
     launch = f"nova0 launch {servers.typed(image['name'])} NAME"
     then = "nova0 vnc NAME" if image["disk_format"] == "iso" else f"nova0 ssh NAME (as {user})"
-    print(f"the cloud has the image {image['name']}: {launch}, then {then}")
+    print(f"added the image {image['name']}: {launch}, then {then}")
     return 0
 
 
@@ -92,7 +92,7 @@ def _list(as_json: bool) -> int:
         show_json(rows)
         return 0
     show_table(
-        ["NAME", "ALSO", "ABOUT", "USER", "FROM"],
+        ["NAME", "ALIASES", "SIZE", "USER", "SOURCE"],
         [
             [row["name"], row["also"], f"{row['size_mb']} MB", row["user"], str(row["site"]).removeprefix("https://")]
             for row in rows

@@ -12,7 +12,7 @@ Example:
     tiny image ready: 17.4 MB in /var/lib/nova0/build/tiny
     $ sudo nova0 image build debian
     debian image ready: 190 MB in /var/lib/nova0/build/debian
-    the cloud has an image `debian`: nova0 launch debian NAME, then nova0 ssh NAME
+    added the image `debian`: nova0 launch debian NAME, then nova0 ssh NAME
 """
 
 import argparse
@@ -44,7 +44,9 @@ def _refuse_over_others(folder: Path) -> None:
     if there and not ours:
         from nova0.cli.failure import Failure
 
-        raise Failure(f"{folder / there[0]} is there already and not of this builder: it stays; name another folder")
+        raise Failure(
+            f"{folder / there[0]} already exists and was not created by this command: choose another directory"
+        )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -57,7 +59,7 @@ def run(args: argparse.Namespace) -> int:
     if args.name == "debian" and (args.source or args.arch == "arm64"):
         raise Failure("--from and --arch arm64 apply only to tiny: use `nova0 image add debian` or a file", code=2)
     if args.source and (args.output or args.arch):
-        raise Failure("--from takes a finished image: leave out --output and --arch", code=2)
+        raise Failure("--from cannot be combined with --output or --arch", code=2)
     state_path = settings.state_path(args)
     folder = Path(args.output) if args.output else state_path / "build" / args.name
     admin = None
@@ -95,7 +97,7 @@ def _tiny(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None
         print(f"{built.disk.parent}: {built.total_bytes / 1e6:.1f} MB")
     if admin is not None:
         seed.image(admin, folder, False, _say, as_is=True)
-        print("the cloud has an image `tiny`")
+        print("the image `tiny` is available")
 
 
 def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:
@@ -108,13 +110,13 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
     from nova0.host.image import debian
 
     if args.output and (folder / "debian.qcow2").exists():
-        raise Failure(f"{folder / 'debian.qcow2'} is there already: it stays; name another folder")
+        raise Failure(f"{folder / 'debian.qcow2'} already exists: choose another directory")
     if admin is not None:
         adding_images.refuse_taken(admin, "debian")
     with adding_images.ending_by_signals():
         made = debian.build(folder, _say)
         if admin is None:
-            print(f"{made}: `nova0 image add {shlex.quote(str(made))} --user {debian.USER}` gives it to a cloud")
+            print(f"{made}: upload it with `nova0 image add {shlex.quote(str(made))} --user {debian.USER}`")
             return
         source = adding_images.Source(
             place=str(made), name="debian", properties=dict(debian.PROPERTIES), min_ram_mb=adding_images.CLOUD_INIT_MB
@@ -125,4 +127,4 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
         finally:
             progress.end()
         made.unlink()
-    print("the cloud has an image `debian`: nova0 launch debian NAME, then nova0 ssh NAME")
+    print("added the image `debian`: nova0 launch debian NAME, then nova0 ssh NAME")

@@ -2,9 +2,9 @@
 
 Example:
     $ nova0 image list
-    NAME       STATUS  SIZE    DISK  USER    SEEN BY  AGE
-    debian/12  active  340 MB  3 GB  debian  shared   2 d
-    tiny       active  0 MB    -     root    public   3 d
+    NAME       STATUS  SIZE    DISK  USER    VISIBILITY  AGE
+    debian/12  active  340 MB  3 GB  debian  shared      2 d
+    tiny       active  0 MB    -     root    public      3 d
 """
 
 import argparse
@@ -31,7 +31,7 @@ def run(args: argparse.Namespace) -> int:
         show_json(found)
         return 0
     show_table(
-        ["NAME", "STATUS", "SIZE", "DISK", "USER", "SEEN BY", "AGE"],
+        ["NAME", "STATUS", "SIZE", "DISK", "USER", "VISIBILITY", "AGE"],
         [
             [
                 image["name"] or image["id"],

@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
     projects = cloud.get("identity", "/projects")["projects"]
     found = [project["id"] for project in projects if args.project in (project["id"], project["name"])]
     if len(found) != 1:
-        raise Failure(f"{args.project}: {len(found)} projects of that name are seen: see `openstack project list`")
+        raise Failure(f"found {len(found)} projects named {args.project}: see `{cloud.openstack} project list`")
     path = f"/image-quotas/{found[0]}"
     answer = cloud.ask("PUT", "nova0", path, json=wanted).json() if wanted else cloud.get("nova0", path)
     if args.json:

@@ -4,7 +4,7 @@ If any name is unknown or ambiguous, nothing is deleted.
 
 Example:
     $ nova0 image rm debian/12
-    debian/12 is gone
+    debian/12 is deleted
 """
 
 import argparse
@@ -33,6 +33,8 @@ def run(args: argparse.Namespace) -> int:
             if image["visibility"] != "public" or image["owner"] == cloud.project_id:
                 raise
             again = f"`OS_CLOUD=nova0-admin nova0 image rm {servers.typed(image['name'])}`"
-            raise Failure(f"{image['name']} is for all projects, and an administrator's: {again}") from failure
-        print(f"{image['name'] or image['id']} is gone")
+            raise Failure(
+                f"{image['name']} is available to all projects, so only an administrator can delete it: {again}"
+            ) from failure
+        print(f"{image['name'] or image['id']} is deleted")
     return 0

@@ -9,7 +9,7 @@ disks become the volumes NAME-2, NAME-3 and so on. A disk file boots with a BIOS
 Example:
     $ nova0 import /var/lib/libvirt/images/wiki.qcow2 wiki
     Copy /var/lib/libvirt/images/wiki.qcow2 (20 GiB) into the cloud, and boot it as wiki (m1.small)? [y/N] y
-    wiki runs at 10.0.0.7: `nova0 log wiki`
+    wiki is running at 10.0.0.7: see `nova0 log wiki`
     $ nova0 import --volume /srv/data.raw data
 """
 
@@ -44,16 +44,20 @@ def run(args: argparse.Namespace) -> int:
     found, cloud, typed = importing.find(args.source, args.connect), Cloud.of(args), servers.typed(args.name)
     if args.volume:
         if found.further or args.flavor or args.network:
-            raise Failure("--volume takes one disk, and neither --flavor nor --network: name a file", code=2)
+            raise Failure("--volume requires a single disk and cannot be combined with --flavor or --network", code=2)
         volumes.refuse_taken(cloud, args.name)
         asking.confirm(f"Copy {found} into the cloud, as the volume {args.name}?", args.yes)
         volume = as_volume.make(cloud, args, found, args.name, bootable=True)
-        return volumes.tell(args, volume, f"{args.name} has {found.size_gb} GiB: `nova0 volume attach {typed} SERVER`")
+        return volumes.tell(
+            args,
+            volume,
+            f"imported volume {args.name} ({found.size_gb} GiB): attach it with `nova0 volume attach {typed} SERVER`",
+        )
     further = {f"{args.name}-{number}": disk for number, disk in enumerate(found.further, 2)}
     for name in further:
         volumes.refuse_taken(cloud, name)
     if servers.called(cloud, args.name):
-        raise Failure(f"a server {args.name!r} is there already: choose another name")
+        raise Failure(f"a server named {args.name!r} already exists: choose another name")
     adding_images.refuse_taken(cloud, args.name)
     launching.choose_networks(cloud, args.network)
     flavors = [
@@ -62,7 +66,10 @@ def run(args: argparse.Namespace) -> int:
     needs = {"name": args.name, "min_ram": found.memory_mb, "min_disk": found.size_gb}
     flavor = launching.choose_flavor(flavors, needs, args.flavor)
     if 0 < flavor["disk"] < found.size_gb:
-        raise Failure(f"the disk has {found.size_gb} GiB, flavor {flavor['name']} {flavor['disk']}: name a larger one")
+        raise Failure(
+            f"the disk needs {found.size_gb} GiB, but flavor {flavor['name']} has {flavor['disk']} GiB: choose a "
+            "larger flavor"
+        )
     files = " and ".join([str(found), *(f"{disk} as the volume {name}" for name, disk in further.items())])
     if found.warning:
         print(found.warning, file=sys.stderr)
@@ -83,8 +90,8 @@ def run(args: argparse.Namespace) -> int:
         try:
             server = launching.built(cloud, launching.create(cloud, args, ids)[0], progress, timeout_s=3600)
         except Failure as failure:
-            stays = f"the volumes {', '.join(further)} stay, and so does the image" if further else "the image stays"
-            raise Failure(f"{failure.message}; {stays}: `nova0 launch {typed}`", code=failure.code) from None
+            stays = f"the image and the volumes {', '.join(further)} were kept" if further else "the image was kept"
+            raise Failure(f"{failure.message}; {stays}: retry with `nova0 launch {typed}`", code=failure.code) from None
         except KeyboardInterrupt:
             raise launching.interrupted(cloud, args.name) from None
     finally:
@@ -95,5 +102,5 @@ def run(args: argparse.Namespace) -> int:
             {"id": server["id"], "name": args.name, "image_id": image["id"], "addresses": addresses, "volume_ids": ids}
         )
     else:
-        print(f"{args.name} runs{''.join(f' at {one}' for one in addresses)}: `nova0 log {typed}`")
+        print(f"{args.name} is running{''.join(f' at {one}' for one in addresses)}: see `nova0 log {typed}`")
     return 0

@@ -6,7 +6,7 @@ has been verified against the token.
 
 Example:
     $ sudo nova0 join - --daemon <<< lQGsYzc4...
-    this host is up after 1.9 s: `nova0 agents` shows who is there
+    this host is up after 1.9 s: `nova0 agents` lists the cluster's nodes
 """
 
 import argparse
@@ -47,7 +47,7 @@ def run(args: argparse.Namespace) -> int:
     began = time.monotonic()
     state_path = Path(conf.state_path)
     if processes.holder(state_path, "up") is not None:
-        raise Failure("nova0 is up here already: `nova0 down` first; a joined machine leaves by `nova0 leave`")
+        raise Failure("nova0 is already running: run `nova0 down` first, or `nova0 leave` to leave the current cluster")
     role.make_state(state_path)
     leaving.refuse_if_leaving(state_path)
     environment = {
@@ -62,4 +62,6 @@ def run(args: argparse.Namespace) -> int:
     try:
         return bring_up.run(this, state_path, daemon=args.daemon, seeding=False, began=began)
     except Failure as failure:
-        raise Failure(f"{failure.message}. This machine is in the cluster now: `nova0 up` goes on") from failure
+        raise Failure(
+            f"{failure.message}. This machine has joined the cluster: run `nova0 up` to start it"
+        ) from failure

@@ -8,6 +8,9 @@ image. If a suitable flavor exists, an ISO gets 2 GiB of memory and 10 GiB of di
 more gets at least 512 MiB of memory and spare disk space. The command does not wait for an ISO to boot: use `nova0 vnc`
 to see its installer.
 
+Choosing a host requires the admin role. If OS_CLOUD is not set, --host uses the `nova0-admin` credentials to create the
+server in your project, with a copy of your public key.
+
 Example:
     $ nova0 launch tiny first
     scheduling 0.1s  image 0.2s  network 0.1s  booting 2.9s  ready 1.2s
@@ -79,13 +82,13 @@ def run(args: argparse.Namespace) -> int:
         shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
         show_json({**shown, "stages": stages})
     elif args.no_wait:
-        print(f"{args.name} is being made: `nova0 ps`")
+        print(f"{args.name} is being created: see `nova0 ps`")
     elif image.get("disk_format") == "iso":
-        print(f"{args.name} boots from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
+        print(f"{args.name} is booting from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
     else:
         where = f" at {' '.join(addresses)}" if addresses else ""
         then = f": nova0 ssh {servers.typed(args.name)}" if addresses else ""
         if servers.is_pretended(cloud, server_id):
-            then = ": pretended, nothing runs in it"
+            then = ": simulated, no real guest is running"
         print(f"{args.name} is ready{where} after {progress.elapsed():.1f} s{then}")
     return 0

@@ -10,8 +10,8 @@ controller's machine cannot leave: use `nova0 destroy` instead.
 
 Example:
     $ sudo nova0 leave
-    lab2 leaves its cluster: 3 guests and their disks are removed from this machine ... Go on? [y/N] y
-    lab2 left the cluster: 3 servers of it show ERROR there
+    lab2 will leave its cluster. 3 guests and their disks will be deleted. ... Continue? [y/N] y
+    lab2 left the cluster: 3 servers are now in ERROR
 """
 
 import argparse

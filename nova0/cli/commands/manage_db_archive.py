@@ -9,7 +9,7 @@ To prevent the controller from purging the rows first, set deleted_rows_days to 
 Example:
     $ sudo nova0 manage db archive deleted.jsonl --days 30 --yes
     deleted before 2026-10-30 18:00 UTC: 1200 servers, 2600 actions, 9100 events, 3 faults, 2600 operations, 14 images
-    removed 15517 rows; the store has 3.1 MB, 21.4 MB before
+    removed 15517 rows; the database is now 3.1 MB (was 21.4 MB)
 """
 
 import argparse
@@ -39,10 +39,12 @@ def run(args: argparse.Namespace) -> int:
         try:
             atomic_file.append(args.file, lines)
         except OSError as error:
-            raise Failure(f"{args.file}: {error.strerror}; what is not in it is still in the store") from None
+            raise Failure(
+                f"{args.file}: {error.strerror}; rows that were not archived are still in the database"
+            ) from None
 
     if args.file.is_file():
         with args.file.open("rb") as file:
             if file.read(len(_BEGINS)) not in (b"", _BEGINS):
-                raise Failure(f"{args.file} is there, and is no archive: name another file", code=2)
+                raise Failure(f"{args.file} exists and is not an archive: choose another file", code=2)
     return purging.run(args, f"Move these rows into {args.file}?", keep)

@@ -10,8 +10,8 @@ requests. The controller runs the same purge every hour (option deleted_rows_day
 Example:
     $ sudo nova0 manage db purge --days 30
     deleted before 2026-10-30 18:00 UTC: 1200 servers, 2600 actions, 9100 events, 3 faults, 2600 operations, 14 images
-    Remove these rows for good? [y/N] y
-    removed 15517 rows; the store has 3.1 MB, 21.4 MB before
+    Permanently remove these rows? [y/N] y
+    removed 15517 rows; the database is now 3.1 MB (was 21.4 MB)
 """
 
 import argparse
@@ -35,4 +35,4 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.store import purging
 
-    return purging.run(args, "Remove these rows for good?")
+    return purging.run(args, "Permanently remove these rows?")

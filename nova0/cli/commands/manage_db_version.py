@@ -24,5 +24,5 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json(found)
     else:
-        print(f"the store has schema {found['store']}, this nova0 {found['nova0']}")
+        print(f"the database has schema {found['store']}; this nova0 version uses {found['nova0']}")
     return 0

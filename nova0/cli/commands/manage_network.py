@@ -60,6 +60,6 @@ def _audit(args: argparse.Namespace) -> int:
     if args.json:
         show_json(found)
     else:
-        for line in found or ["no address is leaked or doubled"]:
+        for line in found or ["no leaked or duplicate addresses"]:
             say(line)
     return 3 if found else 0

@@ -38,6 +38,6 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json(found)
     else:
-        for line in found or ["all is in order"]:
-            say(f"heal would say: {line}" if found and args.action == "audit" else line)
+        for line in found or ["no problems found"]:
+            say(f"heal would report: {line}" if found and args.action == "audit" else line)
     return 3 if found and args.action == "audit" else 0

@@ -10,7 +10,7 @@ Example:
     lab2/host (host)
       <-> lab1/controller
       --> lab3/host  broken: link cut
-    lab3/host (host): does not answer: lab3/host is down: stopped
+    lab3/host (host): unreachable: lab3/host is down: stopped
     $ nova0 mesh graph --dot | dot -Tsvg > mesh.svg
     $ nova0 mesh graph --png mesh.png
 """
@@ -38,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.output import show_json
 
     if args.json and (args.dot or args.png):
-        raise Failure("one of --json, --dot and --png", code=2)
+        raise Failure("use only one of --json, --dot and --png", code=2)
     if args.png:
         _drawer()  # said before anybody is asked
     with mesh_door.local_node(args) as node:
@@ -91,7 +91,7 @@ def text(seen: dict[str, Any]) -> str:
     lines = []
     for node in seen["nodes"]:
         name = node["node"]
-        silent = "" if node["answers"] else f": does not answer: {node['error'] or node['status']}"
+        silent = "" if node["answers"] else f": unreachable: {node['error'] or node['status']}"
         lines.append(f"{name} ({' '.join(node['roles'])}){silent}")
         towards = {link["to"]: link for link in seen["links"] if link["from"] == name}
         for other in sorted(towards.keys() | {a for a, b in up if b == name}):
@@ -114,7 +114,7 @@ def dot(seen: dict[str, Any]) -> str:
     for node in seen["nodes"]:
         style = "filled" if node["answers"] else "filled,dashed"
         label = f"{_escaped(node['node'])}\\n{_escaped(' '.join(node['roles']))}"
-        label += "" if node["answers"] else "\\ndoes not answer"
+        label += "" if node["answers"] else "\\nunreachable"
         lines.append(
             f'  {_quoted(node["node"])} [label="{label}", style={_quoted(style)}, '
             f"fillcolor={_FILLS.get(node['status'], 'white')}];"

@@ -16,10 +16,10 @@ Example:
     $ sudo nova0 mesh rotate --root-key /media/stick/root.key
     signer 5f2c91aa03be replaces 9b1e77d0c4f2, which is dropped
     lab1, lab2, lab3 have new certificates
-    operators ann, bob have new ones here: `nova0 operator renew`, or any use of the key, fetches it
+    operators ann, bob have new certificates: `nova0 operator renew`, or any use of the key, fetches them
     $ sudo nova0 mesh rotate --root-key /media/stick/root.key --new-root-key /media/stick/root2.key
-    root 8c5d10b2e6f7 counts from now on (version 2); sent to 3 of 3 nodes
-    Copy /media/stick/root2.key to two safe places, off this machine; the one before is of no use any more
+    root 8c5d10b2e6f7 is now active (version 2); sent to 3 of 3 nodes
+    Copy /media/stick/root2.key to two safe places off this machine; the previous root key is obsolete
 """
 
 import argparse
@@ -49,9 +49,9 @@ def run(args: argparse.Namespace) -> int:
     folder = settings.state_path(args) / "mesh"
     root_key = Path(args.root_key) if args.root_key else folder / "root.key"
     if args.new_root_key and args.drop_now:
-        raise Failure("--drop-now is for a change of signer: change the root first, then the signer", code=2)
+        raise Failure("--drop-now applies only to signer rotation: rotate the root first, then the signer", code=2)
     if args.drop_now:
-        question = "drop the old signer at once? Members that are out of reach are out, and must join again"
+        question = "Drop the old signer immediately? Unreachable members will have to join again."
         asking.confirm(question, args.yes)
     with mesh_door.local_node(args, ("controller",)) as node:
         if args.new_root_key:
@@ -68,17 +68,17 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json(result)
         return 0
-    state = "which is dropped" if result["dropped"] else "which counts until all have certificates of the new one"
+    state = "which is dropped" if result["dropped"] else "which stays valid until all members have new certificates"
     print(f"signer {result['signer'][:12]} replaces {result['before'][:12]}, {state}")
     if result["reissued"]:
         print(f"{', '.join(result['reissued'])} have new certificates")
     if result["operators"]:
         names = ", ".join(result["operators"])
-        print(f"operators {names} have new ones here: `nova0 operator renew`, or any use of the key, fetches it")
+        print(f"operators {names} have new certificates: `nova0 operator renew`, or any use of the key, fetches them")
     for host, why in result["missing"].items():
-        print(f"{host} has none: {why}" + ("; it must join again" if result["dropped"] else ""))
+        print(f"{host} has no new certificate: {why}" + ("; it must join again" if result["dropped"] else ""))
     if not result["dropped"]:
-        print("Ask again when they are back: `nova0 mesh rotate`")
+        print("Run `nova0 mesh rotate` again when these hosts are reachable")
     return 0
 
 
@@ -88,17 +88,20 @@ def _root_changed(args: argparse.Namespace, result: dict[str, Any]) -> int:
     if args.json:
         show_json(result)
         return 0
-    since = "counts from now on" if result["changed"] else "counts already"
+    since = "is now active" if result["changed"] else "is already active"
     reached = len(result["told"])
     known = reached + len(result["missing"])
     print(f"root {result['root'][:12]} {since} (version {result['version']}); sent to {reached} of {known} nodes")
     for name, why in result["missing"].items():
-        print(f"{name} follows at its next handshake: {why}")
+        print(f"{name} will be updated at its next handshake: {why}")
     for signer in result["dropped"]:
-        print(f"signer {signer[:12]} is not this controller's and was dropped: whom it let in must join again")
+        print(
+            f"signer {signer[:12]} does not belong to this controller and was dropped: the hosts that it certified "
+            "must join again"
+        )
     print(
-        f"Copy {result['key_file']} to two safe places, off this machine; the one before is of no use any more\n"
-        "If somebody else had the old one, replace the signer as well: "
-        f"`nova0 mesh rotate --drop-now --root-key {result['key_file']}`"
+        f"Copy {result['key_file']} to two safe places off this machine; the previous root key is obsolete\nIf the "
+        "old key was compromised, replace the signer as well: `nova0 mesh rotate --drop-now --root-key "
+        f"{result['key_file']}`"
     )
     return 0

@@ -42,16 +42,18 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.operations import following, moving
 
     if args.host and (args.abort or args.force_complete):
-        raise Failure("a migration that is under way has its host: leave that out", code=2)
+        raise Failure("a host cannot be specified for a migration that is already in progress", code=2)
     cloud = moving.administrator(args)
     server = moving.find(cloud, args.server)
     if args.abort or args.force_complete:
         moving.steer(cloud, server, args.abort)
-        then = "is told to stay" if args.abort else "is forced to arrive"
+        then = "is aborting its migration" if args.abort else "is being forced to complete its migration"
         return following.tell(cloud, args, server, f"{then}: `nova0 ps --all`")
     is_cold = args.cold or server["status"] == "SHUTOFF"
     if is_cold and args.no_wait:
-        raise Failure("a cold migration is confirmed at its end: leave out --no-wait", code=2)
+        raise Failure(
+            "--no-wait is not supported for a cold migration, which must be confirmed when it finishes", code=2
+        )
     (moving.cold if is_cold else moving.live)(cloud, args, server, args.host)
     host = moving.shown(cloud, server["id"])[moving.HOST]
     return following.tell(cloud, args, server, f"is on {host}", host=host)

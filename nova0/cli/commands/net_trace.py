@@ -7,11 +7,11 @@ dropped.
 Example:
     $ nova0 net trace web db --port 5432
     tcp port 5432 from 10.0.0.5 to 10.0.0.6
-    WAY    STAGE  WHAT HAPPENS
-    there  port   sent by port 3f2a... (10.0.0.5) on network private
+    PACKET   STAGE  RESULT
+    request  port   sent by port 3f2a... (10.0.0.5) on network private
     ...
-    there  rules  no rule of port 9c1e... lets it in from 10.0.0.5
-    dropped: openstack security group rule create --ingress --protocol tcp --dst-port 5432 ...
+    request  rules  no rule of port 9c1e... lets it in from 10.0.0.5
+    dropped: openstack --os-cloud nova0 security group rule create --ingress --protocol tcp --dst-port 5432 ...
 """
 
 import argparse
@@ -20,9 +20,9 @@ from nova0.cli import number
 
 JSON = True
 _VERDICTS = {
-    "passes": "passes: it arrives and its answer comes back, if a program there answers",
-    "leaves": "leaves the cloud, and an answer would come back",
-    "unknown": "not known",
+    "passes": "passes: the packet and its reply would be delivered",
+    "leaves": "leaves the cloud, and a reply would be delivered",
+    "unknown": "unknown",
 }
 
 
@@ -59,9 +59,10 @@ def run(args: argparse.Namespace) -> int:
         say(f"{trace['protocol']}{port} from {trace['source']} to {trace['destination']}")
         hosts = any(hop["host"] for hop in trace["hops"])
         rows = [
-            ["back" if hop["of_answer"] else "there", *([hop["host"]] if hosts else []), hop["stage"], hop["text"]]
+            ["reply" if hop["of_answer"] else "request", *([hop["host"]] if hosts else []), hop["stage"], hop["text"]]
             for hop in trace["hops"]
         ]
-        show_table(["WAY", *(["HOST"] if hosts else []), "STAGE", "WHAT HAPPENS"], rows)
-        say(": ".join(filter(None, [_VERDICTS.get(trace["verdict"], trace["verdict"]), trace["remedy"]])))
+        show_table(["PACKET", *(["HOST"] if hosts else []), "STAGE", "RESULT"], rows)
+        remedy = cloud.qualify_hints(trace["remedy"] or "")
+        say(": ".join(filter(None, [_VERDICTS.get(trace["verdict"], trace["verdict"]), remedy])))
     return int(trace["verdict"] == "dropped")

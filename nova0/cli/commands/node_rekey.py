@@ -9,7 +9,7 @@ start.
 
 Example:
     $ sudo nova0 node rekey
-    key 66545a1eb493 is now 69f8074c70ba (certificate 2); the old one is evicted
+    key 66545a1eb493 is now 69f8074c70ba (certificate 2); the old key is revoked
 """
 
 import argparse
@@ -32,18 +32,22 @@ def run(args: argparse.Namespace) -> int:
     if not any(processes.holder(state_path, name) for name in ("host", "controller")):
         folder = state_path / "mesh"
         if not is_member(folder):
-            raise Failure(f"{folder}: this machine is in no cluster: there is no key to change")
+            raise Failure(f"{folder}: this machine is not in a cluster, so it has no key to rotate")
         (folder / WANTED).touch(mode=0o600)
         if args.json:
             show_json({"at_next_start": True})
         else:
-            print("nova0 does not run here: the key is changed at its next start (`nova0 up`)")
+            print("nova0 is not running: the key will be rotated at the next start (`nova0 up`)")
         return 0
     with mesh_door.local_node(args) as node:
         done = node.ask("rekey", 60.0)
     if args.json:
         show_json(done)
         return 0
-    out = "the old one is evicted" if done["retired"] else "the old one is evicted as soon as a controller is reached"
+    out = (
+        "the old key is revoked"
+        if done["retired"]
+        else "the old key will be revoked as soon as a controller is reachable"
+    )
     print(f"key {done['before'][:12]} is now {done['key'][:12]} (certificate {done['serial']}); {out}")
     return 0

@@ -5,7 +5,7 @@ operator. Use it with `nova0 call --as-operator` or `nova0 evict --key`, and rev
 
 Example:
     $ sudo nova0 operator create ann --out ann.key
-    ann may use ann.key: as ~/.config/nova0/operator.key it is found by itself
+    wrote the key for ann to ann.key; commands look for it in ~/.config/nova0/operator.key by default
 """
 
 import argparse
@@ -36,5 +36,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json({"name": args.name, "file": str(path)})
     else:
-        print(f"{args.name} may use {path}: as ~/.config/nova0/operator.key it is found by itself")
+        print(
+            f"wrote the key for {args.name} to {path}; commands look for it in ~/.config/nova0/operator.key by default"
+        )
     return 0

@@ -3,7 +3,7 @@
 Example:
     $ sudo nova0 operator list
     NAME  STATE    KEY
-    ann   may act  8ff9da0fb22c
+    ann   active   8ff9da0fb22c
     bob   revoked  0c64b6a3e1d2
 """
 
@@ -33,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
         return 0
     show_table(
         ["NAME", "STATE", "KEY"],
-        [[row["name"], row["state"], row["key"][:12]] for row in rows],
-        empty="no operator was made here: `nova0 operator create NAME`",
+        [[row["name"], "revoked" if row["state"] == "revoked" else "active", row["key"][:12]] for row in rows],
+        empty="no operators: create one with `nova0 operator create NAME`",
     )
     return 0

@@ -34,11 +34,11 @@ def run(args: argparse.Namespace) -> int:
         try:
             operators.save(path, key)
         except OSError as error:
-            raise Failure(f"{path}: its new certificate cannot be written there: {error.strerror}") from error
+            raise Failure(f"cannot write the renewed certificate to {path}: {error.strerror}") from error
     if args.json:
         show_json({"name": key.name, "file": str(path), "renewed": key != before})
     elif key != before:
         print(f"{key.name}: {path} has a new certificate")
     else:
-        print(f"{key.name}: the certificate in {path} counts, and no newer one is to be had")
+        print(f"{key.name}: the certificate in {path} is valid, and no newer one is available")
     return 0

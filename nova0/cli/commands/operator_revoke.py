@@ -4,8 +4,8 @@ Run this command on the controller that created the operator. The operator's ear
 
 Example:
     $ sudo nova0 operator revoke ann --reason "left the team"
-    end the authority of operator ann for good? [y/N] y
-    ann is no operator any more
+    Permanently revoke operator ann? [y/N] y
+    operator ann is revoked
 """
 
 import argparse
@@ -27,13 +27,13 @@ def run(args: argparse.Namespace) -> int:
     me = authority.controller(args)
     key = next((c.key for c in operators.known(me) if c.host == args.name), None)
     if key is None:
-        raise Failure(f"no operator {args.name} was made here: see `nova0 operator list`")
-    asking.confirm(f"end the authority of operator {args.name} for good?", args.yes)
+        raise Failure(f"no operator {args.name} was created on this controller: see `nova0 operator list`")
+    asking.confirm(f"Permanently revoke operator {args.name}?", args.yes)
     found = {"cluster": me.cluster, "key": key, "node_id": b""}
     with mesh_door.local_node(args) as node:
         node.ask(
             "evict",
             tombstone=authority.Authority(me.signer(), me.certificate.host).tombstone(found, args.name, args.reason),
         )
-    print(f"{args.name} is no operator any more")
+    print(f"operator {args.name} is revoked")
     return 0

@@ -30,7 +30,7 @@ def run(args: argparse.Namespace) -> int:
         if args.node is None:
             wanted = [m["node"] for m in members if m["status"] in ("up", "suspect", "unknown")]
         if not wanted:
-            raise Failure(f"nobody here is called {args.node!r}: `nova0 agents` lists them")
+            raise Failure(f"unknown node {args.node!r}: `nova0 agents` lists the nodes")
         for name in sorted(wanted):
             try:
                 results.append({"node": name, "ms": round(node.ping(name)["ms"], 2), "error": None})

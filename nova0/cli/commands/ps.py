@@ -98,7 +98,7 @@ def _servers(args: argparse.Namespace) -> int:
             ]
             for row in rows
         ],
-        empty="no servers: `nova0 launch` makes one",
+        empty="no servers: create one with `nova0 launch`",
         least=["AGE", "HOST STATE", "HOST", "ADDRESS"],
     )
     for row in rows:

@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 rebuild web1 debian/12
-    Everything on the disk of web1 is lost. Rebuild it? [y/N] y
+    All data on the disk of web1 will be lost. Rebuild it? [y/N] y
     web1 is rebuilt
 """
 
@@ -30,6 +30,6 @@ def run(args: argparse.Namespace) -> int:
     image = (
         servers.named_thing(cloud, "image", "/images", "images", args.image, "image") if args.image else server["image"]
     )
-    asking.confirm(f"Everything on the disk of {server['name']} is lost. Rebuild it?", args.yes)
+    asking.confirm(f"All data on the disk of {server['name']} will be lost. Rebuild it?", args.yes)
     following.run(cloud, args, server, "rebuild", {"imageRef": image["id"]})
     return following.tell(cloud, args, server, "is rebuilt")

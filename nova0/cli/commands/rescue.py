@@ -5,7 +5,7 @@ image boots as a CD, and the original disk remains the first disk.
 
 Example:
     $ nova0 rescue web1 --image tiny
-    web1 boots for its rescue: `nova0 ssh web1`, later `nova0 unrescue web1`
+    web1 is booting in rescue mode: connect with `nova0 ssh web1`, and finish with `nova0 unrescue web1`
 """
 
 import argparse
@@ -34,5 +34,8 @@ def run(args: argparse.Namespace) -> int:
     name = servers.typed(server["name"])
     way_in = "vnc" if image.get("disk_format") == "iso" else "ssh"
     return following.tell(
-        cloud, args, server, f"boots for its rescue: `nova0 {way_in} {name}`, later `nova0 unrescue {name}`"
+        cloud,
+        args,
+        server,
+        f"is booting in rescue mode: connect with `nova0 {way_in} {name}`, and finish with `nova0 unrescue {name}`",
     )

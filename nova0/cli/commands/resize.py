@@ -4,7 +4,7 @@ Until you confirm the resize, the old disk is kept and you can revert to it.
 
 Example:
     $ nova0 resize web1 m1.small
-    web1 is resized: `nova0 resize --confirm web1` keeps it so, `--revert` goes back
+    web1 is resized: keep the change with `nova0 resize --confirm web1`, or undo it with `--revert`
     $ nova0 resize web2 m1.small --confirm     # resize and confirm
 """
 
@@ -32,18 +32,20 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import servers
 
     if not (args.flavor or args.confirm or args.revert) or (args.flavor and args.revert):
-        raise Failure("name a flavor; or --confirm or --revert for a server that was resized", code=2)
+        raise Failure("specify a flavor, or use --confirm or --revert for a resized server", code=2)
     if args.flavor and args.confirm and args.no_wait:
-        raise Failure("a resize is confirmed at its end: leave out --no-wait or --confirm", code=2)
+        raise Failure("--no-wait cannot be combined with --confirm, because the resize must finish first", code=2)
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
     if args.revert:
         following.run(cloud, args, server, "revertResize")
-        return following.tell(cloud, args, server, "is as it was before its resize")
+        return following.tell(cloud, args, server, "is reverted to its previous flavor")
     if args.flavor:
         flavor = servers.named_thing(cloud, "compute", "/flavors", "flavors", args.flavor, "flavor")
         following.run(cloud, args, server, "resize", {"flavorRef": flavor["id"]})
     if args.confirm:
         following.run(cloud, args, server, "confirmResize")
-    then = f": `nova0 resize --confirm {servers.typed(server['name'])}` keeps it so, `--revert` goes back"
+    then = (
+        f": keep the change with `nova0 resize --confirm {servers.typed(server['name'])}`, or undo it with `--revert`"
+    )
     return following.tell(cloud, args, server, "is resized" + ("" if args.confirm else then))

@@ -9,8 +9,8 @@ existing server or volume (docs/how-to/restore.md).
 
 Example:
     $ sudo nova0 restore /srv/nova0.tar --yes
-    restored 5210 rows of 2026-12-24 03:00 UTC
-    the store that was here: /var/lib/nova0/store.sqlite.20261225-091500
+    restored 5210 rows from the backup of 2026-12-24 03:00 UTC
+    the previous database was saved as /var/lib/nova0/store.sqlite.20261225-091500
     next: nova0 store accept
 """
 
@@ -54,12 +54,12 @@ def run(args: argparse.Namespace) -> int:
         show_json(done)
         return 0
     what = "keys and images" if args.keep_store else f"{done['rows']} rows"
-    print(f"restored {what} of {done['made']}")
+    print(f"restored {what} from the backup of {done['made']}")
     if done["replaced_store"]:
-        print(f"the store that was here: {done['replaced_store']}")
+        print(f"the previous database was saved as {done['replaced_store']}")
     for image in done["images_without_bytes"]:
-        print(f"image {image} has no bytes here: copy its file to images/, or delete it")
+        print(f"the data of image {image} is missing: copy its file to images/, or delete the image")
     for line in archive.left_out(done["images_elsewhere"]):
-        print(f"{line}; they are whole if they are still there")
+        print(f"{line}; these images still work if that store has their data")
     print(f"next: {', then '.join(done['next'])}")
     return 0

@@ -5,7 +5,7 @@ If a server is not found, the command reports it, deletes the others and exits w
 Example:
     $ nova0 rm first frist
     nova0: no server 'frist': did you mean first? (`nova0 ps` lists them)
-    first is gone
+    first is deleted
 """
 
 import argparse

@@ -5,7 +5,7 @@ other options. No server is created or moved. This command requires the admin ro
 
 Example:
     $ nova0 schedule explain --flavor m1.tiny --hint different_host=6a1c...
-    FILTER               LEFT  TAKEN AWAY
+    FILTER               LEFT  REJECTED
     (hosts)              3
     ComputeFilter        2     lab3
     DiskFilter           1     lab1: wanted 100 GB of disk, lab1 has 73
@@ -39,12 +39,12 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import servers
 
     if bool(args.server) == bool(args.flavor):
-        raise Failure("name a server, or --flavor for one that could be")
+        raise Failure("specify a server, or --flavor for a hypothetical one")
     hints: dict[str, object] = {}
     for hint in args.hint:
         key, equals, value = hint.partition("=")
         if not equals:
-            raise Failure(f"--hint {hint}: write KEY=VALUE")
+            raise Failure(f"--hint {hint}: expected KEY=VALUE")
         known = hints.get(key)
         hints[key] = value if known is None else [*(known if isinstance(known, list) else [known]), value]
     settings.load(args)
@@ -67,7 +67,7 @@ def run(args: argparse.Namespace) -> int:
         return 0
     rows = [["(hosts)", shown["hosts"], ""]]
     rows += [[one["name"], one["left"], _some(one["removed"]) + _lack(one)] for one in shown["filters"]]
-    show_table(["FILTER", "LEFT", "TAKEN AWAY"], rows)
+    show_table(["FILTER", "LEFT", "REJECTED"], rows)
     if not shown["order"]:
         print("\nno host is left: No valid host was found")
         return 1

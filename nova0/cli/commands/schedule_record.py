@@ -65,7 +65,7 @@ def moment(text: str | None) -> float:
     try:
         made = datetime.datetime.fromisoformat(text)
     except ValueError:
-        raise Failure(f"--since {text}: write 30m, 12h, 7d, or a time such as 2026-11-21T18:00:00Z") from None
+        raise Failure(f"--since {text}: expected 30m, 12h, 7d, or a time such as 2026-11-21T18:00:00Z") from None
     return (made if made.tzinfo else made.astimezone()).timestamp()
 
 

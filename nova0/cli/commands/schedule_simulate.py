@@ -78,13 +78,13 @@ def run(args: argparse.Namespace) -> int:
         except (cfg.Error, ValueError) as error:
             raise Failure(f"--set {one}: {error}") from error
         if not equals:
-            raise Failure(f"--set {one}: write OPTION=VALUE")
+            raise Failure(f"--set {one}: expected OPTION=VALUE")
     try:
         number, *sizes = (int(word) for word in (args.hosts or "10").split(":"))
         if number < 1 or len(sizes) > 3:
             raise ValueError
     except ValueError:
-        raise Failure(f"--hosts {args.hosts}: write N or N:VCPUS:MIB:GIB") from None
+        raise Failure(f"--hosts {args.hosts}: expected N or N:VCPUS:MIB:GIB") from None
     drawn = [_size(text) for text in args.size or ["1:512:1", "2:4096:20", "4:8192:40"]]
     views = simulation.hosts(number, *sizes)
     try:
@@ -115,7 +115,7 @@ def _size(text: str) -> tuple[int, int, int]:
     try:
         vcpus, memory_mb, disk_gb = (int(word) for word in text.split(":"))
     except ValueError:
-        raise Failure(f"--size {text}: write VCPUS:MIB:GIB") from None
+        raise Failure(f"--size {text}: expected VCPUS:MIB:GIB") from None
     return vcpus, memory_mb, disk_gb
 
 
@@ -143,10 +143,10 @@ def _draw(outcome: object, path: str) -> None:
         [m + s for m, s in zip(means, spreads, strict=True)],
     )
     time.fill_between(events, low, high, alpha=0.3, label="± deviation")
-    time.set(xlabel="event", ylabel="memory in use, %", title="in the course", ylim=(0, 100))
+    time.set(xlabel="event", ylabel="memory in use, %", title="over time", ylim=(0, 100))
     time.legend()
     figure.savefig(path)
-    print(f"drawn in {path}", file=sys.stderr)
+    print(f"saved the chart to {path}", file=sys.stderr)
 
 
 def _recorded(name: str) -> list[Any]:

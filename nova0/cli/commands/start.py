@@ -6,8 +6,8 @@ If the controller is unreachable, the command still works when run on the server
 
 Example:
     $ nova0 start web1 web2
-    web1 runs
-    web2 runs already
+    web1 is running
+    web2 is already running
 """
 
 import argparse

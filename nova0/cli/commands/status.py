@@ -6,10 +6,10 @@ hosts and nodes, and changes nothing. The exit code is 1 if a problem blocks the
 
 Example:
     $ nova0 status
-    SUBJECT  STATE    FOUND
-    schema   warning  1 step is to be made, and there is no way back: 0019_live_migration
-        nova0 backup first
-    work     ok       none is under way
+    CHECK    STATE    DETAIL
+    schema   warning  1 migration is pending and cannot be undone: 0019_live_migration
+        run `nova0 backup` first
+    work     ok       no operations in progress
     policy   ok       there is no policy_file
     hosts    ok       all have service version 1
     nodes    ok       all 4 are up, with 0.2.0
@@ -48,7 +48,7 @@ def run(args: argparse.Namespace) -> int:
         show_json([asdict(finding) for finding in findings])
     else:
         rows = [[finding.subject, finding.level, finding.found, finding.remedy] for finding in findings]
-        show_table(["SUBJECT", "STATE", "FOUND", "REMEDY"], rows, below="REMEDY")
+        show_table(["CHECK", "STATE", "DETAIL", "REMEDY"], rows, below="REMEDY")
     return 1 if any(finding.level == BLOCKS for finding in findings) else 0
 
 
@@ -61,10 +61,10 @@ def _schema(store: Connection) -> Finding:
     except migrations.StoreTooNew as error:
         return refusal("schema", str(error))
     if not steps:
-        return Finding("schema", OK, "as this nova0 has it")
-    count = "1 step is" if len(steps) == 1 else f"{len(steps)} steps are"
+        return Finding("schema", OK, "up to date")
+    count = "1 migration is" if len(steps) == 1 else f"{len(steps)} migrations are"
     return Finding(
-        "schema", WARNING, f"{count} to be made, and there is no way back: {', '.join(steps)}", "nova0 backup first"
+        "schema", WARNING, f"{count} pending and cannot be undone: {', '.join(steps)}", "run `nova0 backup` first"
     )
 
 
@@ -75,11 +75,22 @@ def _work(store: Connection) -> Finding:
 
     counts = dict(store.rows(f"SELECT kind, count(*) FROM operation WHERE state IN {UNFINISHED} GROUP BY kind"))  # noqa: S608
     if unknown := sorted(counts.keys() - kinds.known().keys()):
-        return Finding("work", BLOCKS, f"this nova0 could not go on with {', '.join(unknown)}", "wait for its end")
+        return Finding(
+            "work",
+            BLOCKS,
+            f"this version cannot resume these operations: {', '.join(unknown)}",
+            "wait for them to finish",
+        )
     if moving := counts.get("live_migrate"):
-        remedy = "wait: one whose host is restarted ends with its server where it was"
-        return Finding("work", WARNING, f"live migrations are under way: {moving}", remedy)
-    return Finding("work", OK, f"{sum(counts.values())} under way, and will go on" if counts else "none is under way")
+        remedy = "wait for them to finish: restarting a host aborts its migrations"
+        return Finding("work", WARNING, f"live migrations in progress: {moving}", remedy)
+    return Finding(
+        "work",
+        OK,
+        f"{sum(counts.values())} in progress, which will resume after the upgrade"
+        if counts
+        else "no operations in progress",
+    )
 
 
 def _policy() -> Finding:
@@ -95,8 +106,8 @@ def _policy() -> Finding:
     try:
         Policy(Path(CONF.policy_file), application.calls())
     except ValueError as error:
-        return Finding("policy", BLOCKS, str(error), "mend it first: the controller would not start")
-    return Finding("policy", OK, f"{CONF.policy_file} names calls that there are")
+        return Finding("policy", BLOCKS, str(error), "fix the policy file, or the controller will not start")
+    return Finding("policy", OK, f"{CONF.policy_file} is valid")
 
 
 def _hosts(store: Connection) -> Finding:
@@ -115,7 +126,12 @@ def _hosts(store: Connection) -> Finding:
     reports = store.rows("SELECT host, state FROM host WHERE NOT forced_down ORDER BY host")
     if old := [host for host, report in reports if version(report) < SERVICE_VERSION]:
         found = f"below service version {SERVICE_VERSION}: {', '.join(old)}"
-        return Finding("hosts", WARNING, found, "upgrade them after the controller: what needs that version waits")
+        return Finding(
+            "hosts",
+            WARNING,
+            found,
+            "upgrade them after the controller; features that need this version are unavailable until then",
+        )
     return Finding("hosts", OK, f"all have service version {SERVICE_VERSION}")
 
 
@@ -129,7 +145,9 @@ def _nodes(args: argparse.Namespace) -> Finding:
         with mesh_door.local_node(args) as node:
             members = [member for member in node.members() if {"host", "controller"} & set(member["roles"])]
     except NoNode:
-        return Finding("nodes", WARNING, "nova0 does not run here, so nothing is known of them", "later: nova0 agents")
+        return Finding(
+            "nodes", WARNING, "not checked, because nova0 is not running here", "run `nova0 agents` after starting it"
+        )
     except Unreachable:  # The local socket of release 1954956 closes the connection on the first request.
         if not processes.runs_other_version(settings.state_path(args)):
             raise
@@ -139,8 +157,13 @@ def _nodes(args: argparse.Namespace) -> Finding:
         found = f"incompatible: {', '.join(member['node'] for member in incompatible)}"
         return Finding("nodes", WARNING, found, incompatible[0]["detail"])
     if away := [member["node"] for member in members if member["status"] != "up"]:
-        return Finding("nodes", WARNING, f"not up: {', '.join(away)}", "upgrade those before they come back")
+        return Finding("nodes", WARNING, f"not up: {', '.join(away)}", "upgrade these nodes before they reconnect")
     versions = sorted({member["version"] for member in members})
     if len(versions) > 1:
-        return Finding("nodes", WARNING, f"they have {', '.join(versions)}", "finish the last upgrade: nova0 agents")
+        return Finding(
+            "nodes",
+            WARNING,
+            f"mixed versions: {', '.join(versions)}",
+            "finish the previous upgrade: see `nova0 agents`",
+        )
     return Finding("nodes", OK, f"all {len(members)} are up, with {versions[0]}")

@@ -9,9 +9,9 @@ Example:
     $ sudo nova0 store accept --adopt
     server web: is on lab1, was on lab2 (updated)
     server db: is on lab1, and is newer than the store (adopted)
-    NODE       ANSWER
-    lab1/host  takes store 4f1c09d2, epoch 1
-    lab2/host  takes store 4f1c09d2, epoch 1
+    NODE       RESULT
+    lab1/host  accepted database 4f1c09d2, epoch 1
+    lab2/host  accepted database 4f1c09d2, epoch 1
 """
 
 import argparse

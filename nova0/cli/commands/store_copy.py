@@ -9,7 +9,7 @@ To switch databases, run `nova0 down` (guests keep running), copy the database, 
 
 Example:
     $ sudo nova0 store copy /var/lib/nova0/store.sqlite postgresql://nova0@db/nova0
-    postgresql://db/nova0 has store 4f1c09d2: 5210 rows, all equal
+    copied database 4f1c09d2 to postgresql://db/nova0: 5210 rows, all verified
 """
 
 import argparse
@@ -45,7 +45,9 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json({"store_id": store_id, "rows": copied.rows, "written": copied.written, "in_use": in_use})
         return 0
-    print(f"{target.shown} has store {store_id[:8]}: {copied.rows} rows, all equal")
+    print(f"copied database {store_id[:8]} to {target.shown}: {copied.rows} rows, all verified")
     if in_use:
-        print("a controller is running: what it writes now is not in the copy. To move a cloud, `nova0 down` first")
+        print(
+            "a controller is running, and its later writes are not in the copy. To move a cloud, run `nova0 down` first"
+        )
     return 0

@@ -74,7 +74,7 @@ def run(args: argparse.Namespace) -> int:
     )
     facts = processes.facts(settings.state_path(args), "controller") or {}
     if facts.get("alone"):
-        print("nova0: this machine has no address but loopback: no other machine reaches it", file=sys.stderr)
+        print("nova0: this machine has only a loopback address, so other machines cannot reach it", file=sys.stderr)
     if args.json:
         about = {"uses": args.uses, "expires_in_s": lifetime_s, "role": args.role, "host": args.host}
         show_json({"token": token, **about, "topics": args.topic})

@@ -2,7 +2,7 @@
 
 The command works on any cluster member, even while the controller is down. Press Ctrl-C to exit.
 
-CALLS/S counts calls that the node served, and ASKED/S calls that it made. P50 and P99 are the latencies of calls served
+CALLS/S counts calls that the node served, and SENT/S calls that it made. P50 and P99 are the latencies of calls served
 since the last refresh. GAPS and RECONN are totals since the node started. Internal mesh calls, including this command's
 queries, count toward bytes but not toward calls or latencies.
 
@@ -12,7 +12,7 @@ command exits.
 Example:
     $ nova0 top --sort calls
     $ nova0 top --once
-    NODE             STATUS  LOAD  CALLS/S  ASKED/S  P50      P99      BYTES/S
+    NODE             STATUS  LOAD  CALLS/S  SENT/S   P50      P99      BYTES/S
     lab1/controller  up      0     2.0      41.0     0.40 ms  0.90 ms  8.1 KiB
     $ nova0 top --json --count 5 | jq '.nodes[].calls_per_s'
 """
@@ -29,9 +29,9 @@ SORTS = {
     "casts": "casts_per_s", "p50": "p50_ms", "p99": "p99_ms", "bytes": "bytes_per_s", "gaps": "gaps",
     "reconnects": "reconnects",
 }  # fmt: skip
-COLUMNS = ["NODE", "STATUS", "ROLE", "ADDRESS", "VERSION", "LOAD", "CALLS/S", "ASKED/S", "CASTS/S", "P50", "P99",
+COLUMNS = ["NODE", "STATUS", "ROLE", "ADDRESS", "VERSION", "LOAD", "CALLS/S", "SENT/S", "CASTS/S", "P50", "P99",
            "BYTES/S", "GAPS", "RECONN"]  # fmt: skip
-LEAST = ["VERSION", "ROLE", "RECONN", "GAPS", "ADDRESS", "CASTS/S", "BYTES/S", "P50", "ASKED/S", "LOAD", "P99"]
+LEAST = ["VERSION", "ROLE", "RECONN", "GAPS", "ADDRESS", "CASTS/S", "BYTES/S", "P50", "SENT/S", "LOAD", "P99"]
 FIRST_S = 1.0  # the first rates are taken over
 
 
@@ -96,7 +96,7 @@ def row_or_why(member: dict[str, Any], before: dict[str, Any] | None, after: dic
     try:
         return row(member, before, after)
     except (ValueError, TypeError, ArithmeticError, LookupError) as error:
-        return row(member, None, {"error": f"its numbers make no sense: {error}"})
+        return row(member, None, {"error": f"invalid metrics: {error}"})
 
 
 def row(member: dict[str, Any], before: dict[str, Any] | None, after: dict[str, Any]) -> dict[str, Any]:
@@ -225,6 +225,6 @@ def picture(table: dict[str, Any], sort: str) -> list[str]:
     shown = Table(COLUMNS, [[terminal.cell(value) for value in cells(row)] for row in rows], terminal.columns(), LEAST)
     lines = [head, "", *shown.lines(coloured=has_colours())]
     if shown.left_out:
-        lines.insert(1, f"no room for {', '.join(shown.left_out)}")
+        lines.insert(1, f"hidden columns: {', '.join(shown.left_out)}")
     room = terminal.rows() - 1
     return lines if len(lines) <= room else [*lines[: room - 1], f"... {len(lines) - room + 1} more: `--sort`"]

@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
         server = servers.find(cloud, args.what)["id"]
         actions = cloud.get("compute", f"/servers/{server}/os-instance-actions", limit=1)["instanceActions"]
         if not actions:
-            raise Failure(f"no action of {args.what} is on record: do something to it, and ask again")
+            raise Failure(f"no actions are recorded for {args.what}")
         request_id = actions[0]["request_id"]
     trace = cloud.get("nova0", f"/traces/{request_id}")["trace"]
     if args.svg:
@@ -72,7 +72,7 @@ def _show(trace: dict[str, Any]) -> None:
         ]
         for span, depth in zip(trace["spans"], _depths(trace["spans"]), strict=True)
     ]
-    say(trace["request_id"] + ("" if trace["finished"] else ": under way"))
+    say(trace["request_id"] + ("" if trace["finished"] else ": in progress"))
     show_table([*columns, *(key.upper() for key in more)], rows)
     for text in trace["missing"]:
         say(f"Missing: {text}")

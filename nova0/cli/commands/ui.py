@@ -7,7 +7,7 @@ Example:
     $ nova0 ui
     http://127.0.0.1:8774/
     user: demo (`nova0 ui --password` prints the password)
-    from another machine: ssh -L 8774:127.0.0.1:8774 lab1, then the same address
+    from another machine: ssh -L 8774:127.0.0.1:8774 lab1, then open the same URL
 """
 
 from __future__ import annotations
@@ -46,10 +46,13 @@ def run(args: argparse.Namespace) -> int:
     else:
         print(f"user: {facts['user']} (`nova0 {args.command} {'--admin ' * args.admin}--password` prints the password)")
     if facts.get("fingerprint"):
-        print(f"the browser will warn of the certificate; go on if its SHA-256 fingerprint is\n{facts['fingerprint']}")
+        print(
+            "the browser will show a certificate warning; continue only if the SHA-256 fingerprint "
+            f"is\n{facts['fingerprint']}"
+        )
     if parts.hostname == "127.0.0.1":
         forwarded = f"{parts.port}:127.0.0.1:{parts.port}"
-        print(f"from another machine: ssh -L {forwarded} {socket.gethostname()}, then the same address")
+        print(f"from another machine: ssh -L {forwarded} {socket.gethostname()}, then open the same URL")
     return 0
 
 
@@ -63,5 +66,5 @@ def _fingerprint(host: str, port: int, ca_file: str) -> str:
     try:
         shown = ssl.get_server_certificate((host, port), ca_certs=ca_file, timeout=10)
     except OSError as error:
-        raise Failure(f"{host}:{port} shows no certificate that {ca_file} has signed: {error}") from error
+        raise Failure(f"{host}:{port} did not present a certificate signed by {ca_file}: {error}") from error
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(shown)).hexdigest()

@@ -4,7 +4,7 @@ Servers and volumes that were moved away are not moved back.
 
 Example:
     $ nova0 undrain lab2
-    lab2 takes servers again
+    lab2 accepts servers again
 """
 
 import argparse
@@ -23,5 +23,5 @@ def run(args: argparse.Namespace) -> int:
     moving.set_service(cloud, args.host, "enable")
     migrating.set_pools(cloud, args.host, enabled=True)
     when = f" after `nova0 fence --undo {args.host}`" if service["forced_down"] else ""
-    print(f"{args.host} takes servers again{when or ('' if service['state'] == 'up' else ' once it is up')}")
+    print(f"{args.host} accepts servers again{when or ('' if service['state'] == 'up' else ' once it is up')}")
     return 0

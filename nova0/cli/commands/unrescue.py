@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 unrescue web1
-    web1 boots from its own disk
+    web1 is booting from its own disk
 """
 
 import argparse
@@ -24,4 +24,4 @@ def run(args: argparse.Namespace) -> int:
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
     following.run(cloud, args, server, "unrescue")
-    return following.tell(cloud, args, server, "boots from its own disk")
+    return following.tell(cloud, args, server, "is booting from its own disk")

@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 unshelve web1
-    web1 runs again
+    web1 is unshelved
 """
 
 import argparse
@@ -24,4 +24,4 @@ def run(args: argparse.Namespace) -> int:
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
     following.run(cloud, args, server, "unshelve")
-    return following.tell(cloud, args, server, "runs again")
+    return following.tell(cloud, args, server, "is unshelved")

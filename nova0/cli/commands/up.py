@@ -15,7 +15,7 @@ Example:
     $ sudo nova0 up --daemon
     KVM does not answer; emulating
     nova0 is up after 9.1 s: http://127.0.0.1:8774
-    second box: nova0 join - <<< lQGsYzc4...
+    second host: nova0 join - <<< lQGsYzc4...
     $ nova0 up --fake --port 18774     # no root, no libvirt: simulated servers
     $ nova0 up --fake --ephemeral --port 0 --json
 """
@@ -75,7 +75,7 @@ def run(args: argparse.Namespace) -> int:
 
         return up.up(args)
     if args.port == 0 or args.json:
-        raise Failure(f"{'--json' if args.json else '--port 0'} is for a cloud with --ephemeral", code=2)
+        raise Failure(f"{'--json' if args.json else '--port 0'} requires --ephemeral", code=2)
     from nova0.cli.cluster import bring_up
 
     return bring_up.up(args)

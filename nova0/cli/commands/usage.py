@@ -25,7 +25,7 @@ def day(text: str) -> datetime.date:
     try:
         return datetime.date.fromisoformat(text)
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no day such as 2026-12-01") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is not a date such as 2026-12-01") from None
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -61,5 +61,5 @@ def run(args: argparse.Namespace) -> int:
     projects = cloud.get("identity", "/projects" if args.all else "/auth/projects")["projects"]
     names = {one["id"]: one["name"] for one in projects}
     rows = sorted([names.get(id, id), *(f"{one[key]:.1f}" for key in _COLUMNS)] for id, one in used.items())
-    show_table(["PROJECT", *_COLUMNS.values()], rows, empty="nothing was used in that time")
+    show_table(["PROJECT", *_COLUMNS.values()], rows, empty="no usage in this period")
     return 0

@@ -4,7 +4,7 @@ On the virtio bus, the device is /dev/disk/by-id/virtio- followed by the first 2
 
 Example:
     $ nova0 volume attach data web1
-    web1 has data as /dev/vdb
+    web1 has data attached as /dev/vdb
 """
 
 import argparse
@@ -34,5 +34,5 @@ def run(args: argparse.Namespace) -> int:
     wanted = {"volumeId": volume["id"], "delete_on_termination": args.delete_with_server}
     made = following.follow(cloud, args, server, call, {"volumeAttachment": wanted}, last_step="finish")
     device = made["volumeAttachment"]["device"]
-    outcome = f"has {volumes.name_of(volume)} as {device}"
+    outcome = f"has {volumes.name_of(volume)} attached as {device}"
     return following.tell(cloud, args, server, outcome, volume_id=volume["id"], device=device)

@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 volume backup data monday
-    data has the backup monday: `nova0 volume restore monday`
+    created backup monday of data: restore it with `nova0 volume restore monday`
 """
 
 import argparse
@@ -35,5 +35,7 @@ def run(args: argparse.Namespace) -> int:
         wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot", volume_id=volume["id"])["id"]
     made = volumes.follow(cloud, args, ("POST", "/backups"), {"backup": wanted}, kind="backup")
     return volumes.tell(
-        args, made, f"{args.volume} has the backup {name}: `nova0 volume restore {servers.typed(name)}`"
+        args,
+        made,
+        f"created backup {name} of {args.volume}: restore it with `nova0 volume restore {servers.typed(name)}`",
     )

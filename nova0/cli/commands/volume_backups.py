@@ -50,5 +50,5 @@ def run(args: argparse.Namespace) -> int:
         for one in found
     ]
     columns = ["NAME", "STATUS", "SIZE", "KIND", "VOLUME", "AGE"]
-    show_table(columns, rows, empty="no backups: `nova0 volume backup VOLUME` makes one")
+    show_table(columns, rows, empty="no backups: create one with `nova0 volume backup VOLUME`")
     return 0

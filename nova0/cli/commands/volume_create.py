@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 volume create data 20
-    data has 20 GiB: openstack server add volume SERVER data
+    created volume data (20 GiB): attach it with `nova0 volume attach data SERVER`
 """
 
 import argparse
@@ -30,9 +30,11 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     if sum(map(bool, (args.image, args.snapshot, args.volume))) > 1:
-        raise Failure("one of --image, --snapshot and --volume", code=2)
+        raise Failure("use only one of --image, --snapshot and --volume", code=2)
     if args.size is None and not (args.snapshot or args.volume):
-        raise Failure(f"say how many GiB it has: nova0 volume create {servers.typed(args.name)} 10", code=2)
+        raise Failure(
+            f"specify the size in GiB, for example: nova0 volume create {servers.typed(args.name)} 10", code=2
+        )
     cloud = Cloud.of(args)
     volumes.refuse_taken(cloud, args.name)
     wanted = {"name": args.name, "size": args.size, "volume_type": args.type}
@@ -43,5 +45,5 @@ def run(args: argparse.Namespace) -> int:
     elif args.volume:
         wanted["source_volid"] = volumes.find(cloud, args.volume)["id"]
     made = volumes.follow(cloud, args, ("POST", "/volumes"), {"volume": wanted})
-    attach = f"openstack server add volume SERVER {servers.typed(args.name)}"
-    return volumes.tell(args, made, f"{args.name} has {made.get('size')} GiB: {attach}")
+    attach = f"nova0 volume attach {servers.typed(args.name)} SERVER"
+    return volumes.tell(args, made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")

@@ -4,7 +4,7 @@ Unmount the volume in the guest first, or unwritten data will be lost.
 
 Example:
     $ nova0 volume detach data
-    web1 has data no more
+    web1 no longer has data attached
 """
 
 import argparse
@@ -34,8 +34,12 @@ def run(args: argparse.Namespace) -> int:
     volume = volumes.find(cloud, args.volume)
     name, ids = volumes.name_of(volume), [one["server_id"] for one in volume["attachments"] if one["server_id"]]
     if not args.server and len(ids) != 1:
-        raise Failure(f"{name} is attached to {', '.join(ids)}: name one" if ids else f"no server has {name}")
+        raise Failure(
+            f"{name} is attached to {', '.join(ids)}: specify one server"
+            if ids
+            else f"{name} is not attached to a server"
+        )
     server = servers.find(cloud, args.server or ids[0])
     call = ("DELETE", "compute", f"/servers/{server['id']}/os-volume_attachments/{volume['id']}")
     following.follow(cloud, args, server, call, None, last_step="finish")
-    return following.tell(cloud, args, server, f"has {name} no more", volume_id=volume["id"])
+    return following.tell(cloud, args, server, f"no longer has {name} attached", volume_id=volume["id"])

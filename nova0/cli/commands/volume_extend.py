@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 volume extend data 40
-    data has 40 GiB
+    data is extended to 40 GiB
 """
 
 import argparse
@@ -22,4 +22,4 @@ def run(args: argparse.Namespace) -> int:
     cloud = Cloud.of(args)
     id = volumes.find(cloud, args.volume)["id"]
     now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), {"os-extend": {"new_size": args.size}}, id)
-    return volumes.tell(args, now, f"{args.volume} has {args.size} GiB")
+    return volumes.tell(args, now, f"{args.volume} is extended to {args.size} GiB")

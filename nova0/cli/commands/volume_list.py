@@ -38,5 +38,5 @@ def run(args: argparse.Namespace) -> int:
         rows.append([name_of(one), one["status"], f"{one['size']} GiB", *more, made])
     columns = ["NAME", "STATUS", "SIZE", *(["VOLUME"] if args.snapshots else ["TYPE", "SERVER"]), "AGE"]
     making = "snapshot VOLUME" if args.snapshots else "create NAME 10"
-    show_table(columns, rows, empty=f"no {key}: `nova0 volume {making}` makes one")
+    show_table(columns, rows, empty=f"no {key}: create one with `nova0 volume {making}`")
     return 0

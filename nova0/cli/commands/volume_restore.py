@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 volume restore monday data-of-monday
-    data-of-monday holds the backup monday
+    restored backup monday to data-of-monday
     $ nova0 volume restore monday --over data
 """
 
@@ -27,13 +27,13 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     if args.over and args.type:
-        raise Failure("--type is for a new volume: leave it out, or --over", code=2)
+        raise Failure("--type applies only to a new volume and cannot be combined with --over", code=2)
     cloud = Cloud.of(args)
     backup = volumes.find(cloud, args.backup, "backup")
     name = args.over or args.name or volumes.name_of(backup)
     if args.over:
         id = volumes.find(cloud, args.over)["id"]
-        confirm(f"Lose what {args.over} holds now?", args.yes)
+        confirm(f"Overwrite all data on {args.over}?", args.yes)
         now = volumes.follow(
             cloud, args, ("POST", f"/backups/{backup['id']}/restore"), {"restore": {"volume_id": id}}, id
         )
@@ -41,4 +41,4 @@ def run(args: argparse.Namespace) -> int:
         volumes.refuse_taken(cloud, name)
         wanted = {"name": name, "backup_id": backup["id"], "volume_type": args.type}
         now = volumes.follow(cloud, args, ("POST", "/volumes"), {"volume": wanted})
-    return volumes.tell(args, now, f"{name} holds the backup {args.backup}")
+    return volumes.tell(args, now, f"restored backup {args.backup} to {name}")

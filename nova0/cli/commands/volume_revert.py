@@ -2,8 +2,8 @@
 
 Example:
     $ nova0 volume revert data
-    Lose what was written to data since before-upgrade? [y/N] y
-    data is as it was at before-upgrade
+    Discard all changes to data since before-upgrade? [y/N] y
+    data is reverted to before-upgrade
 """
 
 import argparse
@@ -31,6 +31,6 @@ def run(args: argparse.Namespace) -> int:
     name, body = volumes.name_of(newest[0]), {"revert": {"snapshot_id": newest[0]["id"]}}
     if volume["size"] != newest[0]["size"]:
         body["revert"]["nova0:keep_size"] = True
-    confirm(f"Lose what was written to {args.volume} since {name}?", args.yes)
+    confirm(f"Discard all changes to {args.volume} since {name}?", args.yes)
     now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), body, id)
-    return volumes.tell(args, now, f"{args.volume} is as it was at {name}")
+    return volumes.tell(args, now, f"{args.volume} is reverted to {name}")

@@ -4,8 +4,8 @@ If any name is unknown or ambiguous, nothing is deleted.
 
 Example:
     $ nova0 volume rm spare
-    Delete spare for good? [y/N] y
-    spare is gone
+    Permanently delete spare? [y/N] y
+    spare is deleted
 """
 
 import argparse
@@ -31,11 +31,11 @@ def run(args: argparse.Namespace) -> int:
         names = {one["id"]: volumes.name_of(one) for one in (volumes.find(cloud, name) for name in args.name)}
     except Failure as failure:
         raise Failure(f"{failure.message}; nothing was deleted") from failure
-    confirm(f"Delete {', '.join(names.values())}{' and all snapshots' if args.cascade else ''} for good?", args.yes)
+    confirm(f"Permanently delete {', '.join(names.values())}{' and all snapshots' if args.cascade else ''}?", args.yes)
     for id, name in names.items():
         volumes.follow(cloud, args, ("DELETE", f"/volumes/{id}?cascade={args.cascade}"), None, id)
         if not args.json:
-            say(f"{name} is gone")
+            say(f"{name} is deleted")
     if args.json:
         show_json({"removed": list(names)})
     return 0

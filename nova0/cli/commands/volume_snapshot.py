@@ -2,7 +2,7 @@
 
 Example:
     $ nova0 volume snapshot data before-upgrade
-    data has the snapshot before-upgrade
+    created snapshot before-upgrade of data
 """
 
 import argparse
@@ -27,4 +27,4 @@ def run(args: argparse.Namespace) -> int:
     name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     body = {"snapshot": {"volume_id": volume["id"], "name": name}}
     made = volumes.follow(cloud, args, ("POST", "/snapshots"), body, kind="snapshot")
-    return volumes.tell(args, made, f"{args.volume} has the snapshot {name}")
+    return volumes.tell(args, made, f"created snapshot {name} of {args.volume}")

@@ -5,7 +5,7 @@ Adding the first client creates the VPN server. Servers on the network see each 
 
 Example:
     $ nova0 vpn demo --client laptop
-    laptop.conf reaches 10.0.0.0/24 through 192.0.2.11:51821: `wg-quick up ./laptop.conf`
+    laptop.conf routes 10.0.0.0/24 through 192.0.2.11:51821: connect with `wg-quick up ./laptop.conf`
     $ nova0 vpn demo --list
     $ nova0 vpn demo --revoke laptop
     $ nova0 vpn demo --delete
@@ -42,7 +42,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.output import say, show_json, show_table
 
     if (args.list or args.revoke or args.delete) and (args.output or args.endpoint or args.host):
-        raise Failure("--output, --endpoint and --host are for a new client: leave them out")
+        raise Failure("--output, --endpoint and --host apply only when adding a client")
     project = vpns.Project(Cloud.of(args), args.project, args.network)
     if args.list:
         found = project.servers()
@@ -52,18 +52,21 @@ def run(args: argparse.Namespace) -> int:
             rows = [
                 [" ".join(vpn["routes"]), vpns.endpoint(vpn), vpn["status"], _names(vpn), vpn["error"]] for vpn in found
             ]
-            show_table(["REACHES", "THROUGH", "STATUS", "CLIENTS", "ERROR"], rows, below="ERROR")
+            show_table(["ROUTES", "ENDPOINT", "STATUS", "CLIENTS", "ERROR"], rows, below="ERROR")
         else:
-            say("the project has no VPN: `nova0 vpn` makes one")
+            say("the project has no VPN: create one with `nova0 vpn`")
         return 0
     if args.revoke:
-        result, line = project.revoke(args.revoke), f"{args.revoke} is shut out"
+        result, line = project.revoke(args.revoke), f"{args.revoke} is revoked"
     elif args.delete:
-        result, line = project.delete(), "the VPN is deleted: its host shuts all clients out as it hears of that"
+        result, line = (
+            project.delete(),
+            "the VPN is deleted: its clients are disconnected when its host receives the change",
+        )
     else:
         result = project.add_client(args.client, args.output, args.endpoint, args.host)
         file = result["file"]
-        line = f"{file} reaches {', '.join(result['routes'])} through {result['endpoint']}: "
+        line = f"{file} routes {', '.join(result['routes'])} through {result['endpoint']}: connect with "
         line += f"`wg-quick up {file if '/' in file else './' + file}`"
     if args.json:
         show_json(result)

@@ -141,8 +141,8 @@ def _sentence(event: Mapping[str, Any], networks: Mapping[str, str]) -> str:
     topic = str(event["topic"]).partition("@")[0]
     if (topic, event["method"]) == ("network", "changed"):
         network = str(arguments.get("network_id"))
-        return f"network {networks.get(network, network)} changed: its hosts update it"
+        return f"network {networks.get(network, network)} changed: its hosts are updating"
     if (topic, event["method"]) == ("conductor", "power_changed"):
         why = f" ({arguments['reason']})" if arguments.get("reason") else ""
-        return f"server {arguments.get('uuid')} changed by itself{why}"
+        return f"server {arguments.get('uuid')} changed state on its host{why}"
     return ""

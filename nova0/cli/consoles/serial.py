@@ -39,7 +39,7 @@ class Keyboard(Pipes):
                 self.has_left = True
             elif meant := self._meant(typed) if self._has_escapes else typed:
                 return meant
-        raise ConnectionError("its viewer has left")
+        raise ConnectionError("the client disconnected")
 
     def send(self, data: bytes) -> None:
         super().send(data)
@@ -65,13 +65,17 @@ def attach(console: End, name: str) -> int:
     """Until the person leaves. Raises Failure when the console ends first, and terminal.Unread."""
     keyboard = Keyboard()
     if os.isatty(0):
-        print(f"Connected to {name}. Enter shows a prompt; ~. leaves; ~r at a shell sets its size.", file=sys.stderr)
+        print(
+            f"Connected to {name}. Press Enter for a prompt, ~. to disconnect, or ~r in a shell to set the terminal "
+            "size.",
+            file=sys.stderr,
+        )
     try:
         with _raw():
             relay(keyboard, console)
     except OSError as error:
         if not keyboard.has_left:
-            raise Failure(f"the console has ended: {error}") from error
+            raise Failure(f"the console was closed: {error}") from error
     return 0
 
 

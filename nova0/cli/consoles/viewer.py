@@ -30,26 +30,26 @@ def serve(way: ByApi | Here, port: int | None) -> int:
 
     def carry(connection: socket.socket, peer: tuple[str, int]) -> None:
         if _user_of(peer, connection.getsockname()) != os.geteuid():
-            terminal.complain("a connection of another user of this machine was refused")
+            terminal.complain("refused a connection from another user of this machine")
             return
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             with way.connect("vnc") as screen:
-                relay(Connected(connection, "its viewer has left"), screen)
+                relay(Connected(connection, "the client disconnected"), screen)
         except (Failure, OSError) as error:
-            terminal.complain(f"a connection has ended: {error}")
+            terminal.complain(f"a connection was closed: {error}")
 
     server = StreamServer((LOOPBACK, port or 0), carry)
     try:
         server.start()
     except OSError as error:
-        raise Failure(f"{LOOPBACK}:{port}: {error.strerror}: name another --port") from error
+        raise Failure(f"{LOOPBACK}:{port}: {error.strerror}: choose another --port") from error
     has_desktop = port is None and (os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
     viewer = next((name for name in VIEWERS if has_desktop and shutil.which(name)), None)
     if viewer is not None:
         return subprocess.call([viewer, VIEWERS[viewer].format(host=LOOPBACK, port=server.server_port)])
     print(f"vnc://{LOOPBACK}:{server.server_port}", flush=True)
-    print("Open that with a VNC viewer; Ctrl-C ends it.", file=sys.stderr)
+    print("Open this address in a VNC viewer. Press Ctrl-C to stop.", file=sys.stderr)
     gevent.wait()
     return 0
 

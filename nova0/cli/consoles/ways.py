@@ -55,7 +55,7 @@ class ByApi:
                 opened = websocket.connect(connection, url.netloc, path, {"Accept": "application/json"})
                 connection.settimeout(None)
             except websocket.Refused as error:
-                raise Failure(f"no console: {reason(error.body) or error}") from error
+                raise Failure(f"cannot open the console: {reason(error.body) or error}") from error
             except OSError as error:
                 raise Failure(f"{url.netloc}: {error}: is the controller up?") from error
             yield opened
@@ -68,7 +68,7 @@ class Here:
         self._call, self._in_turn = call, RLock()
 
     def url(self, kind: str) -> str:
-        raise Failure("a browser needs the controller: without --url this command serves a viewer on this machine")
+        raise Failure("--url requires the controller: omit it to use a VNC viewer on this machine")
 
     def screenshot(self) -> bytes:
         return bytes(self._ask("screenshot", project_id=""))
@@ -80,7 +80,9 @@ class Here:
             try:
                 connection.connect(path)
             except OSError as error:
-                raise Failure(f"{path}: {error.strerror}: it is for root and the user nova0 runs as") from error
+                raise Failure(
+                    f"{path}: {error.strerror}: only root and the user that runs nova0 have access"
+                ) from error
             yield Connected(connection, "the server has stopped or moved, or nova0 was stopped here")
 
     def _ask(self, method: str, **arguments: Any) -> Any:

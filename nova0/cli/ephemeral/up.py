@@ -25,7 +25,9 @@ def up(args: argparse.Namespace) -> int:
     if not args.fake:
         raise Failure("--ephemeral needs --fake: real guests would outlive their cloud", code=2)
     if given := [f"--{name.replace('_', '-')}" for name in OF_LASTING_CLOUDS if getattr(args, name)]:
-        raise Failure(f"--ephemeral takes no {', '.join(given)}: it is one fake host on loopback", code=2)
+        raise Failure(
+            f"--ephemeral cannot be combined with {', '.join(given)}: it runs one simulated host on loopback", code=2
+        )
     for number in (signal.SIGINT, signal.SIGTERM):  # a shell's `&` has the first ignored
         signal.signal(number, signal.default_int_handler)
     cloud = EphemeralCloud(args.port or 0, detached=args.daemon)
@@ -43,7 +45,7 @@ def up(args: argparse.Namespace) -> int:
         while os.getppid() == parent:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 if code := cloud.process.wait(LOOK_S):
-                    raise Failure(f"the ephemeral cloud has ended with {code}: {cloud.last_words()}")
+                    raise Failure(f"the ephemeral cloud exited with code {code}: {cloud.last_words()}")
                 break
     return 0
 
@@ -52,7 +54,7 @@ def _how_to_use(cloud: EphemeralCloud, took_s: float, daemon: bool) -> str:
     variables = " ".join(f"{name}={shlex.quote(value)}" for name, value in cloud.environment.items())
     ending = f"`kill {cloud.facts['pid']}`" if daemon else "Ctrl-C"
     return (
-        f"nova0 is up after {took_s:.1f} s: {cloud.url} (ephemeral: {ending} ends it, and nothing stays)\n"
-        f"export {variables}\n"
-        "try: openstack server create --image tiny --flavor m1.tiny --network private first"
+        f"nova0 is up after {took_s:.1f} s: {cloud.url} (ephemeral: {ending} stops it and deletes its data)\nexport "
+        f"{variables}\ntry: openstack --os-cloud nova0 server create --image tiny --flavor m1.tiny --network private "
+        "first"
     )

@@ -41,7 +41,7 @@ def local_node(args: argparse.Namespace, processes: tuple[str, ...] = PROCESSES)
         return
     _refuse_evicted(state_paths[0])
     looked = " and ".join(str(place / "run") for place in state_paths)
-    nobody = f"no agent of nova0 runs here ({looked}): `nova0 up` or `nova0 join -`"
+    nobody = f"nova0 is not running on this machine (checked {looked}): run `nova0 up` or `nova0 join -`"
     raise Failure(refused[0]) if refused else NoNode(nobody)
 
 
@@ -68,12 +68,33 @@ def arguments(words: list[str]) -> dict[str, Any]:
     for word in words:
         key, equals, value = word.partition("=")
         if not equals or not key.isidentifier():
-            raise Failure(f"{word!r} is no key=value", code=2)
+            raise Failure(f"{word!r} must have the form key=value", code=2)
         try:
             found[key] = json.loads(value)
         except ValueError:
             found[key] = value
     return found
+
+
+def declared_strings(node: Any, agent: str, method: str, words: list[str]) -> dict[str, str]:
+    """Return the original text of the arguments that parse as another JSON type, but are declared as `str`.
+
+    `null` stays None for an optional string. If the agent cannot be described, the result is empty.
+    """
+    from nova0.mesh.errors import MeshError
+
+    parsed = {key: value for key, value in arguments(words).items() if not isinstance(value, str)}
+    try:
+        rows = node.describe(agent) if parsed else []
+    except MeshError:
+        return {}
+    types: dict[str, str] = next((row["arguments"] for row in rows if row["method"] == method), {})
+    texts = {key: text for key, _, text in (word.partition("=") for word in words)}
+    return {
+        key: texts[key]
+        for key, value in parsed.items()
+        if types.get(key) == "str" or (types.get(key) == "str | None" and value is not None)
+    }
 
 
 def agent_name(text: str) -> str:

@@ -31,7 +31,10 @@ def everything(state_path: Path, kind: str = "") -> list[dict[str, Any]]:
     except FileNotFoundError:
         return []
     except ValueError as error:
-        raise Failure(f"{path} is damaged ({error}): it tells what nova0 wrote elsewhere; mend or remove it") from error
+        raise Failure(
+            f"{path} is damaged ({error}): repair or remove it. It lists the files that nova0 wrote outside its state "
+            "directory"
+        ) from error
     return [one for one in found if kind in ("", one["kind"])]
 
 

@@ -61,7 +61,7 @@ def load(state_path: Path) -> Role | None:
     except FileNotFoundError:
         return None
     except PermissionError as error:
-        raise Failure(f"{path_of(state_path)} is another user's: use sudo, or set NOVA0_STATE_PATH") from error
+        raise Failure(f"{path_of(state_path)} belongs to another user: use sudo, or set NOVA0_STATE_PATH") from error
     except (ValueError, TypeError) as error:
         raise Failure(f"{path_of(state_path)} is damaged ({error}): remove it and run `nova0 up` again") from error
 
@@ -83,5 +83,5 @@ def make_state(state_path: Path) -> None:
         log.make_folder(state_path / "log")
     except OSError as error:
         raise Failure(
-            f"{state_path}: {error.strerror}: run it with sudo, or set NOVA0_STATE_PATH to a folder of your own"
+            f"{state_path}: {error.strerror}: use sudo, or set NOVA0_STATE_PATH to a directory that you own"
         ) from error

@@ -88,10 +88,10 @@ def wait_ready(
         if supervisor.poll() is not None:
             if processes.runs_unseen(state_path):
                 raise Failure(
-                    f"nova0 runs on {state_path} already, where this process cannot see it (another container?): stop "
-                    "it there, or set NOVA0_STATE_PATH to another folder"
+                    f"{state_path} is in use by a nova0 process that is not visible from here (another container?): "
+                    "stop it, or set NOVA0_STATE_PATH to another directory"
                 )
-            raise Failure(refused or f"the supervisor ended at once: see {state_path}/log/up.log")
+            raise Failure(refused or f"the supervisor exited immediately: see {state_path}/log/up.log")
         if refused:
             running.end()
             raise Failure(refused)

@@ -33,7 +33,7 @@ def is_ours(state_path: Path) -> bool:
     try:
         return any((state_path / name).exists() for name in known)
     except PermissionError:
-        raise Failure(f"{state_path} is another user's: use sudo, or set NOVA0_STATE_PATH") from None
+        raise Failure(f"{state_path} belongs to another user: use sudo, or set NOVA0_STATE_PATH") from None
 
 
 def is_hosts(state_path: Path) -> bool:
@@ -48,8 +48,8 @@ def take(state_path: Path) -> None:
         if others:
             shown = ", ".join(others[:3]) + (", ..." if len(others) > 3 else "")
             raise Failure(
-                f"{state_path} is not nova0's and not empty ({shown}): nothing was written there; set NOVA0_STATE_PATH "
-                "to a folder of nova0's own"
+                f"{state_path} is not a nova0 state directory and not empty ({shown}): nothing was written there; set "
+                "NOVA0_STATE_PATH to a dedicated directory"
             )
     if not (state_path / MARK).exists():
         atomic_file.write(state_path / MARK, _TEXT, 0o644)
@@ -58,7 +58,10 @@ def take(state_path: Path) -> None:
 def refuse_if_not_ours(state_path: Path) -> None:
     """Before anything is taken away. Raises Failure."""
     if not is_ours(state_path):
-        raise Failure(f"{state_path} is not nova0's: nothing was removed; see NOVA0_STATE_PATH and `nova0 config show`")
+        raise Failure(
+            f"{state_path} is not a nova0 state directory: nothing was removed; see NOVA0_STATE_PATH and `nova0 "
+            "config show`"
+        )
     mounts = _mounted_below(state_path)
     if mounts:
         raise Failure(f"{mounts[0]} is a mount point: unmount it first; nothing was removed")
@@ -76,14 +79,14 @@ def remove(state_path: Path, keep: tuple[str, ...] = ()) -> list[str]:
         else:
             path.unlink(missing_ok=True)
     if keep:
-        return [f"{state_path}, but for {', '.join(name for name in keep if (folder / name).exists()) or 'nothing'}"]
+        return [f"{state_path}; kept: {', '.join(name for name in keep if (folder / name).exists()) or 'nothing'}"]
     left = sorted(path.name for path in folder.iterdir() if path.name != MARK)
     (folder / MARK).unlink(missing_ok=True)
     if left:
-        return [f"what is nova0's in {state_path}; kept: {', '.join(left[:5])}{', ...' if len(left) > 5 else ''}"]
+        return [f"nova0's files in {state_path}; kept: {', '.join(left[:5])}{', ...' if len(left) > 5 else ''}"]
     if state_path.is_symlink() or os.path.ismount(folder):
         kind = "link" if state_path.is_symlink() else "mount point"
-        return [f"what is in {state_path}; the folder stays, it is a {kind}"]
+        return [f"the contents of {state_path}; the directory was kept because it is a {kind}"]
     folder.rmdir()
     return [str(state_path)]
 

@@ -70,19 +70,19 @@ class Child:
         how = f"killed by signal {-code}" if code < 0 else f"exit code {code}"
         why = last_line(self.log)
         if self.watch is not None:
-            why = "its loop was blocked" if self.watch.given_up else why
+            why = "its event loop was blocked" if self.watch.given_up else why
             self.watch.close()
             self.watch = None
-        self._say(f"{self.name} ended ({how}{f': {why}' if why else ''}); starting it again in {self._pause_s:g} s")
+        self._say(f"{self.name} exited ({how}{f': {why}' if why else ''}); starting it again in {self._pause_s:g} s")
         self.start_at = time.monotonic() + self._pause_s
         self._pause_s = min(self._pause_s * 2, LONGEST_PAUSE_S)
 
     def _look_at_loop(self) -> None:
         why = self.watch.look(time.monotonic()) if self.watch is not None else ""
         if why:
-            self._say(f"{self.name}: {why}: ending it; the stacks of its threads are in {self.log}")
+            self._say(f"{self.name}: {why}: terminating it; its stack traces are in {self.log}")
             with contextlib.suppress(OSError), open(self.log, "ab") as out:
-                out.write(f"nova0 {self.name}: {why}: the supervisor ends it. Its threads:\n".encode())
+                out.write(f"nova0 {self.name}: {why}: the supervisor is terminating it. Its threads:\n".encode())
 
     def end(self) -> None:
         if self.process is None:
@@ -91,7 +91,7 @@ class Child:
         try:
             self.process.wait(CHILD_ENDS_WITHIN_S)
         except subprocess.TimeoutExpired:
-            self._say(f"{self.name} did not end within {CHILD_ENDS_WITHIN_S:g} s: killed; guests run on")
+            self._say(f"{self.name} did not exit within {CHILD_ENDS_WITHIN_S:g} s and was killed; guests keep running")
             self.process.kill()
             self.process.wait()
 
@@ -120,7 +120,7 @@ def run(names: list[str], state_path: Path, tied: bool) -> int:
         selector.register(sys.stdin.fileno(), selectors.EVENT_READ)
     with processes.only_one(state_path, "up") as mine:
         if not mine:
-            _say("nova0 is up here already")
+            _say("nova0 is already running")
             return 1
         children = [Child(name, state_path / "log" / f"{name}.log", _say) for name in names]
         try:

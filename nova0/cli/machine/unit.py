@@ -60,7 +60,7 @@ def enable(program: str) -> None:
     """Write the unit and enable it; one that is not as we write it is left as it is. Raises Failure with what
     systemctl said."""
     if PATH.exists() and not is_ours():
-        raise Failure(f"{PATH} was written or changed by somebody: it stays; enable it as it is, or move it away first")
+        raise Failure(f"{PATH} was created or modified outside nova0: enable it with systemctl, or move it away first")
     try:
         atomic_file.write(PATH, text(program), 0o644)
     except OSError as error:
@@ -74,7 +74,10 @@ def disable() -> str:
     if not PATH.exists():
         return ""
     if not is_ours():
-        return f"kept: {PATH}, which somebody wrote or changed: disable it, or it starts nova0 at the next boot"
+        return (
+            f"kept: {PATH}, which was created or modified outside nova0: disable it, or it starts nova0 at the next "
+            "boot"
+        )
     if runs_systemd():
         _systemctl("disable", PATH.name)
     PATH.unlink(missing_ok=True)

@@ -56,7 +56,7 @@ class Watch:
             (now + STACKS_WITHIN_S, signal.SIGTERM),
             (now + STACKS_WITHIN_S + ENDS_WITHIN_S, signal.SIGKILL),
         ]
-        return f"its loop has been blocked for {self.blocked_s:.0f} s of its own running time"
+        return f"its event loop has been blocked for {self.blocked_s:.0f} s of running time"
 
     def _end(self, now: float) -> None:
         while self._ending and now >= self._ending[0][0]:

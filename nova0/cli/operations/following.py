@@ -43,21 +43,28 @@ def follow(
                 if asked["message"] == "Error":
                     viewer = host_view.with_host_names(cloud)
                     asked = viewer.ask("GET", "compute", history, headers=dict(_WITH_EVENTS)).json()["instanceAction"]
-                    why = next((one["details"] for one in asked["events"] if one["details"]), "something else ended it")
-                    raise Failure(f"{server['name']} is {now['status']}: {why}")
+                    why = next(
+                        (one["details"] for one in asked["events"] if one["details"]), "the operation was interrupted"
+                    )
+                    raise Failure(f"{server['name']} is {now['status']}: {cloud.qualify_hints(why)}")
                 if not last_step or any(one["event"] == last_step and one["finish_time"] for one in asked["events"]):
                     break
             if now["status"] == "ERROR" and now["OS-EXT-STS:task_state"] == "migrating":
                 raise Failure(f"{server['name']} is ERROR: {servers.reason(cloud, now)}")
-            for step in [one["event"] for one in asked["events"] if not one["finish_time"]][:1]:
-                percent = now.get("progress") or 0
-                progress.stage(step.replace("_", " "), f"{percent} %" if 0 < percent < 100 else "")
+            show_step(progress, asked["events"], now.get("progress") or 0)
             time.sleep(servers.POLL_S)  # polling: steps are not notified
     except KeyboardInterrupt:
-        raise Failure("interrupted: what was begun goes on; `nova0 ps` shows it", code=130) from None
+        raise Failure("interrupted: the operation continues in the background; see `nova0 ps`", code=130) from None
     finally:
         progress.end()
     return answer.json() if answer.content else {}
+
+
+def show_step(progress: Progress, events: list[dict[str, Any]], percent: int) -> None:
+    """Show the current step. A migration's percentage describes its copy step, so later steps omit it."""
+    is_stale = any(one["event"] == "copy" and one["finish_time"] for one in events)
+    for step in [one["event"] for one in events if not one["finish_time"]][:1]:
+        progress.stage(step.replace("_", " "), f"{percent} %" if 0 < percent < 100 and not is_stale else "")
 
 
 def tell(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], outcome: str, **more: Any) -> int:
@@ -66,7 +73,7 @@ def tell(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], outcome
         status = cloud.get("compute", f"/servers/{server['id']}")["server"]["status"]
         show_json({"id": server["id"], "name": server["name"], "status": status, **more})
     elif args.no_wait:
-        print(f"{server['name']} is at it: `nova0 ps`")
+        print(f"{server['name']}: request accepted; see `nova0 ps`")
     else:
         print(server["name"], outcome)
     return 0

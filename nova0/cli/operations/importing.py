@@ -46,7 +46,7 @@ def find(source: str, uri: str) -> Found:
         return _disk(Path(source))
     domain = ET.fromstring(_definition(source, uri))  # noqa: S314  libvirt's own answer
     if domain.find(f"metadata/{{{NAMESPACE}}}guest") is not None:
-        raise Failure(f"{source} is a server of nova0 already: `nova0 snapshot` makes an image of one")
+        raise Failure(f"{source} is already a nova0 server: use `nova0 snapshot` to create an image of it")
     if domain.findtext("os/kernel"):
         raise Failure(f"{source} boots a kernel outside its disk, but an imported server boots from its disk")
     disks = domain.findall("devices/disk[@device='disk']")
@@ -94,7 +94,7 @@ def _place(domain: str, disk: ET.Element) -> tuple[Path, str]:
     for one in disk.iterfind("source"):
         if place := one.get("file") or one.get("dev"):
             return Path(place), next((driver.get("type", "raw") for driver in disk.iterfind("driver")), "raw")
-    raise Failure(f"{domain} has a disk that is no file or device here: copy it to a file, and import each file")
+    raise Failure(f"{domain} has a disk that is not a local file or device: copy it to a file, and import each file")
 
 
 @contextmanager
@@ -115,7 +115,9 @@ def _definition(name: str, uri: str) -> str:
         with libvirt.openReadOnly(uri) as connection:
             domain = connection.lookupByName(name)
             if domain.isActive() or domain.hasManagedSaveImage():
-                raise Failure(f"{name} is not shut down, so a copy would not be whole: `virsh shutdown {name}` first")
+                raise Failure(
+                    f"{name} is not shut down, so a copy would be inconsistent: run `virsh shutdown {name}` first"
+                )
             return str(domain.XMLDesc())
     except libvirt.libvirtError as error:
         raise Failure(f"there is no file {name}, and no such domain at {uri} (--connect): {error}") from None
@@ -128,7 +130,9 @@ def _disk(path: Path, disk_format: str = "", **more: Any) -> Found:
     )
     for one in chain:
         if one["format"] not in ("qcow2", "raw") or one.get("format-specific", {}).get("data", {}).get("data-file"):
-            raise Failure(f"{one['filename']} is no plain qcow2 or raw disk: `qemu-img convert -O qcow2` makes one")
+            raise Failure(
+                f"{one['filename']} is not a plain qcow2 or raw disk: convert it with `qemu-img convert -O qcow2`"
+            )
     size_gb, bases = -(-chain[0]["virtual-size"] // 1024**3), [one["filename"] for one in chain[1:]]
     return Found(disk=path, disk_format=chain[0]["format"], size_gb=size_gb, bases=bases, **more)
 
@@ -137,7 +141,7 @@ def _qemu_img(*words: str) -> str:
     try:
         done = subprocess.run(["qemu-img", *words], capture_output=True, text=True, check=False)
     except FileNotFoundError:
-        raise Failure("no qemu-img here: install qemu-utils") from None
+        raise Failure("qemu-img was not found: install qemu-utils") from None
     if done.returncode:
         raise Failure(f"{' '.join(done.stderr.split())}: nothing was imported")
     return done.stdout

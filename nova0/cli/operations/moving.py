@@ -62,7 +62,7 @@ def steer(cloud: Cloud, server: Server, abort: bool) -> None:
     path = f"/servers/{server['id']}/migrations"
     under_way = cloud.get("compute", path)["migrations"]
     if not under_way:
-        raise Failure(f"{server['name']} is {server['status']} on {server[HOST]}, and no live migration is under way")
+        raise Failure(f"{server['name']} is {server['status']} on {server[HOST]}, and no live migration is in progress")
     path += f"/{under_way[0]['id']}"
     if abort:
         cloud.ask("DELETE", "compute", path, headers=dict(_NEWEST))

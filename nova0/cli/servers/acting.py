@@ -35,12 +35,12 @@ def start(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Out
 
     def begin(server: Server) -> str:
         if _rests(server, "ACTIVE"):
-            return "runs already"
+            return "is already running"
         _not_in_error(server)
         _ask(cloud, server, {"PAUSED": "unpause", "SUSPENDED": "resume"}.get(server["status"], "os-start"))
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "runs") if wait else _is("starts"))
+    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "is running") if wait else _is("is starting"))
 
 
 def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
@@ -48,14 +48,14 @@ def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outc
 
     def begin(server: Server) -> str:
         if _rests(server, "SHUTOFF"):
-            return "is stopped already"
+            return "is already stopped"
         if server["status"] == "PAUSED":  # it cannot hear
             again = f"nova0 start {servers.typed(server['name'])}"
-            raise Failure(f"it is paused: `{again}` first, or `nova0 restart --hard`")
+            raise Failure(f"the server is paused: run `{again}` first, or `nova0 restart --hard`")
         _ask(cloud, server, "os-stop")
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "SHUTOFF", "is stopped") if wait else _is("stops"))
+    return _each(cloud, names, begin, _until(cloud, "SHUTOFF", "is stopped") if wait else _is("is stopping"))
 
 
 def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool = True) -> Iterator[Outcome]:
@@ -70,7 +70,7 @@ def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool =
             _ask(cloud, server, "reboot", {"type": "HARD" if hard else "SOFT"})
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "runs again") if wait else _is("restarts"))
+    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "is restarted") if wait else _is("is restarting"))
 
 
 def delete(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
@@ -80,18 +80,20 @@ def delete(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Ou
         try:
             cloud.delete("compute", f"/servers/{server['id']}")
         except NotFound:  # somebody else was quicker
-            return "is gone"
+            return "is deleted"
         return ""
 
     def ended(server: Server) -> str:
         try:
             now = cloud.get("compute", f"/servers/{server['id']}")["server"]
         except NotFound:
-            return "is gone"
+            return "is deleted"
         if _rests(now, "SOFT_DELETED"):
-            return f"is deleted; for a while `openstack server restore {server['id']}` brings it back"
+            return (
+                f"is soft-deleted; until it is reclaimed, `{cloud.openstack} server restore {server['id']}` restores it"
+            )
         if now["status"] == "ERROR" and now.get("OS-EXT-STS:task_state") is None:
-            raise Failure(f"it could not be deleted: {servers.reason(cloud, now) or 'no reason is given'}")
+            raise Failure(f"the server could not be deleted: {servers.reason(cloud, now) or 'no reason was reported'}")
         return ""
 
     return _each(cloud, names, begin, ended if wait else _is("is being deleted"))
@@ -124,7 +126,7 @@ def _each(
             try:
                 said, error = ended(server), ""
                 if not said and time.monotonic() > deadline:
-                    raise Failure(f"not done after {WITHIN_S:.0f} s; it goes on: `nova0 ps`")
+                    raise Failure(f"still in progress after {WITHIN_S:.0f} s: see `nova0 ps`")
             except Failure as failure:
                 said, error = "", failure.message
             if said or error:
@@ -146,7 +148,7 @@ def _rests(server: Server, status: str) -> bool:
 def _not_in_error(server: Server) -> None:
     if server["status"] == "ERROR":
         restart = f"nova0 restart --hard {servers.typed(server['name'])}"
-        raise Failure(f"it is in ERROR: `{restart}` may mend it; `nova0 ps` says why")
+        raise Failure(f"the server is in ERROR: `nova0 ps` shows the cause, and `{restart}` may fix it")
 
 
 def _is(said: str) -> Callable[[Server], str]:
@@ -160,13 +162,15 @@ def _until(cloud: Cloud, status: str, said: str) -> Callable[[Server], str]:
         try:
             now = cloud.get("compute", f"/servers/{server['id']}")["server"]
         except NotFound:
-            raise Failure("somebody deleted it meanwhile") from None
+            raise Failure("the server was deleted by another request") from None
         if now.get("OS-EXT-STS:task_state") is not None:
             return ""
         why = servers.failed_action(cloud, server["id"])
         if now["status"] == status and not why:
             return said
-        raise Failure(f"it is {now['status']}: {servers.reason(cloud, now) or why or 'somebody asked for that'}")
+        raise Failure(
+            f"the server is {now['status']}: {servers.reason(cloud, now) or why or 'another request changed its state'}"
+        )
 
     return ended
 
@@ -186,7 +190,7 @@ def tell(outcomes: Iterator[Outcome], doing: str, as_json: bool) -> int:
             passing.draw(doing)
     except KeyboardInterrupt:
         passing.clear()
-        raise Failure("interrupted: what was begun goes on; `nova0 ps` shows it", code=130) from None
+        raise Failure("interrupted: the operation continues in the background; see `nova0 ps`", code=130) from None
     finally:
         passing.clear()
     if as_json:

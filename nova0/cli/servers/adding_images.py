@@ -65,7 +65,9 @@ def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86
     known = distributions.find(word)
     if known is None:
         if "://" in word and urlsplit(word).scheme not in ("http", "https"):
-            raise Failure(f"{word}: only http and https are fetched; fetch it first, then add the file", code=2)
+            raise Failure(
+                f"{word}: only http and https URLs are supported; download the file first, then add it", code=2
+            )
         file = unquote(urlsplit(word).path) if "://" in word else word
         return Source(place=word, name=_SUFFIXES.sub("", Path(file).name), checksums=checksums)
     entry, version = known
@@ -76,7 +78,7 @@ def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86
     listing = _text(base) if "*" in image + sums else ""
     image = distributions.newest(image, listing) if "*" in image else image
     if not image:
-        raise Failure(f"{base} lists no image of {word}: look there, and add its address")
+        raise Failure(f"{base} lists no image of {word}: find the image on that site and add it by URL")
     sums = sums.replace("{image}", image)
     sums = distributions.newest(sums, listing) if "*" in sums else sums
     checksum = distributions.sum_of(image, _text(base + sums)) if sums else ""
@@ -100,10 +102,10 @@ def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86
 def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> dict[str, Any]:
     """The image as the cloud has it then. Raises Failure, with nothing left anywhere."""
     if not source.name:
-        raise Failure(f"{source.place} has no name of a file: give --name", code=2)
+        raise Failure(f"{source.place} has no file name: use --name", code=2)
     refuse_taken(cloud, source.name)
     with ending_by_signals(), _opened(source, progress) as offered, _unpacked(offered, source, progress) as file:
-        progress.stage("looking into it")
+        progress.stage("inspecting")
         disk_format, virtual_size = _look(file, source)
         body = {
             "name": source.name,
@@ -123,7 +125,7 @@ def refuse_taken(cloud: Cloud, name: str) -> None:
     if there:
         state = "" if there[0]["status"] == "active" else f", {there[0]['status']}"
         remove = f"nova0 image rm {servers.typed(name)}"
-        raise Failure(f"there is an image {name} already{state}: `{remove}` first, or choose another name")
+        raise Failure(f"an image named {name} already exists{state}: run `{remove}` first, or choose another name")
 
 
 def _interrupt(number: int, frame: Any) -> None:
@@ -155,7 +157,7 @@ def _opened(source: Source, progress: Progress) -> Iterator[BinaryIO]:
         return
     try:
         if Path(source.place).exists() and not Path(source.place).is_file():  # a pipe would be waited for
-            raise Failure(f"{source.place} is no plain file")
+            raise Failure(f"{source.place} is not a regular file")
         file = open(source.place, "rb")  # noqa: SIM115 - closed below
     except OSError as error:
         known = f"; short names: {', '.join(distributions.DISTRIBUTIONS)}" if "/" not in source.place else ""
@@ -193,8 +195,8 @@ class _Checksum:
         for checksum, known in self._hashes.items():
             if known.hexdigest() != checksum:
                 raise Failure(
-                    f"{self._place}: its {known.name.upper()} is {known.hexdigest()}, and should be {checksum}: "
-                    "damaged, or not what it claims to be. Nothing was added"
+                    f"{self._place}: checksum mismatch: its {known.name.upper()} is {known.hexdigest()}, but should "
+                    f"be {checksum}. Nothing was added"
                 )
 
 
@@ -222,7 +224,7 @@ def _fetch(source: Source, file: BinaryIO, progress: Progress) -> None:
         done = 0
         for done, block in _counted(answer.iter_content(BLOCK)):
             if done > MOST_UNPACKED_BYTES:  # also of zeroes, which take no room
-                raise Failure(f"{source.place} has over {MOST_UNPACKED_BYTES >> 30} GiB: that is no image")
+                raise Failure(f"{source.place} exceeds the image size limit of {MOST_UNPACKED_BYTES >> 30} GiB")
             check.update(block)
             _write(file, block)
             progress.stage("fetching", _amount(done, total))
@@ -240,14 +242,14 @@ def _text(url: str) -> str:
         for block in answer.iter_content(BLOCK):
             text += block
             if len(text) > MOST_TEXT_BYTES:
-                raise Failure(f"{url} has over {MOST_TEXT_BYTES >> 20} MiB: that is no list")
+                raise Failure(f"{url} exceeds the limit of {MOST_TEXT_BYTES >> 20} MiB for an index or checksum file")
     return text.decode(errors="replace")
 
 
 def _refuse_open_way(url: str, answer: requests.Response) -> None:
     led = [step.url for step in (*answer.history, answer) if not step.url.startswith("https:")]
     if url.lower().startswith("https:") and led:
-        raise Failure(f"{url} leads to {led[0]}, which anybody on the way can change: nothing was fetched")
+        raise Failure(f"{url} redirects to the insecure URL {led[0]}: nothing was fetched")
 
 
 @contextmanager
@@ -256,19 +258,22 @@ def _asked(url: str) -> Iterator[requests.Response]:
     try:
         with requests.get(url, stream=True, timeout=TIMEOUT_S, headers={"Accept-Encoding": "identity"}) as answer:
             if answer.status_code != 200:
-                raise Failure(f"{url}: {answer.status_code} {answer.reason}: look whether it is still there")
+                raise Failure(f"{url}: {answer.status_code} {answer.reason}: check the URL")
             answer.raw.headers.pop("Content-Encoding", None)  # some say so of a packed file, which would be unpacked
             yield answer
     except requests.RequestException as error:
         why = str(error).rpartition(": ")[2].strip("()'\"")
-        raise Failure(f"{url} cannot be fetched ({why}): is this machine on the net? See also https_proxy") from error
+        raise Failure(f"{url} cannot be fetched ({why}): check the network connection and https_proxy") from error
 
 
 def _refuse_no_room(file: BinaryIO, more: int) -> None:
     room = os.fstatvfs(file.fileno())
     free = room.f_bavail * room.f_frsize
     if free < more + SPARE_BYTES:
-        raise Failure(f"too little room to fetch it ({free >> 20} MiB free): set TMPDIR to a folder on a larger disk")
+        raise Failure(
+            f"not enough disk space for the download ({free >> 20} MiB free): set TMPDIR to a directory on a larger "
+            "disk"
+        )
 
 
 def _write(file: BinaryIO, block: bytes) -> None:
@@ -295,11 +300,13 @@ def _unpacked(file: BinaryIO, source: Source, progress: Progress) -> Iterator[Bi
         try:
             for done, block in _counted(unpack(file)):
                 if done > MOST_UNPACKED_BYTES:
-                    raise Failure(f"{source.place} unpacks to over {MOST_UNPACKED_BYTES >> 30} GiB: that is no image")
+                    raise Failure(
+                        f"{source.place} unpacks to more than the image size limit of {MOST_UNPACKED_BYTES >> 30} GiB"
+                    )
                 _write(whole, block)
                 progress.stage("unpacking", _amount(done, 0))
         except (EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
-            raise Failure(f"{source.place} cannot be unpacked ({kind}: {error}): is it whole?") from error
+            raise Failure(f"{source.place} cannot be unpacked ({kind}: {error}): the file may be incomplete") from error
         whole.truncate(done)
         yield whole
 
@@ -316,7 +323,7 @@ def _from_xz(file: BinaryIO) -> Iterator[bytes]:
         unpacker = lzma.LZMADecompressor(lzma.FORMAT_XZ, memlimit=MOST_UNPACKER_BYTES)
         while not unpacker.eof:
             if unpacker.needs_input and not rest and not (rest := file.read(BLOCK)):
-                raise EOFError("it ends too early")
+                raise EOFError("unexpected end of file")
             yield unpacker.decompress(rest, BLOCK)
             rest = b""
         rest = unpacker.unused_data or file.read(BLOCK)
@@ -329,7 +336,7 @@ def _look(file: BinaryIO, source: Source) -> tuple[str, int]:
     size = os.fstat(file.fileno()).st_size
     found = layout.detect(head)
     if size and found == "raw" and not layout.packed(head) and (size % 512 or b"\0" not in head[:512]):
-        raise Failure(f"{source.place} is no disk image: it begins with {head[:24]!r}")
+        raise Failure(f"{source.place} is not a disk image: it begins with {head[:24]!r}")
     disk_format = found if found in ("qcow2", "iso") else "raw"
     try:
         virtual_size = inspection.inspect(file.fileno(), disk_format)
@@ -373,5 +380,5 @@ def _upload(cloud: Cloud, body: dict[str, Any], file: BinaryIO, progress: Progre
             except NotFound:
                 pass  # it never came to be
             except Failure as failure:
-                raise Failure(f"{failure.message}. It may have an image {image_id} without bytes now") from error
+                raise Failure(f"{failure.message}. An empty image {image_id} may have been left behind") from error
         raise

@@ -131,7 +131,7 @@ def find(name: str) -> tuple[Distribution, str] | None:
     for version in entry.versions:
         if wanted in (version, entry.codes.get(version)):
             return entry, version
-    raise Failure(f"no short name {name}: there is {', '.join(f'{word}/{known}' for known in entry.versions)}")
+    raise Failure(f"unknown version {name}: choose from {', '.join(f'{word}/{known}' for known in entry.versions)}")
 
 
 def filled(entry: Distribution, version: str, arch: str = X86_64) -> tuple[str, str, str]:

@@ -46,7 +46,8 @@ def troubles(cloud: Cloud, state_path: Path) -> dict[str, list[str]]:
     try:
         seer = cloud if cloud.is_admin else admin_of(cloud, state_path) or cloud
         for one in seer.get("nova0", "/troubles")["troubles"]:
-            found.setdefault(one["server"] or one["host"], []).append(f"{one['what']}: {one['remedy']}")
+            remedy = seer.qualify_hints(one["remedy"])
+            found.setdefault(one["server"] or one["host"], []).append(f"{one['what']}: {remedy}")
     except Failure:  # a controller of an earlier version
         pass
     return found
@@ -90,6 +91,21 @@ def admin_of(cloud: Cloud, state_path: Path) -> Cloud | None:
     except (Failure, KeyError):
         return None
     return admin
+
+
+def admin_in_project(cloud: Cloud) -> Cloud | None:
+    """Sign in as the administrator to the project of `cloud`. Return None without such credentials or such a role."""
+    admin = admin_of(cloud, cloud.state_path) if cloud.state_path else None
+    if admin is None:
+        return None
+    scope = {key: value for key, value in cloud.entry["auth"].items() if key.startswith("project_")}
+    auth = admin.entry["auth"] | scope | {"password": admin.configured_password()}
+    scoped = Cloud(admin.entry | {"auth": auth}, admin.name)  # It has no state path, so its token is not cached.
+    try:
+        scoped.sign_in()
+    except Failure:
+        return None
+    return scoped if scoped.is_admin and scoped.project_id == cloud.project_id else None
 
 
 def with_host_names(cloud: Cloud) -> Cloud:

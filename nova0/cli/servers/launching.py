@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import base64
+import hashlib
+import os
 import random
 import re
 import secrets
@@ -11,6 +13,7 @@ import time
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from nova0.cli import near
 from nova0.cli.cloud import seed
@@ -52,7 +55,9 @@ def create(
     taken = {server["name"] for server in cloud.pages("compute", "/servers", "servers")}
     if args.name in taken:
         if not allow_duplicate:
-            raise Failure(f"a server {args.name!r} is there already: choose another name, or none to have one invented")
+            raise Failure(
+                f"a server named {args.name!r} already exists: choose another name, or omit it to generate one"
+            )
         from nova0.cli import compat
 
         compat.warn_duplicate_name(args.name)
@@ -73,12 +78,30 @@ def create(
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
+    creator = cloud
     if args.host:
         body["availability_zone"] = f"nova:{args.host}"
+        if not cloud.is_admin and not os.environ.get("OS_CLOUD"):
+            creator = host_view.admin_in_project(cloud) or cloud
+        if creator is not cloud and "key_name" in body:
+            body["key_name"] = _copy_key(cloud, creator, body["key_name"])
     try:
-        return str(cloud.post("compute", "/servers", {"server": body})["server"]["id"]), image
+        return str(creator.post("compute", "/servers", {"server": body})["server"]["id"]), image
     except KeyboardInterrupt:
         raise interrupted(cloud, args.name) from None
+
+
+def _copy_key(owner: Cloud, admin: Cloud, name: str) -> str:
+    """Import a public key for the administrator, because key pairs belong to users. Return the name of the copy."""
+    pair = owner.get("compute", f"/os-keypairs/{quote(name, safe='')}")["keypair"]
+    copy = f"launch-{hashlib.sha256(pair['public_key'].encode()).hexdigest()[:32]}"
+    body = {"name": copy, "public_key": pair["public_key"], "type": pair["type"]}
+    try:
+        admin.post("compute", "/os-keypairs", {"keypair": body})
+    except Failure:
+        if all(one["keypair"]["name"] != copy for one in admin.get("compute", "/os-keypairs")["keypairs"]):
+            raise
+    return copy
 
 
 def choose_image(images: list[dict[str, Any]], wanted: str | None) -> dict[str, Any]:
@@ -88,14 +111,16 @@ def choose_image(images: list[dict[str, Any]], wanted: str | None) -> dict[str, 
             raise Failure(f"no image {wanted!r} yet: `nova0 image add {wanted}` fetches it")
         image = servers.chosen(_disks(images), wanted, "image")
         if image["status"] != "active":
-            raise Failure(f"image {wanted} is {image['status']}: upload its bytes first")
+            raise Failure(f"image {wanted} is {image['status']}: upload its data first")
         return image
     booting = bootable(images)
     if not booting:
         raise Failure("there is no image yet: run `nova0 image add alpine`, or on Debian `nova0 image build tiny`")
     if len(booting) > 1:
         names = sorted({image["name"] or image["id"] for image in booting})
-        raise Failure(f"which image? There is {', '.join(names)}: `nova0 launch {servers.typed(names[0])}`", code=2)
+        raise Failure(
+            f"specify an image ({', '.join(names)}), for example `nova0 launch {servers.typed(names[0])}`", code=2
+        )
     return booting[0]
 
 
@@ -133,7 +158,10 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
         min_disk = image.get("min_disk") or 0
         fitting = [one for one in fitting if one["ram"] >= DISTRIBUTION_MB and one["disk"] > min_disk] or fitting
     if not fitting:
-        raise Failure(f"no flavor is large enough for image {image['name']}: make one with `openstack flavor create`")
+        raise Failure(
+            f"no flavor is large enough for image {image['name']}: create one with `openstack --os-cloud nova0-admin "
+            "flavor create --ram MB --disk GB NAME`"
+        )
     return min(fitting, key=lambda flavor: (flavor["ram"], flavor["disk"], flavor["vcpus"]))
 
 
@@ -152,7 +180,7 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
     if len(networks) <= 1:  # the cloud takes that unless a stranger shares it, or makes one
         return "auto"
     have = ", ".join(network["name"] for network in networks)
-    raise Failure(f"name a --network ({have}), or none")
+    raise Failure(f"select a network with --network ({have}), or use --network none")
 
 
 def _seeded_key(cloud: Cloud) -> str | None:
@@ -184,18 +212,18 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
         progress.stage("address", servers.addresses(server)[0])
     if image.get("os_distro") == FAKE_DISTRO or image.get("disk_format") == "iso":
         return server
-    progress.stage("ready", "the guest boots")
+    progress.stage("ready", label="waiting for the guest")
     while not is_ready(console := servers.console(cloud, server_id)):
         _check(deadline, server, timeout_s)
         time.sleep(servers.POLL_S)  # polling: as any client of the compute API
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
         if server["status"] != "ACTIVE":
-            why = servers.reason(cloud, server) or "somebody asked for that"
-            raise Failure(f"{server['name']} is {server['status']} before it was ready: {why}")
+            why = servers.reason(cloud, server) or "another request changed its state"
+            raise Failure(f"{server['name']} became {server['status']} before it was ready: {why}")
     if servers.addresses(server) and has_no_address(console):
         raise Failure(
-            f"{server['name']} runs, but its network gave it no address: `nova0 doctor` on its host, and "
-            f"`nova0 log {servers.typed(server['name'])}`, say more; it is left as it is"
+            f"{server['name']} is running, but received no address from its network: see `nova0 doctor` on its host "
+            f"and `nova0 log {servers.typed(server['name'])}`. The server was kept"
         )
     return server
 
@@ -231,8 +259,8 @@ def has_no_address(console: str) -> bool:
 def _check(deadline: float, server: dict[str, Any], timeout_s: float) -> None:
     if time.monotonic() > deadline:
         raise Failure(
-            f"{server['name']} is {server['status']} but not ready after {timeout_s:g} s: "
-            f"see `nova0 log {servers.typed(server['name'])}`; it is left as it is"
+            f"{server['name']} is {server['status']} but not ready after {timeout_s:g} s: see `nova0 log "
+            f"{servers.typed(server['name'])}`. The server was kept"
         )
 
 
@@ -242,12 +270,14 @@ def interrupted(cloud: Cloud, name: str) -> Failure:
     try:
         for _ in range(4):
             if found := servers.called(cloud, name):
-                is_now = f"{name} is {found[0]['status']} and stays"
+                is_now = f"{name} is {found[0]['status']} and was kept"
                 return Failure(f"interrupted: {is_now}: `nova0 rm {typed}` removes it", code=130)
             time.sleep(servers.POLL_S)  # the question may still be on its way
     except (Failure, KeyboardInterrupt):
-        return Failure(f"interrupted: {name} may be there (`nova0 ps`): `nova0 rm {typed}` removes it", code=130)
-    return Failure("interrupted: no server was made", code=130)
+        return Failure(
+            f"interrupted: {name} may have been created (see `nova0 ps`): `nova0 rm {typed}` removes it", code=130
+        )
+    return Failure("interrupted: no server was created", code=130)
 
 
 def fault(cloud: Cloud, server: dict[str, Any]) -> str:
@@ -265,4 +295,6 @@ def fault(cloud: Cloud, server: dict[str, Any]) -> str:
             failed = next((event["event"] for event in events if event.get("result") == "Error"), failed)
     except Failure:
         pass
-    return (message or "it failed without a reason given") + (f" (in {failed})" if failed else "")
+    return (cloud.qualify_hints(message) or "the build failed for an unknown reason") + (
+        f" (in {failed})" if failed else ""
+    )

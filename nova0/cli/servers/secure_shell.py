@@ -29,20 +29,20 @@ def login(args: argparse.Namespace) -> int:
     """Become ssh. Returns only by raising Failure."""
     state_path = settings.folder(args)
     if shutil.which("ssh") is None:
-        raise Failure("there is no ssh here: install openssh-client")
+        raise Failure("ssh was not found: install openssh-client")
     cloud = Cloud.named(state_path=state_path)
     server = servers.find(cloud, args.name)
     if server["status"] in _RUNS and servers.is_pretended(cloud, server["id"]):
-        raise Failure(f"{server['name']} is pretended (its host has the fake driver): nothing runs in it to log in to")
+        raise Failure(f"{server['name']} is simulated (its host uses the fake driver), so you cannot log in to it")
     if not servers.addresses(server):
         raise Failure(f"{server['name']} has no address: `nova0 log {servers.typed(server['name'])}` shows its console")
     if server["status"] not in _RUNS:
-        runs_again = f"start {servers.typed(server['name'])}` has it run"
+        runs_again = f"start {servers.typed(server['name'])}` starts it"
         remedy = runs_again if server["status"] in ("SHUTOFF", "PAUSED", "SUSPENDED") else "ps` shows more"
         raise Failure(f"{server['name']} is {server['status']}, not ACTIVE: `nova0 {remedy}")
     identity = Path(args.identity) if args.identity else ssh_key.path_of(caller(), state_path)
     if not identity.exists():
-        raise Failure(f"no key {identity}: name yours with --identity")
+        raise Failure(f"the key {identity} does not exist: specify one with --identity")
     command = [*options(identity, _alias(cloud, server)), "-o", f"ProxyCommand={_proxy(args, server['id'])}"]
     user = args.user or _user(cloud, server)
     command += ["-l", user, server["id"], *args.remote]

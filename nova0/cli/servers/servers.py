@@ -39,7 +39,7 @@ def find(cloud: Cloud, name: str) -> dict[str, Any]:
         known = [server["name"] for server in cloud.pages("compute", "/servers", "servers")]
         raise NotFound(f"no server {name!r}: {near.instead(name, known, '`nova0 ps`')}")
     if len(same) > 1:
-        raise Failure(f"{len(same)} servers are called {name!r}: use the id ({', '.join(s['id'] for s in same)})")
+        raise Failure(f"{len(same)} servers are named {name!r}: use the ID ({', '.join(s['id'] for s in same)})")
     return same[0]
 
 
@@ -74,7 +74,7 @@ def chosen(items: list[dict[str, Any]], name: str, kind: str) -> dict[str, Any]:
     if not same:
         raise Failure(f"no {kind} {name!r}: {near.instead(name, [item['name'] for item in items])}")
     if len(same) > 1:
-        raise Failure(f"{len(same)} {kind}s are called {name!r}: use the id")
+        raise Failure(f"{len(same)} {kind}s are named {name!r}: use the ID")
     return same[0]
 
 
@@ -88,9 +88,9 @@ def reason(cloud: Cloud, server: dict[str, Any]) -> str:
     """Why it is in ERROR, or was paused or stopped though nobody asked for that, or that nothing runs for it; "" where
     there is nothing to say."""
     if server["status"] == "ERROR":
-        return str((server.get("fault") or {}).get("message") or "")
+        return cloud.qualify_hints(str((server.get("fault") or {}).get("message") or ""))
     if has_no_guest(server):
-        return "its host does not have its guest: `nova0 store accept --dry-run` on the controller searches all hosts"
+        return "the guest is missing from its host: `nova0 store accept --dry-run` on the controller searches all hosts"
     if server["status"] not in ("PAUSED", "SHUTOFF") or server.get("OS-EXT-STS:task_state"):
         return ""
     try:
@@ -138,4 +138,4 @@ def with_way_out(server: dict[str, Any]) -> Iterator[None]:
         if "vm_state" not in failure.message or server["status"] not in _WAYS_OUT:
             raise
         ways = " or ".join(f"`nova0 {verb} {typed(server['name'])}`" for verb in _WAYS_OUT[server["status"]])
-        raise Failure(f"{failure.message}. That state ends by {ways}", failure.code) from failure
+        raise Failure(f"{failure.message}. Run {ways} first", failure.code) from failure

@@ -60,11 +60,11 @@ def carry(cloud: Cloud, server_id: str, port: int) -> int:
             try:
                 relay(Pipes(), opened)
             except websocket.Closed as error:
-                raise Failure(f"the connection into the server ended: {error}") from error
+                raise Failure(f"the connection to the server was closed: {error}") from error
             except OSError as error:
-                raise Failure(f"the connection into the server was cut: {error}: is {place} up?") from error
+                raise Failure(f"the connection to the server was lost: {error}: is {place} up?") from error
     except websocket.Refused as error:
-        raise Failure(f"no tunnel: {reason(error.body) or error}") from error
+        raise Failure(f"cannot open the tunnel: {reason(error.body) or error}") from error
     except OSError as error:
         raise Failure(f"{place}: {error}: is the controller up?") from error
     return 0

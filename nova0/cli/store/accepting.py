@@ -15,9 +15,10 @@ from nova0.cli.output import say, show_json, show_table
 from nova0.objects.recovery import Difference
 
 HINTS = {
-    "new": "`nova0 store accept --adopt` adds what is newer than the store. Until then, its network may be cut.",
+    "new": "`nova0 store accept --adopt` adds resources that are newer than the database. Until then, they may have no "
+    "network access.",
     "conflict": "All copies are kept. --choose ID@HOST selects one, and --discard ID@HOST deletes an unused one.",
-    "missing": "What no host has was lost or deleted after the backup. `nova0 restore DIR --disks` brings it back.",
+    "missing": "Missing resources were lost or deleted after the backup. `nova0 restore DIR --disks` restores them.",
     "unreachable": "Run this command again when all hosts are reachable.",
 }
 
@@ -38,9 +39,9 @@ def accept(node: Any, args: argparse.Namespace) -> None:
             _show_hints(found)
             return
         if found:
-            asking.confirm("Update the store to match the hosts, and accept it?", False)
+            asking.confirm("Update the database to match the hosts, and accept it?", False)
         if not adopt and any(one.state == "new" for one in found):
-            adopt = asking.agrees("Adopt the servers and volumes that are newer than the store?")
+            adopt = asking.agrees("Adopt the servers and volumes that are newer than the database?")
     if discard:
         asking.confirm(f"Delete {', '.join(discard)} with all data?", args.yes)
     found = client.ask("recovery.compare", list[Difference], apply=True, adopt=adopt, choose=choose)
@@ -54,16 +55,16 @@ def accept(node: Any, args: argparse.Namespace) -> None:
         _show(found)
     for copy in discard:
         say(f"deleted {copy}")
-    takes = f"takes store {answer['store_id'][:8]}, epoch {answer['epoch']}"
+    takes = f"accepted database {answer['store_id'][:8]}, epoch {answer['epoch']}"
     rows = [[name, takes] for name in answer["taken"]]
-    rows += [[name, f"not reached, gets it later: {why}"] for name, why in answer["missing"].items()]
-    show_table(["NODE", "ANSWER"], rows, empty=f"no other node is known; store {answer['store_id'][:8]} is accepted")
+    rows += [[name, f"unreachable, will be notified later: {why}"] for name, why in answer["missing"].items()]
+    show_table(["NODE", "RESULT"], rows, empty=f"no other node is known; database {answer['store_id'][:8]} is accepted")
     _show_hints([one for one in found if set(discard).isdisjoint(one.copies)])
 
 
 def _show(found: list[Difference]) -> None:
     if not found:
-        say("The store and the hosts agree on all servers and volumes.")
+        say("The database and the hosts agree on all servers and volumes.")
     for one in found:
         verb = "adopted" if one.state == "new" else "updated"
         outcome = f" ({verb})" if one.applied else f". NOT {verb.upper()}: {one.error}" if one.error else ""

@@ -26,7 +26,7 @@ def refusals() -> Iterator[None]:
     except (StoreUnavailable, StoreRefused, StoreTooNew) as error:
         raise Failure(str(error)) from error
     except peewee.PeeweeException as error:
-        raise Failure(f"the database refuses: {' '.join(str(error).split())[:300]}") from error
+        raise Failure(f"database error: {' '.join(str(error).split())[:300]}") from error
 
 
 def own(state_path: Path) -> backends.Location:
@@ -34,12 +34,12 @@ def own(state_path: Path) -> backends.Location:
     with refusals():
         location = backends.configured(state_path)
     if state_path.exists() and os.geteuid() not in (0, state_path.stat().st_uid):
-        raise Failure(f"{state_path} is for root, or the user nova0 runs as: use sudo")
+        raise Failure(f"only root and the user that runs nova0 can access {state_path}: use sudo")
     refuse_forgotten_option(state_path)
     if isinstance(location, Path) and not location.exists():
-        raise Failure(f"no store in {state_path}: run this on a controller (see `nova0 agents`)")
+        raise Failure(f"no database in {state_path}: run this on a controller (see `nova0 agents`)")
     if isinstance(location, Path) and not location.stat().st_size:
-        raise Failure(f"{location} is empty: `nova0 doctor` says what that means")
+        raise Failure(f"{location} is empty: run `nova0 doctor` for details")
     return location
 
 
@@ -47,8 +47,8 @@ def refuse_forgotten_option(state_path: Path) -> None:
     """Raises Failure where this command would take a file for the store, and the controller does not."""
     if not CONF.store and not (witness.read(state_path) or witness.Witness()).in_file:
         raise Failure(
-            "this cloud's store is in PostgreSQL, but the option store is not set here: set it; if that database is "
-            f"given up, `nova0 down` and remove {witness.path_of(state_path)}"
+            "this cloud's database is in PostgreSQL, but the option `store` is not set. Set it, or to abandon that "
+            f"database, run `nova0 down` and remove {witness.path_of(state_path)}"
         )
 
 
@@ -58,14 +58,16 @@ def refuse_foreign_file(location: backends.Location) -> None:
         try:
             witness.look(location, write=False)
         except StoreRefused:
-            raise Failure(f"{location} is there and is no store: nothing was changed; name a new file") from None
+            raise Failure(
+                f"{location} exists and is not a nova0 database: nothing was changed; choose a new file"
+            ) from None
 
 
 @contextmanager
 def connected(location: backends.Location, *, write: bool = False) -> Iterator[Connection]:
     """Raises Failure."""
     if isinstance(location, Path) and not write and not location.is_file():
-        raise Failure(f"there is no file {location}: name a store's file, or a postgresql:// URL")
+        raise Failure(f"there is no file {location}: specify a database file or a postgresql:// URL")
     with refusals(), closing(backends.connect(location, write=write)) as connection:
         yield connection
 

@@ -38,10 +38,10 @@ def store(args: argparse.Namespace, *, stopped: bool = False, migrate: bool = Fa
             try:
                 held.enter_context(only_one("controller"))
             except RuntimeError as error:
-                raise Failure(f"{error}; it would not learn of this change") from None
+                raise Failure(f"{error}; a running controller would not see this change") from None
         with access.connected(location) as connection, connection.snapshot():
             if migrations.pending(connection) and not migrate:
-                raise Failure("the store has an older schema: `nova0 backup`, then `nova0 manage db sync`")
+                raise Failure("the database has an older schema: run `nova0 backup`, then `nova0 manage db sync`")
         yield held.enter_context(closing(backends.open_store(location)))
 
 
@@ -111,7 +111,7 @@ class Api:
         needed(name, "NAME")
         found = [one for one in self.listed(target) if name in (one["id"], one[key])]
         if len(found) != 1:
-            how = "several have that name: give its id" if found else "there is none"
+            how = "the name is ambiguous, so use the ID" if found else "not found"
             raise Failure(f"{kind} {name}: {how}; see `nova0 manage {kind} list`")
         return found[0]
 

@@ -28,7 +28,7 @@ def run(
     state_path = settings.state_path(args)
     days = CONF.deleted_rows_days if args.days is None else args.days
     if args.days is None and not days:
-        raise Failure("deleted_rows_days is 0, which keeps rows for ever: say --days", code=2)
+        raise Failure("deleted_rows_days is 0, which keeps rows forever: specify --days", code=2)
     cutoff = time.time() - days * upkeep.DAY_S
     before = datetime.datetime.fromtimestamp(cutoff, datetime.UTC)
     with access.refusals(), closing(backends.open_store(access.own(state_path))) as store:
@@ -47,7 +47,7 @@ def run(
             print(f"deleted before {before:%Y-%m-%d %H:%M} UTC: {counts}")
             if ahead_s > upkeep.DAY_S:
                 ahead = f"{ahead_s / upkeep.DAY_S:.0f} days"
-                print(f"this machine's clock is {ahead} ahead of what nova0 saw pass: is it right?")
+                print(f"this machine's clock is {ahead} ahead of the time that nova0 has measured: check the clock")
         if not args.dry_run and any(found.values()):
             asking.confirm(question, args.yes)
             purge = ageing.Purge(cutoff, keep)
@@ -61,5 +61,5 @@ def run(
         show_json(answer)
     elif answer["removed"] is not None:
         rows = sum(answer["removed"].values())
-        print(f"removed {rows} rows; the store has {after / 1e6:.1f} MB, {size / 1e6:.1f} MB before")
+        print(f"removed {rows} rows; the database is now {after / 1e6:.1f} MB (was {size / 1e6:.1f} MB)")
     return 0

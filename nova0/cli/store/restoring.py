@@ -43,14 +43,16 @@ def restore(
     elif file.is_file():
         unpack = partial(archive.unpack, file)
     else:
-        raise Failure(f"there is no file {file}: name one that `nova0 backup` made")
+        raise Failure(f"there is no file {file}: specify a file created by `nova0 backup`")
     role.make_state(state_path)
     if state_path.stat().st_uid != os.geteuid():
-        raise Failure(f"{state_path} is another user's, who could not read what you put there: run this as that user")
+        raise Failure(
+            f"{state_path} belongs to another user, who could not read the restored files: run this as that user"
+        )
     scratch, is_new = state_path / "run/restore", not (state_path / "mesh/root.pub").exists()
     with ExitStack() as held, access.refusals():
         if not held.enter_context(atomic_file.locked(state_path / "run/restore.held")):
-            raise Failure("another restore is under way here: wait for its end")
+            raise Failure("another restore is in progress: wait for it to finish")
         shutil.rmtree(scratch, ignore_errors=True)  # of one that was killed
         scratch.mkdir(mode=0o700)
         held.callback(shutil.rmtree, scratch)
@@ -63,10 +65,10 @@ def restore(
             progress.end()
         made = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(manifest.made_at))
         if not keep_store:
-            question = f"put the store of {made} into {backends.connect(location).shown}?"
-            asking.confirm(f"{question} What was made since is known no more; guests run on.", yes)
+            question = f"Restore the database of {made} into {backends.connect(location).shown}?"
+            asking.confirm(f"{question} Later changes to the database will be lost. Guests keep running.", yes)
         elif witness.look(location, write=False) is None:
-            raise Failure("there is no store to keep: set the option store, or leave --keep-store out")
+            raise Failure("there is no database to keep: set the option `store`, or omit --keep-store")
         held.enter_context(witness.kept_closed(state_path))
         was_up = processes.holder(state_path, "up") is not None
         processes.stop_one(state_path, "controller")
@@ -102,8 +104,8 @@ def _checked(scratch: Path, state_path: Path, location: backends.Location) -> wi
     root = state_path / "mesh/root.pub"
     if root.exists() and root.read_bytes().hex() != found.cluster:
         raise Failure(
-            "this machine is of another cluster than the backup: nothing was changed; restore where nova0 is not set "
-            "up, or name another folder by NOVA0_STATE_PATH"
+            "the backup is from another cluster: nothing was changed; restore it on a new machine, or set "
+            "NOVA0_STATE_PATH to another directory"
         )
     if state.is_hosts(state_path):
         raise Failure("this machine is a host: nothing was changed; restore on the controller, or on a new machine")
@@ -111,7 +113,7 @@ def _checked(scratch: Path, state_path: Path, location: backends.Location) -> wi
     there = None if isinstance(location, Path) else witness.look(location)
     if there is not None and there.cluster not in ("", found.cluster):
         shown = backends.connect(location).shown
-        raise Failure(f"{shown} holds another cluster's store: nothing was changed; name an empty database")
+        raise Failure(f"{shown} contains another cluster's database: nothing was changed; specify an empty database")
     if there is not None:
         with access.connected(location) as target:
             migrations.pending(target)  # refuses a later nova0's schema, before the controller is stopped
@@ -133,7 +135,7 @@ def _put_store(scratch: Path, state_path: Path, location: backends.Location, qui
                 migrations.run(target)
                 aside = witness.aside_name(state_path)
                 with access.connected(Path(aside), write=True) as kept:
-                    copying.replace(target, kept, lambda _, detail: progress.stage("set aside", detail))
+                    copying.replace(target, kept, lambda _, detail: progress.stage("saving the old database", detail))
             copying.replace(source, target, progress.stage)
     finally:
         progress.end()
@@ -146,8 +148,8 @@ def _refuse_if_in_use(database: Connection) -> None:
     while others := database.rows(_OTHERS):
         if time.monotonic() > deadline:
             raise Failure(
-                f"another nova0 (at {others[0][0] or 'that server'}) is at work on {database.shown}: nothing was "
-                "changed; `nova0 down` there, or name an empty database"
+                f"another nova0 (at {others[0][0] or 'that server'}) is using {database.shown}: nothing was changed; "
+                "run `nova0 down` there, or specify an empty database"
             )
         time.sleep(start.LOOK_EVERY_S)  # the server does not announce the end of a session
 
@@ -172,5 +174,7 @@ def _wait_for_controller(state_path: Path) -> None:
     deadline = time.monotonic() + CONF.start_timeout_s
     while processes.facts(state_path, "controller") is None:
         if time.monotonic() > deadline:
-            raise Failure(f"the store is back, but the controller has not started: see {state_path}/log/controller.log")
+            raise Failure(
+                f"the database was restored, but the controller has not started: see {state_path}/log/controller.log"
+            )
         time.sleep(start.LOOK_EVERY_S)  # the ready file of a daemon

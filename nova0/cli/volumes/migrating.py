@@ -35,7 +35,9 @@ def migrate(cloud: Cloud, args: argparse.Namespace, volume: Volume, to: str | No
     if now["migration_status"] != "success":
         asked = {"request_id": answer.headers["X-OpenStack-Request-Id"], "all_tenants": "true"}
         why = [one["user_message"] for one in cloud.get(SERVICE, "/messages", **asked)["messages"]]
-        raise Failure(f"{name_of(now)} stays in {pool_of(now)}: {why[0] if why else 'it is being deleted'}")
+        raise Failure(
+            f"{name_of(now)} remains in {pool_of(now)}: {cloud.qualify_hints(why[0]) if why else 'it is being deleted'}"
+        )
     return now
 
 
@@ -52,10 +54,10 @@ def _follow(cloud: Cloud, args: argparse.Namespace, id: str) -> Volume:
             elif all(one["status"] != "deleting" for one in targets):
                 return now
             else:
-                progress.stage(f"{name_of(now)}: removing the other copy, once both hosts answer")
+                progress.stage(f"{name_of(now)}: removing the other copy once both hosts are reachable")
             time.sleep(servers.POLL_S)  # polling: as any client of the Block Storage API
     except KeyboardInterrupt:
-        raise Failure("interrupted: the migration that was begun goes on, and ends by itself", code=130) from None
+        raise Failure("interrupted: the migration continues in the background", code=130) from None
     finally:
         progress.end()
 
@@ -84,12 +86,12 @@ def _move(cloud: Cloud, args: argparse.Namespace, volume: Volume, host: str) -> 
             _follow(cloud, args, source)
         if left := _listed(cloud, id=volume["id"]):
             raise Failure(
-                f"it is {left[0]['status']}. If the store was restored, it may have the only bytes of volume {source}; "
-                f"else `openstack volume delete --force {volume['id']}`"
+                f"the volume is {left[0]['status']}. If the database was restored, it may be the only copy of volume "
+                f"{source}; otherwise run `{cloud.openstack} volume delete --force {volume['id']}`"
             )
         if _listed(cloud, id=source, host=host):
-            return f"has ended here, and {_move(cloud, args, _listed(cloud, id=source)[0], host)}"
-        return "has ended"
+            return f"finished migrating to this host, and now {_move(cloud, args, _listed(cloud, id=source)[0], host)}"
+        return "was a temporary migration target and no longer exists"
     now = _follow(cloud, args, volume["id"])  # one that was begun before
     if pool_of(now).partition("@")[0] == host:
         now = migrate(cloud, args, now, None)

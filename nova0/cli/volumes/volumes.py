@@ -22,7 +22,7 @@ def find(cloud: Cloud, name: str, kind: str = "volume", **filters: str) -> dict[
 
 def refuse_taken(cloud: Cloud, name: str) -> None:
     if cloud.get(SERVICE, "/volumes", name=name)["volumes"]:
-        raise Failure(f"there is a volume {name!r} already: choose another name")
+        raise Failure(f"a volume named {name!r} already exists: choose another name")
 
 
 def name_of(found: dict[str, Any]) -> str:
@@ -46,13 +46,15 @@ def outcome(cloud: Cloud, args: argparse.Namespace, answer: Any, id: str, kind: 
             progress.stage(now["status"])
             time.sleep(servers.POLL_S)  # polling: as any client of the Block Storage API
     except KeyboardInterrupt:
-        raise Failure("interrupted: what was begun goes on; `nova0 volume list` shows it", code=130) from None
+        raise Failure(
+            "interrupted: the operation continues in the background; see `nova0 volume list`", code=130
+        ) from None
     finally:
         progress.end()
     messages = cloud.get(SERVICE, "/messages", request_id=answer.headers["X-OpenStack-Request-Id"])["messages"]
     if messages or now["status"].startswith("error"):
-        why = messages[0]["user_message"] if messages else "somebody has set that status"
-        raise Failure(f"{kind} {name_of(now)} is {now['status']}: {why}")
+        why = messages[0]["user_message"] if messages else "the status was set manually"
+        raise Failure(f"{kind} {name_of(now)} is {now['status']}: {cloud.qualify_hints(why)}")
     return now
 
 

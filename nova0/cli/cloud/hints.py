@@ -1,0 +1,21 @@
+"""Add `--os-cloud` to suggested `openstack` commands. The API cannot, because it does not know clouds.yaml."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+_COMMAND = re.compile(r"(?<![^\s`(])openstack (?=(?:[a-z]+ ){1,4}[a-z])")
+_ADMIN_ONLY = ("compute service", "volume service", "server migrate", "server set --state")
+
+
+def client(cloud: str) -> str:
+    """Return the start of an `openstack` command line for a clouds.yaml entry."""
+    return f"openstack --os-cloud {shlex.quote(cloud)}"
+
+
+def qualify(text: str, cloud: str, admin_cloud: str) -> str:
+    """Select `cloud` in each `openstack` command of a message, or `admin_cloud` if the command needs the admin role."""
+    return _COMMAND.sub(
+        lambda found: client(admin_cloud if text.startswith(_ADMIN_ONLY, found.end()) else cloud) + " ", text
+    )
