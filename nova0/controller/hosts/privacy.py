@@ -15,7 +15,11 @@ _FACT = "machine:"
 _NAMES = "SELECT host FROM host UNION SELECT substr(name, 9) FROM fact WHERE substr(name, 1, 8) = ?"
 # Clients search for "No valid host was found", so it counts as one word and stays even if a host is named "host".
 _WORD = re.compile(r"No valid host was found|[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
-_CAPACITY = re.compile(r", \(a host\) has [-+0-9.e]+|\(a host\) has [0-9]+ servers[^,]*, ")
+_CAPACITY = re.compile(
+    r", \(a host\) has [-+0-9.e]+|\(a host\) has [0-9]+ servers[^,]*, "
+    r"|, \(a host\) (?:allows|gives) \d+ to \d+ in steps of \d+"  # Faults stored by release 0.1.0 say "gives".
+    r"|: \S+ vCPUs, \S+ MiB and \S+ GiB are free"
+)
 
 
 def remember(machine: str) -> None:

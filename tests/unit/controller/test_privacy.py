@@ -1,0 +1,20 @@
+"""Verify that scheduler errors do not reveal a host's capacity to tenants."""
+
+import pytest
+
+from nova0.controller.hosts import privacy
+
+
+@pytest.mark.parametrize(
+    ("message", "redacted"),
+    [
+        ("wanted 4 vCPUs, lab1 has 2", "wanted 4 vCPUs"),
+        ("wanted 9 VCPU, lab1 allows 1 to 8 in steps of 1", "wanted 9 VCPU"),
+        (
+            "lab1 was forced but lacks capacity: 2.5 vCPUs, 1e+06 MiB and -1 GiB are free",
+            "(a host) was forced but lacks capacity",
+        ),
+    ],
+)
+def test_capacity_is_removed(message, redacted):
+    assert privacy.redact(message, {"lab1"}) == redacted
