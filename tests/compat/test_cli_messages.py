@@ -62,6 +62,13 @@ def test_the_hint_of_net_trace_allows_the_packet(cloud: Machine) -> None:
     cloud.run(*trace)
 
 
+def test_json_results_keep_the_wording_of_earlier_releases(cloud: Machine) -> None:
+    cloud.run("launch", "tiny", "scripted")
+    assert cloud.run("start", "scripted").stdout == "scripted is already running\n"
+    said = [cloud.json(verb, "scripted")[0]["said"] for verb in ("start", "restart", "stop", "stop", "start", "rm")]
+    assert said == ["runs already", "runs again", "is stopped", "is stopped already", "runs", "is gone"]
+
+
 def test_a_hint_selects_the_callers_cloud(cloud: Machine) -> None:
     error = cloud.run("image", "quota", "missing", code=1, OS_CLOUD="nova0-admin").stderr
     assert "--os-cloud nova0-admin" in error and "demo" in paste(cloud, error)

@@ -65,7 +65,7 @@ def unless_asked(
 
 def start(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
     """Start those guests: all are looked up before one is touched. Exit code. Raises Failure."""
-    return _power(args, names, why, "start_here", {}, "is running")
+    return _power(args, names, why, "start_here", {}, "runs")
 
 
 def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
@@ -76,7 +76,7 @@ def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
 def restart(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
     """By a power cycle with `args.hard`. Else as `stop`."""
     timeout_s = 0.0 if args.hard else SHUTDOWN_TIMEOUT_S
-    return _power(args, names, why, "reboot_here", {"shutdown_timeout_s": timeout_s}, "is restarted")
+    return _power(args, names, why, "reboot_here", {"shutdown_timeout_s": timeout_s}, "runs again")
 
 
 @contextmanager
@@ -143,7 +143,7 @@ def _power(
                 except MeshError as error:
                     yield Outcome(name, uuid, error=error.message)
                 else:
-                    yield Outcome(name, uuid, f"{done}; the controller is notified as soon as it is reachable")
+                    yield Outcome(name, uuid, f"{done}; reported to its cloud when that answers")
 
         return tell(outcomes(), f"waiting for {host} ...", args.json)
 

@@ -116,7 +116,7 @@ def _move(cloud: Cloud, args: argparse.Namespace, server_id: str) -> str:
             if not args.restart:
                 raise Failure(f"{failure.message}. Use --restart to shut it down and migrate it cold") from failure
             moving.cold(cloud, args, server, None)
-            return f"was restarted on {moving.shown(cloud, server_id)[moving.HOST]}"
+            return f"has booted again on {moving.shown(cloud, server_id)[moving.HOST]}"
     else:
         remedy = _FIRST.get(status, "`nova0 ps --all`").format(openstack=cloud.openstack, id=server_id)
         raise Failure(f"the server is {status}: run {remedy} first")

@@ -4,7 +4,7 @@ If the controller is unreachable, the command still works when run on the server
 
 Example:
     $ nova0 restart web1
-    web1 is restarted
+    web1 has restarted
     $ nova0 restart --hard web2     # power-cycle a hung server
 """
 

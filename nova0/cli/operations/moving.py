@@ -102,7 +102,7 @@ def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> list[Outcom
                 outcome.error if outcome.error.startswith(outcome.name) else f"{outcome.name}: {outcome.error}"
             )
         elif not args.json:
-            print(outcome.name, outcome.said, flush=True)
+            print(outcome.name, outcome.text, flush=True)
     if args.json:
         show_json([asdict(outcome) for outcome in ended])
     return [outcome for outcome in ended if outcome.error]

@@ -5,6 +5,7 @@ Each function takes a client of the API and names or ids, and yields an Outcome 
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass
@@ -17,6 +18,21 @@ from nova0.cli.output import Passing, show_json
 from nova0.cli.servers import servers
 
 WITHIN_S = 300.0  # a guest that is asked to shut down has 60 s of these
+# Scripts compare the field `said` of --json output, so its wording is fixed. People see the text on the right instead.
+_DISPLAY = {
+    "runs already": "is already running",
+    "runs again": "has restarted",
+    "runs": "is running",
+    "starts": "is starting",
+    "is stopped already": "is already stopped",
+    "stops": "is stopping",
+    "restarts": "is restarting",
+    "is gone": "is deleted",
+    "has booted again on": "was restarted on",
+    "has ended here, and": "finished migrating to this host, and now",
+    "has ended": "was a temporary migration target and no longer exists",
+    "reported to its cloud when that answers": "the controller is notified as soon as it is reachable",
+}
 Server = dict[str, Any]
 
 
@@ -29,18 +45,23 @@ class Outcome:
     said: str = ""
     error: str = ""
 
+    @property
+    def text(self) -> str:
+        """Return `said` as it is displayed after the name."""
+        return re.sub(f"(?:^|(?<=; ))(?:{'|'.join(_DISPLAY)})", lambda found: _DISPLAY[found[0]], self.said)
+
 
 def start(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
     """Have them run: those that are stopped, paused or suspended."""
 
     def begin(server: Server) -> str:
         if _rests(server, "ACTIVE"):
-            return "is already running"
+            return "runs already"
         _not_in_error(server)
         _ask(cloud, server, {"PAUSED": "unpause", "SUSPENDED": "resume"}.get(server["status"], "os-start"))
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "is running") if wait else _is("is starting"))
+    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "runs") if wait else _is("starts"))
 
 
 def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
@@ -48,14 +69,14 @@ def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outc
 
     def begin(server: Server) -> str:
         if _rests(server, "SHUTOFF"):
-            return "is already stopped"
+            return "is stopped already"
         if server["status"] == "PAUSED":  # it cannot hear
             again = f"nova0 start {servers.typed(server['name'])}"
             raise Failure(f"the server is paused: run `{again}` first, or `nova0 restart --hard`")
         _ask(cloud, server, "os-stop")
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "SHUTOFF", "is stopped") if wait else _is("is stopping"))
+    return _each(cloud, names, begin, _until(cloud, "SHUTOFF", "is stopped") if wait else _is("stops"))
 
 
 def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool = True) -> Iterator[Outcome]:
@@ -70,7 +91,7 @@ def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool =
             _ask(cloud, server, "reboot", {"type": "HARD" if hard else "SOFT"})
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "is restarted") if wait else _is("is restarting"))
+    return _each(cloud, names, begin, _until(cloud, "ACTIVE", "runs again") if wait else _is("restarts"))
 
 
 def delete(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
@@ -80,18 +101,16 @@ def delete(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Ou
         try:
             cloud.delete("compute", f"/servers/{server['id']}")
         except NotFound:  # somebody else was quicker
-            return "is deleted"
+            return "is gone"
         return ""
 
     def ended(server: Server) -> str:
         try:
             now = cloud.get("compute", f"/servers/{server['id']}")["server"]
         except NotFound:
-            return "is deleted"
+            return "is gone"
         if _rests(now, "SOFT_DELETED"):
-            return (
-                f"is soft-deleted; until it is reclaimed, `{cloud.openstack} server restore {server['id']}` restores it"
-            )
+            return f"is deleted; for a while `{cloud.openstack} server restore {server['id']}` brings it back"
         if now["status"] == "ERROR" and now.get("OS-EXT-STS:task_state") is None:
             raise Failure(f"the server could not be deleted: {servers.reason(cloud, now) or 'no reason was reported'}")
         return ""
@@ -186,7 +205,7 @@ def tell(outcomes: Iterator[Outcome], doing: str, as_json: bool) -> int:
             if outcome.error and not as_json:
                 terminal.complain(_named(outcome))
             elif not as_json:
-                print(f"{outcome.name} {outcome.said}", flush=True)
+                print(f"{outcome.name} {outcome.text}", flush=True)
             passing.draw(doing)
     except KeyboardInterrupt:
         passing.clear()

@@ -90,8 +90,8 @@ def _move(cloud: Cloud, args: argparse.Namespace, volume: Volume, host: str) -> 
                 f"{source}; otherwise run `{cloud.openstack} volume delete --force {volume['id']}`"
             )
         if _listed(cloud, id=source, host=host):
-            return f"finished migrating to this host, and now {_move(cloud, args, _listed(cloud, id=source)[0], host)}"
-        return "was a temporary migration target and no longer exists"
+            return f"has ended here, and {_move(cloud, args, _listed(cloud, id=source)[0], host)}"
+        return "has ended"
     now = _follow(cloud, args, volume["id"])  # one that was begun before
     if pool_of(now).partition("@")[0] == host:
         now = migrate(cloud, args, now, None)
