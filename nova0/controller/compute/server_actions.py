@@ -41,8 +41,8 @@ def begin_task(
         return None
     if row.vm_state == VmState.ERROR and task.allowed.vm_states is not ANY and (state := held_state(row)):
         raise Conflict(
-            f"Instance {uuid} is in ERROR, but its guest is {state}. Run `openstack server set --state active` to "
-            "restore that state."
+            f"Instance {uuid} is in ERROR, but its guest is {state}. Run `openstack server set --state active "
+            f"{uuid}` to restore that state."
         )
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
         raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting. Retry when they have finished.")

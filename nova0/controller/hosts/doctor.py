@@ -18,7 +18,7 @@ _EPHEMERAL = Check(
 def checks(services: Services, host: str) -> list[Check]:
     """Raises NotFound, HostDoesNotAnswer."""
     if services.store.read(lambda: HostRow.one("host", host)) is None:
-        raise NotFound(f"Host {host:.64} could not be found. Run `nova0 status` to list the hosts.")
+        raise NotFound(f"Host {host:.64} could not be found. Run `nova0 agents` to list the hosts.")
     if not services.hosts.is_alive(host):
         raise HostDoesNotAnswer(f"{host} is down: {_REMEDY}.")
     try:

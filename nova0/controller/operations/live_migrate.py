@@ -147,7 +147,7 @@ class LiveMigrate(Move):
         if not block and (row.spec.blank_disks or not (storage_of(row.spec.disk) or row.spec.root_volume)):
             raise BadRequest(
                 f"block_migration: the server's disk on {row.host} is not on shared storage: use true or auto "
-                "(openstack server migrate --block-migration)."
+                f"(`openstack server migrate --live-migration --block-migration {row.uuid}`)."
             )
         cls.check_host(host)
         if host == row.host:

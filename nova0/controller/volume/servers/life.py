@@ -60,7 +60,7 @@ def root_of(device: Device, context: RequestContext, *, beside_image: bool) -> R
             volume = volumes.get(device["uuid"], context)
             if not volume.bootable and not beside_image:
                 raise BadRequest(
-                    f"Block Device {volume.id} is not bootable. Use `openstack volume set --bootable` to change that."
+                    f"Block Device {volume.id} is not bootable. Run `openstack volume set --bootable {volume.id}`."
                 )
             properties = volume.image_properties
     except NotFound as error:
