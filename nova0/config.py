@@ -29,7 +29,7 @@ DEPRECATED = {  # Deprecated options, each with the advice that its warning give
     "metadata_port": "remove it, because the metadata service cannot conflict with a port of the host",
 }
 # The former name of each (group, option). It still sets the option, and `nova0 config show` lists both names.
-FORMER_NAMES = {("mesh", "join_port"): "door_port"}
+FORMER_NAMES = {("mesh", "join_port"): "door_port", ("api", "web_ui"): "page"}
 _warned: set[tuple[str, str]] = set()
 
 

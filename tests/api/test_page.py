@@ -49,12 +49,12 @@ def test_files_are_compressed_kept_and_only_its_own(cloud):
 
 
 def test_it_can_be_switched_off(cloud):
-    CONF.set_override("page", False, group="api")
+    CONF.set_override("web_ui", False, group="api")
     try:
         assert "versions" in requests.get(cloud.url, headers=BROWSER, timeout=10).json()
         assert requests.get(f"{cloud.url}/nova0/v1/page/main.js", timeout=10).status_code == 404
     finally:
-        CONF.clear_override("page", group="api")
+        CONF.clear_override("web_ui", group="api")
 
 
 @pytest.mark.once

@@ -32,6 +32,9 @@ def test_each_sees_the_troubles_of_their_own_servers_and_an_administrator_all(te
         assert seen(lab.cloud.admin) == [said[0].what, said[2].what], "of a server that is nobody's nothing is shown"
         assert (seen(owner), seen(other)) == ([said[0].what], [])
         assert owner.get("/nova0/v1/troubles").json()["troubles"][0]["remedy"] == "reboot it"
+        for http in (owner, lab.cloud.admin):
+            issues = http.get("/nova0/v1/health-issues").json()["health_issues"]
+            assert issues == http.get("/nova0/v1/troubles").json()["troubles"]
 
 
 def test_everyone_learns_which_hosts_emulate_and_only_an_administrator_their_names(template):

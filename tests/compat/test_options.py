@@ -86,6 +86,14 @@ def test_join_port_overrides_door_port_in_the_same_source(tmp_path: Path, monkey
     assert config.load([file], folders=[]).mesh.join_port == 7803
 
 
+@pytest.mark.parametrize("name", ["page", "web_ui"])
+def test_both_names_disable_the_web_ui(name, tmp_path, capsys):
+    file = write(tmp_path / "nova0.conf", "[api]", f"{name} = false")
+    assert main(["config", "show", "--json", "--config-file", file]) == 0
+    values = {row["option"]: row["value"] for row in json.loads(capsys.readouterr().out)}
+    assert values["api.page"] is values["api.web_ui"] is config.CONF.api.web_ui is False
+
+
 def test_an_invalid_door_port_is_reported_with_its_line(tmp_path: Path) -> None:
     file = write(tmp_path / "nova0.conf", "[mesh]", "door_port = many")
     with pytest.raises(cfg.Error, match="line 3: the value of door_port is not valid"):

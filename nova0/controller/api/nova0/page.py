@@ -41,9 +41,10 @@ _GUARDS = {
 declare(
     [
         cfg.BoolOpt(
-            "page",
+            "web_ui",
             default=True,
-            help="Serve the web UI at /. See docs/reference/web-ui.md.",
+            deprecated_opts=[cfg.DeprecatedOpt("page", group="api")],
+            help="Serve the web UI at /. See docs/reference/web-ui.md. The former name, page, also works.",
         )
     ],
     group="api",
@@ -53,7 +54,7 @@ declare(
 @route("GET", "/page/<name:path>", needs="public", gives="*/*", also=(304,))
 def of_page(request: Request, name: str) -> Answer:
     """What the page loads."""
-    if not CONF.api.page or f"page/{name}" == INDEX:
+    if not CONF.api.web_ui or f"page/{name}" == INDEX:
         raise NotFound("The resource could not be found.")
     return _file(request, f"page/{name}", {"Content-Security-Policy": _POLICY})
 
@@ -67,7 +68,7 @@ def of_console(request: Request, name: str) -> Answer:
 def is_wanted(request: Request) -> bool:
     """Whether a browser asks. Clients that name no type, or JSON among others, are after the API's versions."""
     accepted = request.header("Accept") or ""
-    return CONF.api.page and accepted.startswith("text/html") and "json" not in accepted
+    return CONF.api.web_ui and accepted.startswith("text/html") and "json" not in accepted
 
 
 def index(request: Request) -> Answer:

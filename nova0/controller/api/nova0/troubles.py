@@ -1,4 +1,4 @@
-"""What hosts could not mend by themselves of servers and networks, with the way out: as they last reported."""
+"""Report the health issues that hosts could not repair, each with its remedy."""
 
 from __future__ import annotations
 
@@ -13,9 +13,15 @@ from nova0.controller.hosts import host_records, privacy
 from nova0.objects.host import INCOMPATIBLE_VERSION, Trouble
 
 
+@route("GET", "/health-issues", needs="reader")
+def health_issues(request: Request) -> dict[str, Any]:
+    """List the health issues of the caller's servers. An administrator sees those of all servers and hosts."""
+    return {"health_issues": index(request)["troubles"]}
+
+
 @route("GET", "/troubles", needs="reader")
 def index(request: Request) -> dict[str, Any]:
-    """Of the caller's servers; an administrator sees those of all, and of hosts themselves."""
+    """List the same issues as /health-issues, under their former name."""
 
     def closure() -> list[dict[str, Any]]:
         found = [
