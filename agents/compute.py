@@ -326,7 +326,9 @@ class ComputeAgent(ComputeAPI):
             return  # the store has not yet said what the guests found here are made of
         unrecorded = self._guests.unrecorded()
         if unrecorded:
-            LOG.warning("image cache: not cleaned: guests without a record may need any image: %s", unrecorded)
+            LOG.warning(
+                "image cache cleanup skipped, because guests without a record may need any image: %s", unrecorded
+            )
             return
         self.machine.images.age(self._guests.images_in_use(), CONF.remove_unused_original_minimum_age_seconds)
 

@@ -100,7 +100,9 @@ class ConductorAgent(ConductorAPI):
         if is_new_peer:
             self.controller.bus.stub(NetworkAPI).underlay_changed()
         if reported is Reported.NEW:
-            log.info("host %s is new: %s vCPUs, %s MiB, %s GiB", host, state.vcpus, state.memory_mb, state.disk_gb)
+            log.info(
+                "registered new host %s: %s vCPUs, %s MiB, %s GiB", host, state.vcpus, state.memory_mb, state.disk_gb
+            )
             self.controller.scheduler.stale(host)
         elif reported is Reported.CHANGED:
             self.controller.scheduler.reported(host)
@@ -125,7 +127,7 @@ class ConductorAgent(ConductorAPI):
     def password_posted(self, uuid: str, encrypted: str) -> str:
         host = self._host()
         if len(encrypted) > MOST_PASSWORD:
-            raise BadArguments(f"encrypted: at most {MOST_PASSWORD} characters", field="encrypted")
+            raise BadArguments(f"encrypted: must be at most {MOST_PASSWORD} characters", field="encrypted")
 
         def closure() -> str:
             kept = _placed(uuid, host).encrypted_password
@@ -162,7 +164,7 @@ class ConductorAgent(ConductorAPI):
     def reconcile_guests(self, guests: list[GuestInfo]) -> list[UnassignedGuest]:
         host = self._host()
         if host in self._comparing:
-            raise ControllerUnavailable(f"{host}: its guests are being compared; ask again later")
+            raise ControllerUnavailable(f"{host}: guest reconciliation is in progress; try again later")
         self._comparing.add(host)
         try:
             return self._compare(host, guests)
@@ -210,7 +212,7 @@ class ConductorAgent(ConductorAPI):
         try:
             return self.store.write(closure)
         except Exception:
-            log.exception("%s: comparing some of its guests failed; the others were compared", self._host())
+            log.exception("%s: reconciling some guests failed; the others were reconciled", self._host())
             return None
 
     def networks_after(self, after: str) -> NetworkPieces:
@@ -228,10 +230,13 @@ class ConductorAgent(ConductorAPI):
     def host_leaves(self) -> list[str]:
         host = self._host()
         if host == self.controller.bus.host:
-            raise NotAllowed(f"{host} is the controller's own machine: `nova0 destroy` there ends the whole cloud")
-        log.warning("host %s leaves the cluster", host)
+            raise NotAllowed(
+                f"{host} is the controller's own machine and cannot leave: `nova0 destroy` there removes the whole "
+                "cloud"
+            )
+        log.warning("host %s is leaving the cluster", host)
         settled = departure.leave(self.controller.context, host)
-        log.warning("host %s left the cluster: %d servers end in ERROR", host, len(settled))
+        log.warning("host %s left the cluster: %d servers were set to ERROR", host, len(settled))
         return settled
 
     def vpns(self) -> list[VpnView]:
@@ -328,7 +333,7 @@ class ConductorAgent(ConductorAPI):
         bus, is_down = self.controller.bus, self.controller.liveness.is_down
         takeover.take_over(self.store, self.controller.liveness.is_alive, is_down)
         exports.withdraw_of_evicted(self.store, bus.evicted_hosts())
-        return f"still owed: {exports.pay(self.store, bus, is_down, self.store.read(exports.owed))}"
+        return f"still pending: {exports.pay(self.store, bus, is_down, self.store.read(exports.owed))}"
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
         return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)
@@ -342,14 +347,14 @@ class ConductorAgent(ConductorAPI):
         except StoreUnavailable:  # the store has logged it; the next run finds the same
             return
         for line in found:
-            log.warning("claims: %s", line)
+            log.warning("allocation audit: %s", line)
 
     @every(300)
     def forget_evicted_hosts(self) -> None:
         """Hosts that were evicted go from the lists once they have no servers."""
         try:
             for host in departure.forget_evicted(self.store, self.controller.bus.evicted_hosts()):
-                log.info("host %s was evicted, and has no servers left: forgotten", host)
+                log.info("removed evicted host %s, which has no servers left", host)
         except StoreUnavailable:  # the store has logged it; the next run finds the same
             return
 
@@ -359,7 +364,10 @@ class ConductorAgent(ConductorAPI):
         total = sum(sizes.values())
         if total > MOST_REPORT_BYTES:
             name = max(sizes, key=lambda name: sizes[name])
-            why = f"{state.host}: its report holds {total} bytes, at most {MOST_REPORT_BYTES} fit: most are in {name}"
+            why = (
+                f"{state.host}: the host report is {total} bytes, but the limit is {MOST_REPORT_BYTES}; the largest "
+                f"field is {name}"
+            )
             raise BadArguments(why, field=name)
 
     def _host(self) -> str:
@@ -369,7 +377,7 @@ class ConductorAgent(ConductorAPI):
 def _placed(uuid: str, host: str) -> InstanceRow:
     row = InstanceRow.one("uuid", uuid)
     if row is None or row.host != host or row.deleted_at is not None:
-        raise InstanceNotFound(f"{host}: server {uuid} is not placed there")
+        raise InstanceNotFound(f"{host}: server {uuid} is not assigned to this host")
     return row
 
 

@@ -67,7 +67,7 @@ class ImagesAgent(ImagesAPI):
             with self._file(image_id) as path:
                 return self.files.offer(path, peer=node, expires_s=TICKET_S).ticket
         if (holder, image_id) not in self._allowed or holder == bus.caller().host:
-            raise ImageUnusable(f"{holder} never fetched image {image_id}, or asks for its own")
+            raise ImageUnusable(f"{holder} never fetched image {image_id}, or is the caller itself")
         given = bus.stub(ComputeAPI, holder).offer_image(image_id, self._contents(image_id).digest, node)
         given.check_of(holder)
         return given
@@ -85,7 +85,8 @@ class ImagesAgent(ImagesAPI):
             raise ImageUnusable(f"image {image_id}: {error}") from error
         except OSError as error:
             raise ImageUnusable(
-                f"image {image_id}: its file on {self.controller.bus.host}: {error.strerror}: upload it again"
+                f"image {image_id}: cannot read the image file on {self.controller.bus.host}: {error.strerror}: "
+                "upload it again"
             ) from error
 
     def _here(self, image: ImageRow | None) -> Path:

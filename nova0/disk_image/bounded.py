@@ -34,6 +34,6 @@ def run(command: list[str]) -> subprocess.CompletedProcess[str]:
         raise TookTooMuch(f"{command[0]} took over {MOST_S:.0f} s") from None
     if done.returncode < 0:
         raise TookTooMuch(
-            f"{command[0]} took over {MOST_CPU_S} s of processor time, or wrote over {MOST_FILE_BYTES // 1024**2} MiB"
+            f"{command[0]} took over {MOST_CPU_S} s of CPU time, or wrote over {MOST_FILE_BYTES // 1024**2} MiB"
         )
     return done

@@ -26,17 +26,17 @@ def inspect(file: int, declared: str) -> int | None:
                 command, stdin=file, capture_output=True, env={}, cwd="/", timeout=MOST_S, check=False
             )
     except subprocess.TimeoutExpired:
-        raise BadFormat(f"the image could not be looked through within {MOST_S:.0f} s") from None
+        raise BadFormat(f"the image could not be inspected within {MOST_S:.0f} s") from None
     if done.returncode < 0:
         raise BadFormat(
-            f"the image could not be looked through with {layout.MOST_CPU_S} s of processor time and "
+            f"the image could not be inspected with {layout.MOST_CPU_S} s of CPU time and "
             f"{layout.MOST_MEMORY_BYTES // 1024**2} MiB of memory"
         )
     if done.returncode:
-        words = done.stderr.decode(errors="replace").strip().splitlines()[-1:] or ["it says nothing"]
+        words = done.stderr.decode(errors="replace").strip().splitlines()[-1:] or ["no error output"]
         if "MemoryError" in words[0]:
-            raise BadFormat(f"the image needs over {layout.MOST_MEMORY_BYTES // 1024**2} MiB of memory to be looked at")
-        raise OSError(f"looking into the image: {words[0]}")
+            raise BadFormat(f"the image needs over {layout.MOST_MEMORY_BYTES // 1024**2} MiB of memory to be inspected")
+        raise OSError(f"image inspection failed: {words[0]}")
     answer = json.loads(done.stdout)
     if "refused" in answer:
         raise BadFormat(answer["refused"])

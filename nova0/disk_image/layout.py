@@ -65,7 +65,7 @@ _COMPRESSED = 1 << 62
 _EXTENSIONS = {
     0x44415441: "keeps its data in another file",
     0x0537BE77: "is encrypted",
-    0x23852875: "holds bitmaps of backups",
+    0x23852875: "contains dirty bitmaps",
 }
 
 
@@ -78,21 +78,21 @@ def look(file: int, declared: str) -> int | None:
     Raises BadFormat, in words for the person who uploads."""
     size = os.fstat(file).st_size
     if not size:
-        raise BadFormat("the image holds no bytes")
+        raise BadFormat("the image is empty")
     head = os.pread(file, HEAD_BYTES, 0)
     found = detect(head)
     if declared == "qcow2":
         if found != "qcow2":
-            raise BadFormat(f"the image is declared qcow2 but its bytes are not (they look like {found}): {_CONVERT}")
+            raise BadFormat(f"the image is declared qcow2 but its content looks like {found}: {_CONVERT}")
         return _bounded(_Qcow2(file, size, head).check())
     if found not in ("raw", declared):
-        raise BadFormat(f"the image is declared {declared} but its bytes are {found}: {_remedy(found)}")
+        raise BadFormat(f"the image is declared {declared} but its content is {found}: {_remedy(found)}")
     if found == "raw" and declared in _KNOWN_BY_MARK:
-        raise BadFormat(f"the image is declared {declared} but its bytes are not")
+        raise BadFormat(f"the image is declared {declared} but its content has another format")
     if declared != "raw":
         return _inspected(file, declared) if found in INSPECTED else None
     if name := packed(head):
-        raise BadFormat(f"the image is declared raw but its bytes are packed with {name}: unpack it first")
+        raise BadFormat(f"the image is declared raw but is compressed with {name}: unpack it first")
     return _bounded(size)
 
 
@@ -108,7 +108,7 @@ def _inspected(file: int, declared: str) -> int | None:
         inspector.safety_check()
         return _bounded(inspector.virtual_size) or None
     except (format_inspector.ImageFormatError, format_inspector.SafetyCheckFailed, struct.error, ValueError) as error:
-        raise BadFormat(f"the {declared} image is damaged or names other files ({error}): {_CONVERT}") from None
+        raise BadFormat(f"the {declared} image is damaged or refers to other files ({error}): {_CONVERT}") from None
 
 
 def detect(head: bytes) -> str:
@@ -127,7 +127,7 @@ def packed(head: bytes) -> str:
 
 def _remedy(found: str) -> str:
     if found == "luks":
-        return "nova0 has no key of encrypted images: decrypt it first"
+        return "encrypted images are not supported: decrypt it first"
     if found in _BOOTED:
         return f"upload it with disk_format {found}"
     return _CONVERT
@@ -136,7 +136,7 @@ def _remedy(found: str) -> str:
 def _bounded(virtual_size: int) -> int:
     if virtual_size > MOST_BYTES:
         raise BadFormat(
-            f"the image says that its disk has {virtual_size / GIB:.0f} GiB, and a disk has at most {MOST_BYTES // GIB}"
+            f"the image's virtual size is {virtual_size / GIB:.0f} GiB, but must be at most {MOST_BYTES // GIB} GiB"
         )
     return virtual_size
 
@@ -161,19 +161,21 @@ class _Qcow2:
         if features & _DATA_FILE:
             raise BadFormat(f"the qcow2 image keeps its data in another file: {_FLATTEN}")
         if method:
-            raise BadFormat("the qcow2 image is encrypted, and nova0 has no key of it: decrypt it first")
+            raise BadFormat("the qcow2 image is encrypted, which is not supported: decrypt it first")
         if features & _CORRUPT:
             raise BadFormat("the qcow2 image is marked corrupt: repair it with `qemu-img check -r all` first")
         if features & ~_KNOWN_FEATURES:
-            raise BadFormat(f"the qcow2 image needs features that nova0 does not know ({features:#x}): {_CONVERT}")
+            raise BadFormat(f"the qcow2 image needs features that nova0 does not support ({features:#x}): {_CONVERT}")
         if not 9 <= bits <= 21:
-            raise BadFormat(f"the qcow2 image has clusters of 2^{bits} bytes, and they have 2^9 to 2^21: {_CONVERT}")
+            raise BadFormat(
+                f"the qcow2 image has clusters of 2^{bits} bytes, but the size must be 2^9 to 2^21: {_CONVERT}"
+            )
         if features & _SUBCLUSTERS and bits < 14:
             raise BadFormat(f"the qcow2 image has clusters too small for subclusters: {_CONVERT}")
         if snapshots:
-            raise BadFormat(f"the qcow2 image holds {snapshots} snapshots: {_FLATTEN}")
+            raise BadFormat(f"the qcow2 image contains {snapshots} snapshots: {_FLATTEN}")
         if not virtual_size:
-            raise BadFormat("the qcow2 image is a disk of no bytes")
+            raise BadFormat("the qcow2 image has a virtual size of 0")
         _bounded(virtual_size)
         self._cluster = 1 << bits
         self._entry_bytes = 16 if features & _SUBCLUSTERS else 8
@@ -181,33 +183,35 @@ class _Qcow2:
         guest_bytes_of_an_l1_entry = self._cluster * (self._cluster // self._entry_bytes)
         needed = -(-virtual_size // guest_bytes_of_an_l1_entry)
         if l1_entries * 8 > MOST_L1_BYTES:
-            raise BadFormat(f"the qcow2 image says that its first table has {l1_entries} entries: {_CONVERT}")
+            raise BadFormat(f"the qcow2 image's L1 table is too large ({l1_entries} entries): {_CONVERT}")
         if l1_entries < needed:
             raise BadFormat(f"the qcow2 image has too few tables for its size ({l1_entries} of {needed}): {_CONVERT}")
         if refcount_clusters * self._cluster > MOST_REFCOUNT_BYTES:
-            raise BadFormat(f"the qcow2 image says that {refcount_clusters} clusters count its uses: {_CONVERT}")
+            raise BadFormat(
+                f"the qcow2 image's refcount table has an invalid size ({refcount_clusters} clusters): {_CONVERT}"
+            )
         if not refcount_clusters or not refcounts_at:
-            raise BadFormat(f"the qcow2 image has no table of what is used: {_CONVERT}")
+            raise BadFormat(f"the qcow2 image has no refcount table: {_CONVERT}")
         self._check_clusters(l1_at, l1_entries, refcounts_at, refcount_clusters)
         return int(virtual_size)
 
     def _version(self) -> int:
         if len(self._head) < 72:
-            raise BadFormat("the qcow2 header is cut short")
+            raise BadFormat("the qcow2 header is truncated")
         (version,) = struct.unpack_from(">I", self._head, 4)
         if version not in (2, 3):
             raise BadFormat(f"qcow2 version {version} is not supported: {_CONVERT}")
         if version == 3 and len(self._head) < 104:
-            raise BadFormat("the qcow2 header is cut short")
+            raise BadFormat("the qcow2 header is truncated")
         return int(version)
 
     def _check_extensions(self, at: int) -> None:
         head, end = self._head, min(self._cluster, HEAD_BYTES)
         if at % 8 or not 72 <= at <= min(self._cluster, 4096):
-            raise BadFormat(f"the qcow2 image says that its header has {at} bytes: {_CONVERT}")
+            raise BadFormat(f"the qcow2 image has an invalid header length ({at} bytes): {_CONVERT}")
         while at + 8 <= end:
             if at + 8 > len(head):
-                raise BadFormat("the qcow2 header is cut short")
+                raise BadFormat("the qcow2 header is truncated")
             kind, length = struct.unpack_from(">II", head, at)
             if not kind:
                 return
@@ -220,29 +224,29 @@ class _Qcow2:
             raise BadFormat(f"the qcow2 header is larger than {HEAD_BYTES} bytes: {_CONVERT}")
 
     def _check_clusters(self, l1_at: int, l1_entries: int, refcounts_at: int, refcount_clusters: int) -> None:
-        for block in self._table("table of uses", refcounts_at, refcount_clusters * self._cluster):
+        for block in self._table("refcount table", refcounts_at, refcount_clusters * self._cluster):
             for entry in block:
                 if entry & ~511:
-                    self._inside("count of uses", entry & ~511, self._cluster)
+                    self._inside("refcount block", entry & ~511, self._cluster)
         tables: set[int] = set()  # many entries may lead to the same one
-        for block in self._table("first table", l1_at, l1_entries * 8):
+        for block in self._table("level 1 table", l1_at, l1_entries * 8):
             tables.update(entry & _OFFSET for entry in block)
         tables.discard(0)
         for at in sorted(tables):
-            for block in self._table("second table", at, self._cluster):
+            for block in self._table("level 2 table", at, self._cluster):
                 self._check_entries(block[::2] if self._entry_bytes == 16 else block)
 
     def _check_entries(self, entries: array.array[int]) -> None:
         shift = 62 - (self._cluster.bit_length() - 1 - 8)
         for entry in entries:
             if entry & _COMPRESSED:
-                self._inside("packed cluster", entry & ((1 << shift) - 1), 1)
+                self._inside("compressed cluster", entry & ((1 << shift) - 1), 1)
             elif entry & _OFFSET:
                 self._inside("cluster", entry & _OFFSET, 1)  # the last one may be shorter than a cluster
 
     def _table(self, what: str, at: int, length: int) -> Iterator[array.array[int]]:
         if at % self._cluster:
-            raise BadFormat(f"the qcow2 image has a {what} at no cluster's beginning: {_CONVERT}")
+            raise BadFormat(f"the qcow2 image has a {what} that is not aligned to a cluster: {_CONVERT}")
         self._inside(what, at, length)
         while length:
             data = os.pread(self._file, min(length, 1 << 20), at)
@@ -260,7 +264,7 @@ class _Qcow2:
 
     def _cut(self, what: str) -> BadFormat:
         return BadFormat(
-            f"the qcow2 image is cut short or damaged: a {what} is not within its {self._size} bytes: upload it again"
+            f"the qcow2 image is truncated or damaged: a {what} is not within its {self._size} bytes: upload it again"
         )
 
 

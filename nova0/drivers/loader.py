@@ -27,9 +27,9 @@ def load(group: str, name: str, kind: type[T]) -> type[T]:
     try:
         found = getattr(importlib.import_module(module), attribute)
     except Exception as error:
-        raise DriverError(f"{place} cannot be loaded ({error}): install its package and what that needs") from error
+        raise DriverError(f"{place} cannot be loaded ({error}): install its package and dependencies") from error
     if not (isinstance(found, type) and issubclass(found, kind)):
-        raise DriverError(f"{place} is no driver: name a subclass of {kind.__module__}.{kind.__name__}")
+        raise DriverError(f"{place} is not a driver: specify a subclass of {kind.__module__}.{kind.__name__}")
     return found
 
 
@@ -49,4 +49,7 @@ def _choices(group: str) -> str:
     text = f"use {', '.join([*names, 'package.module:Class'])}, or install the package that has it"
     if any(point.value.startswith("nova0.") for point in offered(group)):
         return text
-    return f"{text}. nova0's own are missing since it was installed as an earlier version: install it again with pip"
+    return (
+        f"{text}. The built-in drivers are missing because nova0 was installed as an earlier version: install it "
+        "again with pip"
+    )

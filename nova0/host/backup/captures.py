@@ -62,7 +62,9 @@ class Capture:
         if self.is_abandoned():
             raise CaptureInterrupted("the copy was cancelled")
         if shutil.disk_usage(self._path.parent).free < MIN_FREE_BYTES:
-            raise NoSpace(f"{self._path.parent} has too little space for a temporary copy of the disk: free some")
+            raise NoSpace(
+                f"{self._path.parent} has too little space for a temporary copy of the disk: free space there"
+            )
 
 
 class Captures:

@@ -54,7 +54,7 @@ class ExtentReader:
                 if not entry.zero:
                     length = min(length, budget)
                     if entry.offset is None:
-                        raise DriverError(f"{self._path} is compressed or encrypted, so it is not a copy of nova0's")
+                        raise DriverError(f"{self._path} is compressed or encrypted, so nova0 did not create this copy")
                     data = os.pread(descriptor, length, entry.offset + offset - entry.start)
                     extents.append(Extent(offset, length, data.ljust(length, b"\0")))
                     budget -= length

@@ -120,7 +120,7 @@ class ComputeHost:
             self._open_files()
         except OSError as error:
             raise DriverError(
-                f"{self.host}: its state directory: {error}: mend its rights or set state_path"
+                f"{self.host}: cannot use the state directory: {error}: fix its permissions or set state_path"
             ) from error
         self.driver, self.notes = load_driver(
             s.compute_driver or CONF.compute_driver,
@@ -201,8 +201,8 @@ class ComputeHost:
         found = _installed()
         if missing := sorted(set(AGENTS) - set(found)):
             raise DriverError(
-                f"{self.host}: no {missing[0]} agent, since nova0 was installed as an earlier version: install it "
-                "again with pip (in a checkout: pip install --no-deps -e .)"
+                f"{self.host}: the {missing[0]} agent is missing because nova0 was installed as an earlier version: "
+                "install it again with pip (in a checkout: pip install --no-deps -e .)"
             )
         return [found[name](self) for name in AGENTS]
 
@@ -252,7 +252,7 @@ class ComputeHost:
                     owner.everything(folder)
         except OSError as error:
             raise DriverError(
-                f"{self.host}: the files of its guests: {error}: mend the rights of {s.state_dir}"
+                f"{self.host}: cannot access the guests' files: {error}: fix the permissions of {s.state_dir}"
             ) from error
 
     def _open_volumes(self) -> None:

@@ -59,9 +59,9 @@ class DiskErrors:
                         self._look_at(uuid, room)
                     except DriverError as error:  # of this guest: the others do not wait for it
                         self._put_off(uuid)
-                        LOG.warning("%s: guest %s cannot go on: %s; tried again", self._guests.host, uuid, error)
+                        LOG.warning("%s: cannot resume guest %s: %s; retrying", self._guests.host, uuid, error)
             except Exception as error:  # noqa: BLE001 - told, and tried again: guests wait
-                LOG.warning("%s: looking after guests whose disk failed: %s; tried again", self._guests.host, error)
+                LOG.warning("%s: checking guests with disk errors failed: %s; retrying", self._guests.host, error)
             if found and not self._waiting:
                 self._wakeup.wait()
             self._wakeup.clear()
@@ -75,7 +75,7 @@ class DiskErrors:
             return  # somebody works on it, and it is looked at again
         elif guest.no_space:
             if room:
-                LOG.info("%s: guest %s goes on: there is space again", self._guests.host, uuid)
+                LOG.info("%s: guest %s resumed: disk space is available again", self._guests.host, uuid)
                 self._guests.driver.unpause(uuid)
         elif time.monotonic() >= self._waiting[uuid][0]:
             self._try(uuid)
@@ -89,7 +89,7 @@ class DiskErrors:
         if now is not None and now.disk_error:
             self._put_off(uuid)
             return
-        LOG.info("%s: guest %s goes on: its disk works again", self._guests.host, uuid)
+        LOG.info("%s: guest %s resumed: its disk works again", self._guests.host, uuid)
         del self._waiting[uuid]
         self._tell(uuid)
 

@@ -44,11 +44,13 @@ class Doctor:
             done = programs.run(command, env=os.environ | self._options, timeout_s=WITHIN_S)
             findings = msgspec.json.decode(done.stdout, type=list[Finding])
         except subprocess.TimeoutExpired:
-            return self._failed(f"it did not end within {WITHIN_S:g} s")
+            return self._failed(f"the checks did not finish within {WITHIN_S:g} s")
         except OSError as error:
-            return self._failed(f"it could not be started: {error}")
+            return self._failed(f"the checks could not be started: {error}")
         except msgspec.MsgspecError:
-            return self._failed(f"it ended with {done.returncode}: {done.stderr.strip().rpartition(os.linesep)[2]}")
+            return self._failed(
+                f"the checks exited with status {done.returncode}: {done.stderr.strip().rpartition(os.linesep)[2]}"
+            )
         return [
             Check(
                 name=one_line(one.subject),

@@ -63,7 +63,10 @@ class PowerWatch:
                 conductor.power_changed(uuid, now.generation, now.power_state, now.reason)
             except MeshError as error:
                 LOG.info(
-                    "%s: power state of %s not reported (%s): the next comparison will", self._guests.host, uuid, error
+                    "%s: power state of %s not reported (%s): the next reconciliation will report it",
+                    self._guests.host,
+                    uuid,
+                    error,
                 )
             except Exception:
                 LOG.exception("%s: power state of %s not reported", self._guests.host, uuid)

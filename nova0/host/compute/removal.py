@@ -53,7 +53,9 @@ class Removal:
             from nova0.host.network.linux import LinuxNetworkDriver
 
             if os.geteuid() != 0:
-                raise NetworkError(f"{self.host}: links, rules and DHCP servers are root's to remove: use sudo")
+                raise NetworkError(
+                    f"{self.host}: removing network devices, firewall rules and DHCP servers requires root: use sudo"
+                )
             network_driver = LinuxNetworkDriver(self.host, self.cluster_id, self.state_dir)
             removed += network_driver.sweep()
         return removed + self._shared_disks() + self._cached_images()
@@ -79,7 +81,7 @@ class Removal:
             for uuid in ours:
                 shared.remove(uuid)
         except (OSError, DriverError) as error:
-            return [f"not its disks in {self.shared_storage_path}/{self.host}, which can't be reached ({error})"]
+            return [f"none of the disks in {self.shared_storage_path}/{self.host}, which is unreachable ({error})"]
         return [f"{len(ours)} servers' disks in {self.shared_storage_path}"] if ours else []
 
     def _cached_images(self) -> list[str]:

@@ -167,8 +167,8 @@ class Resources:
         except BadArguments as error:
             if error.message != self._refused:
                 LOG.error(
-                    "%s: the controller refuses this host's report (%s): mend that; the report before "
-                    "counts until then",
+                    "%s: the controller rejected this host's report (%s) and uses the previous report until this is "
+                    "fixed",
                     *(state.host, error.message),
                 )
             self._refused = error.message

@@ -78,12 +78,14 @@ class SelfFencing:
         return 0 if CONF.self_fence_s else len(self._opting_in())
 
     def troubles(self) -> list[Trouble]:
-        remedy = "mend that, or set self_fence_s = 0"
-        found = [Trouble(what=one_line(f"it can't fence itself: {self._failure}"), remedy=remedy)] * bool(self._failure)
+        remedy = "fix the cause, or set self_fence_s = 0"
+        found = [Trouble(what=one_line(f"the host can't fence itself: {self._failure}"), remedy=remedy)] * bool(
+            self._failure
+        )
         for instance in (record.instance for record in self._guests.records.all()):
             if opts_in(instance.metadata, CONF.auto_evacuate) and not instance.root_outlives_host:
-                what = f"server {instance.name}: it is not evacuated automatically, for its disk is on this host alone"
-                remedy = "have it migrated to a host with shared_storage_path"
+                what = f"server {instance.name} is not evacuated automatically, because its disk is on local storage"
+                remedy = "migrate it to a host with shared_storage_path"
                 found.append(Trouble(what=one_line(what), remedy=remedy, server=instance.uuid))
         return found
 

@@ -47,8 +47,8 @@ class Upkeep:
             remedy = f"openstack server reboot --hard {uuid}"
             found += [Trouble(what=self._about(uuid, lack), remedy=remedy, server=uuid) for lack in lacks]
         for uuid, address in self._addresses.silent().items():
-            what = self._about(uuid, f"it runs, and has not taken its address {address}")
-            found.append(Trouble(what=what, remedy=f"its console says more: nova0 log {uuid}", server=uuid))
+            what = self._about(uuid, f"the guest is running but has not acquired its address {address}")
+            found.append(Trouble(what=what, remedy=f"check the console log: nova0 log {uuid}", server=uuid))
         return found + self._unreachable_volumes()
 
     def _unreachable_volumes(self) -> list[Trouble]:
@@ -127,8 +127,8 @@ class Upkeep:
             if waits:
                 guests.driver.unpause(uuid)
         except MeshError as error:
-            return [f"it can't reach its volume {missing[0].volume_id}, which is tried again ({error.message})"]
-        LOG.warning("%s: server %s: %d connectors had ended, and run again", guests.host, uuid, len(missing))
+            return [f"volume {missing[0].volume_id} is unreachable ({error.message}); retrying"]
+        LOG.warning("%s: server %s: restarted %d volume connectors that had exited", guests.host, uuid, len(missing))
         return []
 
     def _keep(self) -> None:
@@ -140,10 +140,10 @@ class Upkeep:
                 failed = ""
             except (NetworkError, DriverError, OSError) as error:
                 if str(error) != failed:
-                    LOG.error("%s: looking after networks and guests: %s", self._guests.host, error)
+                    LOG.error("%s: the periodic check of networks and guests failed: %s", self._guests.host, error)
                 failed = str(error)
             except Exception:
-                LOG.exception("%s: looking after networks and guests", self._guests.host)
+                LOG.exception("%s: the periodic check of networks and guests failed", self._guests.host)
             now = self.troubles()
             if now != reported:
                 reported = now

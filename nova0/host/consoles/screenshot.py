@@ -21,13 +21,13 @@ _RED_GREEN_BLUE_NONE = struct.pack(">B3xBBBB3H3B3x", 0, 32, 24, 0, 1, 255, 255, 
 def take(host: str, screen: End) -> bytes:
     """The PNG. Other viewers stay. Raises DriverError."""
     try:
-        with gevent.Timeout(WITHIN_S, ValueError(f"it shows nothing within {WITHIN_S:g} s")):
+        with gevent.Timeout(WITHIN_S, ValueError(f"the VNC server sent no image within {WITHIN_S:g} s")):
             width, height, pixels = _Client(screen).picture()
         png = native.offload(_png, width, height, pixels)
         if len(png) > MOST_BYTES:
-            raise ValueError(f"its picture has more than {MOST_BYTES >> 20} MiB")
+            raise ValueError(f"the image is larger than {MOST_BYTES >> 20} MiB")
     except ValueError as error:
-        raise DriverError(f"{host}: no screenshot of that screen: {error}: look at it with a viewer") from error
+        raise DriverError(f"{host}: cannot take a screenshot: {error}: use a VNC viewer instead") from error
     return png
 
 
@@ -43,7 +43,7 @@ class _Client:
         self._screen.send(_RED_GREEN_BLUE_NONE + struct.pack(">BxH2i", 2, 2, RAW, DESKTOP_SIZE))
         while True:
             if not 0 < width * height <= MOST_PIXELS:
-                raise ValueError(f"it has {width} by {height} pixels")
+                raise ValueError(f"a screen of {width} by {height} pixels is not supported")
             pixels = bytearray(4 * width * height)
             self._screen.send(struct.pack(">BB4H", 3, 0, 0, 0, width, height))
             if (size := self._update(width, height, pixels)) is None:
@@ -52,13 +52,13 @@ class _Client:
 
     def _handshake(self) -> tuple[int, int]:
         if self._read(12) != b"RFB 003.008\n":
-            raise ValueError("it speaks no RFB 3.8")
+            raise ValueError("the VNC server does not support RFB 3.8")
         self._screen.send(b"RFB 003.008\n")
         if 1 not in self._read(self._read(1)[0]):
-            raise ValueError("it wants a password")
+            raise ValueError("the VNC server requires a password")
         self._screen.send(b"\x01")
         if any(self._read(4)):
-            raise ValueError("it refuses")
+            raise ValueError("the VNC server refused the connection")
         self._screen.send(b"\x01")  # shared
         width, height, name = self._numbers(">HH16x2xH")
         self._read(name)
@@ -71,7 +71,7 @@ class _Client:
             if (kind := self._read(1)[0]) == 2:  # its bell
                 continue
             if kind != 0:
-                raise ValueError(f"it sends a message of type {kind}")
+                raise ValueError(f"the VNC server sent an unexpected message of type {kind}")
             size = width, height
             for _ in range(self._numbers(">xH")[0]):
                 x, y, across, down, encoding = self._numbers(">4Hi")
@@ -79,7 +79,7 @@ class _Client:
                     size = across, down
                     continue
                 if encoding != RAW or x + across > size[0] or y + down > size[1]:
-                    raise ValueError("it sends a rectangle that was not asked for")
+                    raise ValueError("the VNC server sent a rectangle that was not requested")
                 for row in range(y, y + down):
                     line, at = self._read(4 * across), 4 * (row * width + x)
                     if size == (width, height):

@@ -45,7 +45,7 @@ class SerialLine:
     def type(self, data: bytes) -> None:
         """Raises DriverError."""
         for start in range(0, len(data), TYPED_AT_ONCE):
-            unread = DriverError(f"{self._host}: the server does not read its serial console: what was typed is lost")
+            unread = DriverError(f"{self._host}: the server does not read its serial console: the input was discarded")
             with gevent.Timeout(TAKEN_WITHIN_S, unread), self._typing:
                 self._port.send(data[start : start + TYPED_AT_ONCE])
 
@@ -100,7 +100,7 @@ class Viewer:
             raise
 
     def end(self) -> None:
-        self.fail(DriverError("its viewer has left"))
+        self.fail(DriverError("the viewer disconnected"))
         self._line.leave(self)
 
     def close(self, error: BaseException | None = None) -> None:

@@ -43,7 +43,7 @@ class Slots:
         """Returns what gives the slot back, however often it is called. Raises TooManyConsoles."""
         if self._most - len(self.taken) <= list(self.taken.values()).count(project_id):
             raise TooManyConsoles(
-                f"{self._host}: {len(self.taken)} {self._what}: close some of yours, or ask again later"
+                f"{self._host}: {len(self.taken)} {self._what}: close some of yours, or try again later"
             )
         slot = object()
         self.taken[slot] = project_id
@@ -94,9 +94,9 @@ class Sessions:
                 connection, _ = listener.accept()
                 listener.close()
                 path.unlink(missing_ok=True)
-                relay(guest, ConsoleSocket(connection, "its viewer has left", is_guests=False))
+                relay(guest, ConsoleSocket(connection, "the viewer disconnected", is_guests=False))
             except (OSError, MeshError) as error:
-                LOG.info("%s: a console of %s has ended: %s", self._bus.host, uuid, error)
+                LOG.info("%s: a console session of %s ended: %s", self._bus.host, uuid, error)
 
         try:
             self._folder.mkdir(mode=0o755, exist_ok=True)
@@ -105,7 +105,9 @@ class Sessions:
             listener.listen(1)
         except OSError as error:
             finish()
-            raise DriverError(f"{self._bus.host}: a socket in {self._folder}: {error}: mend that folder") from error
+            raise DriverError(
+                f"{self._bus.host}: cannot create a socket in {self._folder}: {error}: check that directory"
+            ) from error
         self._greenlets.spawn(serve).link(finish)
         return path
 

@@ -35,10 +35,12 @@ def _run(package: str, name: str, *words: str | Path) -> None:
     try:
         done = programs.run([name, *map(str, words)], env=env, timeout_s=TIMEOUT_S)
     except FileNotFoundError:
-        raise DriverError(f"making a blank disk: no {name} here: install {package}") from None
+        raise DriverError(f"cannot create a blank disk: {name} was not found: install {package}") from None
     except subprocess.TimeoutExpired:
-        raise DriverError(f"making a blank disk: {name} took more than {TIMEOUT_S} s: ask for a smaller one") from None
+        raise DriverError(
+            f"cannot create a blank disk: {name} took more than {TIMEOUT_S} s: request a smaller disk"
+        ) from None
     if "No space left" in done.stderr:
-        raise NoSpace("making a blank disk: no space left: free space or set state_path to a larger disk")
+        raise NoSpace("cannot create a blank disk: no space left: free space or set state_path to a larger disk")
     if done.returncode:
-        raise DriverError(f"making a blank disk: {name}: {done.stderr.strip()[-300:]}")
+        raise DriverError(f"cannot create a blank disk: {name}: {done.stderr.strip()[-300:]}")

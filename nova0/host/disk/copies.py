@@ -40,7 +40,9 @@ def grow(disk: Path, size_gb: int, owner: Owner) -> None:
     """Look into a copy that came from elsewhere, and make it `size_gb` GiB (0: as it is). Raises also ImageUnusable."""
     size, wanted = overlay.stands_alone(disk, "qcow2"), size_gb * overlay.GIB
     if 0 < wanted < size:
-        raise DriverError(f"the disk has {size / overlay.GIB:.1f} GiB, the flavor {size_gb}: use a larger flavor")
+        raise DriverError(
+            f"the disk is {size / overlay.GIB:.1f} GiB, but the flavor allows {size_gb} GiB: use a larger flavor"
+        )
     if wanted > size:
         with QemuImg(owner) as qemu_img:
             qemu_img.run(["resize", "-q", "-f", "qcow2", qemu_img.name(disk), str(wanted)])
@@ -74,7 +76,7 @@ class QemuImg(ExitStack):
         self.callback(os.close, descriptor)
         status = file_server.call(lambda _: os.fstat(descriptor), path)
         if not stat.S_ISREG(status.st_mode) or status.st_uid != self._owner.uid:
-            raise DriverError(f"{path} is no file of the hypervisor's user: see who changed it")
+            raise DriverError(f"{path} is not a file owned by the hypervisor's user: check who changed it")
         return self.passed(descriptor)
 
     def passed(self, descriptor: int) -> str:
@@ -115,7 +117,7 @@ class QemuImg(ExitStack):
             finally:
                 process.kill()
         if "No space left" in why:
-            raise NoSpace(f"{why}: a copy of the disk needs room beside it: free space on that host")
+            raise NoSpace(f"{why}: a copy of the disk does not fit: free space on that host")
         if process.returncode:
-            raise DriverError(why or f"qemu-img ended with {process.returncode}")
+            raise DriverError(why or f"qemu-img exited with status {process.returncode}")
         return output

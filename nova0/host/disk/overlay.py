@@ -21,13 +21,13 @@ def make(path: Path, base: Path | None, base_format: str, size_gb: int) -> bool:
         return False
     size = size_gb * GIB
     if base is None and not size:
-        raise DriverError(f"making disk {path.name}: a server without an image needs a flavor with a root disk")
+        raise DriverError(f"creating disk {path.name}: a server without an image needs a flavor with a root disk")
     if base is not None:
         virtual = stands_alone(base, base_format)
         if size and virtual > size:
             raise DriverError(
-                f"making disk {path.name}: the image needs {virtual / GIB:.1f} GiB, the flavor gives {size_gb}: "
-                "use a larger flavor"
+                f"creating disk {path.name}: the image needs {virtual / GIB:.1f} GiB, but the flavor allows {size_gb} "
+                "GiB: use a larger flavor"
             )
     command = ["qemu-img", "create", "-q", "-f", "qcow2"]
     if base is not None:
@@ -35,7 +35,7 @@ def make(path: Path, base: Path | None, base_format: str, size_gb: int) -> bool:
     # Not in the guest's own folder: qemu-img would follow a link that the hypervisor's user left there.
     with tempfile.TemporaryDirectory(prefix=".new-", dir=path.parent.parent) as aside:
         fresh = Path(aside) / path.name
-        _run([*command, str(fresh), *([str(size)] if size else [])], f"making disk {path.name}")
+        _run([*command, str(fresh), *([str(size)] if size else [])], f"creating disk {path.name}")
         fresh.replace(path)
     return True
 
@@ -52,11 +52,11 @@ def stands_alone(base: Path, disk_format: str) -> int:
         with open(base, "rb") as file:
             virtual = inspection.inspect(file.fileno(), disk_format)
     except BadFormat as error:
-        raise ImageUnusable(f"making a disk: {error}") from None
+        raise ImageUnusable(f"creating a disk: {error}") from None
     found = info(base, disk_format)
     elsewhere = found.get("backing-filename") or found.get("format-specific", {}).get("data", {}).get("data-file")
     if elsewhere:
-        raise ImageUnusable(f"making a disk: the image refers to another file ({elsewhere}): upload it flattened")
+        raise ImageUnusable(f"creating a disk: the image refers to another file ({elsewhere}): upload it flattened")
     return max(virtual or 0, int(found["virtual-size"]))
 
 
@@ -78,9 +78,9 @@ def _run(command: list[str], step: str) -> str:
     except bounded.TookTooMuch as error:
         raise DriverError(f"{step}: {error}") from None
     except FileNotFoundError as error:
-        raise DriverError(f"{step}: no {command[0]} here: install qemu-utils") from error
+        raise DriverError(f"{step}: {command[0]} was not found: install qemu-utils") from error
     if done.returncode:
-        words = done.stderr.strip().splitlines()[-1:] or [f"{command[0]} ended with {done.returncode}"]
+        words = done.stderr.strip().splitlines()[-1:] or [f"{command[0]} exited with status {done.returncode}"]
         if "No space left" in done.stderr:
             raise NoSpace(f"{step}: {words[0]}: free space or set state_path to a larger disk")
         raise DriverError(f"{step}: {words[0]}")

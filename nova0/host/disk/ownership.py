@@ -56,7 +56,7 @@ class Owner:
         """The beginning of a file that is this user's. Raises OSError."""
         with opened(path, 0) as descriptor:
             if not _is_a_file(descriptor) or os.fstat(descriptor).st_uid != self.uid:
-                raise PermissionError(f"{path} is no file of the hypervisor's user")
+                raise PermissionError(f"{path} is not a file owned by the hypervisor's user")
             with open(descriptor, "rb", closefd=False) as file:
                 return file.read(most_bytes)
 

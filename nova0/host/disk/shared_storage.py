@@ -70,7 +70,7 @@ class SharedStorage:
             self.id = _id_in(self._remembered)
             return
         if not self._path.is_dir():
-            raise DriverError(f"{self._host}: shared_storage_path: {self._path} is no folder: mount it first")
+            raise DriverError(f"{self._host}: shared_storage_path: {self._path} is not a directory: mount it first")
         atomic_file.create(self._path / ID_FILE, secrets.token_hex(6), 0o644)
         self.id = _id_in(self._path / ID_FILE)
         atomic_file.write(self._remembered, self.id)
@@ -81,15 +81,15 @@ class SharedStorage:
             self._look = gevent.spawn(wrap_errors((OSError, DriverError), offload), self._measure)
         look = self._look  # another caller may begin the next before this one wakes
         look.join(ANSWER_S)
-        found = look.get() if look.dead else "it does not answer"
+        found = look.get() if look.dead else "the storage does not respond"
         if not isinstance(found, tuple):
-            self._failure = f"its shared storage {self._path}: {getattr(found, 'message', found)}"
-            raise DriverError(f"{self._host}: {self._failure}: mount it, or see to its server")
+            self._failure = f"shared storage {self._path}: {getattr(found, 'message', found)}"
+            raise DriverError(f"{self._host}: {self._failure}: mount it, or check the file server")
         self._failure = ""
         return found
 
     def troubles(self) -> list[Trouble]:
-        remedy = f"mount it; if it is a new one on purpose, remove {self._remembered} and start nova0 again"
+        remedy = f"mount it; if you replaced the storage on purpose, remove {self._remembered} and restart nova0"
         return [Trouble(what=one_line(self._failure), remedy=one_line(remedy))] if self._failure else []
 
     def has(self, disk: str) -> bool:
@@ -101,7 +101,7 @@ class SharedStorage:
         if not self.has(disk):
             raise DriverError(
                 f"{self._host}: the disk of {uuid} is on the shared storage {storage_of(disk)}, which this host does "
-                "not have: set shared_storage_path as it was"
+                "not have: restore the previous shared_storage_path"
             )
         return self._own() / uuid
 
@@ -117,7 +117,9 @@ class SharedStorage:
                 if not stat.S_ISREG(status.st_mode) or status.st_uid != owner.uid:
                     os.unlink(own.name, dir_fd=ours)
                     raise PermissionError(
-                        errno.EPERM, f"it is no file of the hypervisor's user, whose id {owner.uid} all hosts must have"
+                        errno.EPERM,
+                        f"the disk is not a file owned by the hypervisor's user, whose UID must be {owner.uid} on "
+                        "all hosts",
                     )
                 os.fsync(ours)
 
@@ -148,11 +150,11 @@ class SharedStorage:
     def _measure(self) -> tuple[int, int]:
         assert self._path is not None
         if (found := _id_in(self._path / ID_FILE)) != self.id:
-            raise DriverError(f"it is {found}, and this host's disks are on {self.id}")
+            raise DriverError(f"the storage ID is {found}, but this host's disks are on {self.id}")
         with contextlib.suppress(FileExistsError):
             (self._path / self._host).mkdir()
         if (self._path / self._host).is_symlink():
-            raise DriverError(f"{self._host} there is a link")
+            raise DriverError(f"the subdirectory {self._host} is a symbolic link")
         ownership.passage(self._path / self._host)
         usage = shutil.disk_usage(self._path)
         return usage.total, usage.free
@@ -162,7 +164,7 @@ def _id_in(path: Path) -> str:
     with open(path, errors="replace", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW)) as file:
         found = file.read(64).strip()
     if not _ID.fullmatch(found):
-        raise DriverError(f"{path} holds no id of a storage")
+        raise DriverError(f"{path} does not contain a storage ID")
     return found
 
 

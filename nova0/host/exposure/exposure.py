@@ -67,9 +67,11 @@ class Exposure:
         self._listeners.apply([])
 
     def troubles(self) -> list[Trouble]:
-        remedy = "free that port, or expose the server on another: it is tried again every half minute"
+        remedy = "free that port, or expose the server on another port; nova0 retries every 30 s"
         return [
-            Trouble(what=one_line(f"no exposed port {one.host_port} for {one.server_id}: {why}"), remedy=remedy)
+            Trouble(
+                what=one_line(f"cannot expose port {one.host_port} for server {one.server_id}: {why}"), remedy=remedy
+            )
             for one, why in self._listeners.refused.items()
         ]
 
@@ -81,7 +83,7 @@ class Exposure:
         error = next((why for one, why in self._listeners.refused.items() if one.id == exposed_id), None)
         if error is not None and error.errno == errno.EADDRINUSE:
             return False
-        why = error or unanswered or "it was removed meanwhile"
+        why = error or unanswered or "the exposed port has been removed"
         raise NetworkError(f"{self._host} cannot listen: {why}: see `nova0 doctor` there")
 
     def tunnel(self, exposed_id: str) -> Ticket:
@@ -91,11 +93,13 @@ class Exposure:
             self.known.refresh()
         exposed = self.known.ports.get(exposed_id)
         if exposed is None or exposed.host != caller:
-            raise NotAllowed(f"{self._host} knows of no exposed port {exposed_id} on {caller}")
+            raise NotAllowed(f"{self._host} has no record of exposed port {exposed_id} on {caller}")
         record, found = self._guests.records.get(exposed.server_id), self._guests.driver.find(exposed.server_id)
         port = next((port for port in record.instance.ports if port.ip), None) if record else None
         if port is None or found is None or found.power_state in OFF:
-            raise InstanceNotFound(f"{self._host}: server {exposed.server_id} does not run here with an IPv4 address")
+            raise InstanceNotFound(
+                f"{self._host}: server {exposed.server_id} is not running on this host, or has no IPv4 address"
+            )
         if self._guests.networks.driver.port_at(port.network_id, port.ip) not in (None, port.id):  # maybe another's now
             raise NetworkError(f"{self._host}: the address of server {exposed.server_id} is changing: try again")
         return self._tunnels.open(port.network_id, port.ip, exposed.port, exposed.project_id)
@@ -131,7 +135,7 @@ class Exposure:
 
     def _stream_from(self, host: str | None, exposed_id: str, tries: int = BUSY_TRIES) -> Stream:
         if host is None:
-            raise InstanceNotFound("its server is on no host")
+            raise InstanceNotFound("the server is not assigned to a host")
         try:
             ticket = self._bus.stub(NetworkAPI, host).exposed_tunnel(exposed_id)
         except Busy:

@@ -39,7 +39,7 @@ class Known:
         except FileNotFoundError:
             return
         except (OSError, msgspec.DecodeError) as error:
-            LOG.warning("%s: %s cannot be read (%s); exposed ports are asked for again", self._host, self._file, error)
+            LOG.warning("%s: %s cannot be read (%s); requesting the exposed ports again", self._host, self._file, error)
 
     def close(self) -> None:
         self._is_closed = True
@@ -61,7 +61,7 @@ class Known:
     def _ask(self) -> None:
         while self._next is not None:
             gevent.sleep(max(0.0, self._not_before - time.monotonic()))
-            asked, self._next, why = self._next, None, "see its log"
+            asked, self._next, why = self._next, None, "see the host's log"
             try:
                 self.ports, why = self._fetch(), ""
                 self._keep()
@@ -83,7 +83,9 @@ class Known:
             if page.after is None:
                 return found
             if page.after <= (after or ""):
-                raise NetworkError("the controller's list of exposed ports has no end: see its log")
+                raise NetworkError(
+                    "the controller's list of exposed ports never reaches its last page: see the controller's log"
+                )
             after = page.after
 
     def _keep(self) -> None:
@@ -92,4 +94,4 @@ class Known:
                 atomic_file.write(self._file, msgspec.json.encode(self.ports))
                 self._kept = self.ports
         except OSError as error:
-            LOG.warning("%s: %s: %s; it is written at the next comparison", self._host, self._file, error)
+            LOG.warning("%s: cannot write %s: %s; retrying at the next reconciliation", self._host, self._file, error)

@@ -36,7 +36,8 @@ class GuestPort(SocketEnd):
         except OSError as error:
             connection.close()
             raise NetworkError(
-                f"{self._name} does not answer ({error}): does the guest run, and do its security groups let it in?"
+                f"{self._name} does not answer ({error}): check that the guest is running and its security groups "
+                "allow the connection"
             ) from error
 
 
@@ -73,7 +74,9 @@ class Tunnels:
             try:
                 relay(stream, guest, IDLE_S)
             except TimeoutError as error:
-                raise NetworkError(f"{self._bus.host}: {ip} port {port}: {error}: closed") from error
+                raise NetworkError(
+                    f"{self._bus.host}: the connection to {ip} port {port} was closed: {error}"
+                ) from error
             finally:
                 off.kill()
                 leave()
@@ -83,4 +86,4 @@ class Tunnels:
 
     def _end_when_off(self, stream: Stream, network_id: str, ip: str) -> None:
         self._wait_until_off(network_id, ip)
-        stream.close(NetworkError(f"{self._bus.host}: the server at {ip} does not run any more"))
+        stream.close(NetworkError(f"{self._bus.host}: the server at {ip} is no longer running"))

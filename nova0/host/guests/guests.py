@@ -102,8 +102,8 @@ class Guests:
         known = max(self.records.highest(uuid), self._overtaking.get(uuid, 0))
         if generation < known:
             raise Stale(
-                f"{self.host}: instance {uuid}: this call is for generation {generation}, and {known} is known here: "
-                "the controller has decided something newer since; nothing was done",
+                f"{self.host}: instance {uuid}: this call for generation {generation} was superseded by generation "
+                f"{known}; nothing was done",
                 known=known,
             )
         if generation <= self.records.deleted_at_generation(uuid):
@@ -142,7 +142,7 @@ class Guests:
             state, reason = PowerState.RUNNING, ""
         by_person = bool(record and record.by_person and (state == PowerState.RUNNING if record.run else state in OFF))
         if by_person and not reason:
-            reason = f"a person there {'stopped' if state in OFF else 'started'} it"
+            reason = f"{'stopped' if state in OFF else 'started'} locally by an operator"
         return GuestInfo(
             uuid=uuid,
             generation=max(self.records.highest(uuid), found.generation if found and record is None else 0),
@@ -178,9 +178,16 @@ class Guests:
         found = []
         kept = len(self.unassigned.kept())
         if kept:
-            remedy = f"deleted or moved? nova0 ps --all on the controller; then nova0 guests release on {self.host}"
+            remedy = (
+                "check with `nova0 ps --all` on the controller that they were deleted or moved, then run `nova0 "
+                f"guests release` on {self.host}"
+            )
             found.append(
-                Trouble(what=f"{kept} guests that the store no longer places here are kept in doubt", remedy=remedy)
+                Trouble(
+                    what=f"{kept} guests that the database no longer places here are kept in doubt (not deleted "
+                    "automatically)",
+                    remedy=remedy,
+                )
             )
         return found + self.shared.troubles() + self.networks.troubles()
 

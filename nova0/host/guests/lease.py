@@ -72,7 +72,7 @@ class Lease:
         except FileNotFoundError:
             return
         except (OSError, msgspec.DecodeError) as error:
-            LOG.error("%s: %s cannot be read (%s): it is made again", self._host, self.path, error)
+            LOG.error("%s: %s cannot be read (%s): recreating it", self._host, self.path, error)
 
     def left_s(self) -> float:
         return self._until - clock.ticks()
@@ -84,7 +84,7 @@ class Lease:
         """Raises StartRefused where that guest may not run now."""
         if self.has_ended_for(uuid):
             raise StartRefused(
-                f"{self._host} has fenced itself, and starts {uuid} only when the controller has answered it",
+                f"{self._host} has fenced itself, and cannot start {uuid} until the controller responds",
                 unanswered=True,
             )
 

@@ -45,12 +45,14 @@ def fetch_views(conductor: ConductorAPI) -> list[NetworkView]:
         if not page.after:
             break
         if page.after <= after:  # never taken for the end: what is not listed is removed here
-            raise NetworkError("the controller's list of networks has no end: see its log")
+            raise NetworkError(
+                "the controller's list of networks never reaches its last page: see the controller's log"
+            )
         after = page.after
     try:
         return [whole(several) for several in pieces.values()]
     except ValueError as error:
-        raise NetworkError(f"the controller's list of networks: {error}") from error
+        raise NetworkError(f"the controller's list of networks is invalid: {error}") from error
 
 
 def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
@@ -63,7 +65,7 @@ def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
         if page.after is None:
             return routers
         if page.after <= (after or ""):
-            raise NetworkError("the controller's list of routers has no end: see its log")
+            raise NetworkError("the controller's list of routers never reaches its last page: see the controller's log")
         after = page.after
 
 
@@ -124,7 +126,7 @@ class Networks:
 
     def tend(self) -> None:
         """Mend what others broke of the networks here. Raises NetworkError."""
-        with self._lock, self._disk("looking after networks"):
+        with self._lock, self._disk("checking networks"):
             self.driver.tend()
             self._electing.set()
             for network_id in self.driver.carried():
@@ -133,7 +135,7 @@ class Networks:
 
     def troubles(self) -> list[Trouble]:
         refused = self.metadata.refused if self.metadata is not None else {}
-        remedy = "free that port there: it is tried again every few seconds"
+        remedy = "free that port on the host; nova0 retries every few seconds"
         return self.driver.troubles() + [
             Trouble(what=f"network {network_id} has no metadata service: {why}", remedy=remedy)
             for network_id, why in refused.items()
@@ -172,7 +174,7 @@ class Networks:
         try:
             self.driver.redirect(port, tunnel_address)
         except NetworkError as error:
-            LOG.warning("%s: frames of %s are not passed on: %s", self.host, port.tap, error)
+            LOG.warning("%s: cannot redirect the traffic of %s: %s", self.host, port.tap, error)
 
     def unplug(self, port_id: str) -> None:
         with self._lock, self._disk(f"unplug port {port_id}"):
@@ -180,7 +182,7 @@ class Networks:
 
     def forget_unused(self, network_ids: set[str]) -> None:
         """Stop carrying those of them that no instance or router here needs."""
-        with self._lock, self._disk("networks that nobody uses"):
+        with self._lock, self._disk("removing unused networks"):
             routed = {port.network_id for router in self.driver.routers().values() for port in router.ports}
             if network_ids & routed:
                 self.refresh_soon()  # maybe its routers are needed no more
@@ -209,7 +211,7 @@ class Networks:
             except NetworkError as error:
                 failed.append(error.message)
             except Exception as error:  # one network never keeps the others waiting
-                LOG.exception("%s: network %s", self.host, view.id)
+                LOG.exception("%s: updating network %s failed", self.host, view.id)
                 failed.append(f"{self.host}: network {view.name}: {type(error).__name__}: {error}")
         try:
             with self._lock, self._disk("routers"):
@@ -250,7 +252,9 @@ class Networks:
             except TimeoutError:
                 banner = b""
         except OSError as error:
-            raise NetworkError(f"{where}: {error}: does the guest run, do its security groups allow it?") from error
+            raise NetworkError(
+                f"{where}: {error}: check that the guest is running and its security groups allow the connection"
+            ) from error
         finally:
             link.close()
         return banner.split(b"\n")[0].decode("utf-8", "replace").strip()
@@ -260,7 +264,7 @@ class Networks:
         try:
             yield
         except OSError as error:
-            remedy = "free space on this host, then ask again" if atomic_file.is_full(error) else "see this host's log"
+            remedy = "free space on this host, then try again" if atomic_file.is_full(error) else "see this host's log"
             raise NetworkError(f"{self.host}: {what}: {error}: {remedy}") from error
 
     def _refresh_underlay(self) -> None:
@@ -303,7 +307,7 @@ class Networks:
                 with self._lock:
                     self.driver.shield(self._members() if self._members else frozenset())
             except (NetworkError, OSError) as error:
-                LOG.error("%s: keeping guests from the cluster's machines: %s; tried again", self.host, error)
+                LOG.error("%s: cannot block guest traffic to the cluster's hosts: %s; retrying", self.host, error)
                 gevent.sleep(RETRY_S[0])
                 self._members_changed.set()
 
@@ -317,7 +321,7 @@ class Networks:
                 else:
                     self._electing.wait()
             except Exception:  # it outlives every failure
-                LOG.exception("%s: settling who answers for external addresses", self.host)
+                LOG.exception("%s: electing the active host for external addresses failed", self.host)
                 gevent.sleep(RETRY_S[0])
 
     def _refresh_routers(self) -> bool:
@@ -339,7 +343,7 @@ class Networks:
                 if self.driver.learn():
                     self.refresh_soon()
             except Exception:  # it outlives every failure
-                LOG.exception("%s: learning the addresses of guests", self.host)
+                LOG.exception("%s: learning the addresses of guests failed", self.host)
                 self.refresh_soon()
 
     def _report_leases(self) -> list[str]:
@@ -351,7 +355,7 @@ class Networks:
             return [error.message]
         for port_id, address in leases.items():
             if self._conductor is not None and (why := self._conductor().report_lease(port_id, address)):
-                self.driver.unlearn(port_id, f"port {port_id}: its lease {address} is refused: {why}")
+                self.driver.unlearn(port_id, f"port {port_id}: the DHCP lease {address} was rejected: {why}")
         return []
 
     def _reaches_controller(self) -> bool:
@@ -376,5 +380,5 @@ class Networks:
                 pause_s = None
             except Exception as error:  # noqa: BLE001 - the keeper outlives every failure and tells its first
                 level = logging.WARNING if pause_s is None else logging.DEBUG
-                LOG.log(level, "%s: keeping networks: %s; tried again until it works", self.host, error)
+                LOG.log(level, "%s: updating networks failed: %s; retrying", self.host, error)
                 pause_s = RETRY_S[0] if asked or pause_s is None else min(2 * pause_s, RETRY_S[1])

@@ -85,7 +85,7 @@ class Records:
             try:
                 record = _decoded(path.read_bytes())
                 if record.uuid != path.stem:
-                    raise msgspec.ValidationError(f"it is of instance {record.uuid}")
+                    raise msgspec.ValidationError(f"the record belongs to instance {record.uuid}")
                 if record.instance.admin_password is not None:  # an earlier version kept it
                     record.instance = without_password(record.instance)
                     with contextlib.suppress(OSError):  # a full disk: at its next change
@@ -97,7 +97,10 @@ class Records:
             self._read_tombstones()
         except OSError as error:
             LOG.error(
-                "%s: %s: %s: deletes of late calls are held against the store", self.host, self._tombstones_path, error
+                "%s: cannot read %s: %s: late calls for deleted instances are checked against the database instead",
+                self.host,
+                self._tombstones_path,
+                error,
             )
 
     def _set_aside(self, path: Path, error: Exception) -> None:
@@ -105,10 +108,10 @@ class Records:
         try:
             path.rename(aside)
         except OSError as refused:  # a disk that takes nothing: it is found again at the next start
-            LOG.warning("%s: %s stays where it is: %s", self.host, path, refused)
+            LOG.warning("%s: cannot move %s aside: %s", self.host, path, refused)
         LOG.error(
-            "%s: the record of instance %s cannot be read (%s): set aside as %s; its guest runs on and is taken up "
-            "again from the store: look at `nova0 ps --all`, then remove that file",
+            "%s: the record of instance %s cannot be read (%s) and was set aside as %s. The guest keeps running, and "
+            "the record is restored from the database: check `nova0 ps --all`, then remove that file",
             *(self.host, path.stem, error, aside),
         )
 
@@ -172,7 +175,8 @@ class Records:
             offload(atomic_file.write, self.directory / name, body)
         except OSError as error:
             raise DriverError(
-                f"{self.host}: {self.directory / name} cannot be written ({error}): free space or mend the file system"
+                f"{self.host}: {self.directory / name} cannot be written ({error}): free space or repair the file "
+                "system"
             ) from error
 
     def _remember(self, uuid: str, generation: int) -> None:
@@ -191,8 +195,8 @@ class Records:
             offload(write, *args)
         except OSError as error:
             raise DriverError(
-                f"{self.host}: cannot record instance {uuid} in {self.directory} ({error}): nothing was done: "
-                "free space on this host, or mend its file system, then ask again"
+                f"{self.host}: cannot record instance {uuid} in {self.directory} ({error}): nothing was done: free "
+                "space on this host, or repair its file system, then try again"
             ) from error
 
 
@@ -219,5 +223,5 @@ def without_password(instance: Instance) -> Instance:
 def checked_uuid(uuid: str) -> str:
     """The uuid, fit to be a file's name. Raises BadArguments."""
     if not _UUID.fullmatch(uuid):
-        raise BadArguments(f"uuid: {uuid!r} is no uuid in its usual form", field="uuid")
+        raise BadArguments(f"uuid: {uuid!r} is not a UUID in canonical form", field="uuid")
     return uuid

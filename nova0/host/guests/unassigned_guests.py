@@ -72,7 +72,9 @@ class UnassignedGuests:
         except FileNotFoundError:
             return
         except (OSError, msgspec.DecodeError) as error:
-            LOG.error("%s: %s cannot be read (%s): what is in doubt is found again", self._records.host, path, error)
+            LOG.error(
+                "%s: %s cannot be read (%s): orphaned guests will be detected again", self._records.host, path, error
+            )
 
     def judge(self, unassigned: Iterable[UnassignedGuest], generations: dict[str, int]) -> list[str]:
         """Which unassigned guests may be removed now. `generations`: of the guests that were reported, by uuid."""
@@ -129,9 +131,9 @@ class UnassignedGuests:
         if one.uuid not in self._refused:
             self._refused.add(one.uuid)
             LOG.warning(
-                "%s: instance %s: not placed here by the store (%s, generation %d), which does not fit what is known "
-                "here (generation %d): it is kept",
-                *(self._records.host, one.uuid, one.reason if one.reason in REASONS else "for no reason known here"),
+                "%s: keeping instance %s: the database does not assign it to this host (%s, generation %d), but that "
+                "conflicts with the local record (generation %d)",
+                *(self._records.host, one.uuid, one.reason if one.reason in REASONS else "unknown reason"),
                 *(one.generation, generation),
             )
         return False
@@ -139,8 +141,9 @@ class UnassignedGuests:
     def _tell(self, new: Iterable[UnassignedGuest]) -> None:
         reasons = Counter(one.reason for one in new)
         LOG.error(
-            "%s: the store no longer places %d guests here (%s): more than max_unassigned_removals=%d, or some are in "
-            "doubt. They are kept until each is deleted by a call of its own; or: nova0 guests release",
+            "%s: the database no longer places %d guests here (%s). They exceed max_unassigned_removals=%d or "
+            "include guests that are not safe to remove, so they are kept until each is deleted explicitly or you "
+            "run: nova0 guests release",
             *(self._records.host, reasons.total(), ", ".join(f"{n} {reason}" for reason, n in sorted(reasons.items()))),
             CONF.max_unassigned_removals,
         )

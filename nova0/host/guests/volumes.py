@@ -62,7 +62,9 @@ class Volumes:
             if direct:
                 self.connectors.disconnect(id)
             elif self.connectors.connect(id, connection) is None and not self._driver.simulated:
-                raise VolumeError(f"volume {volume.volume_id} is of the fake back end: a real guest can't have it")
+                raise VolumeError(
+                    f"volume {volume.volume_id} uses the fake back end and cannot be attached to a real guest"
+                )
             sources[id] = direct or self.connectors.socket(id)
             self._driver.volumes().set_source(record.uuid, id, sources[id])
         return sources
@@ -80,7 +82,9 @@ class Volumes:
             except MeshError as error:
                 if volume.attachment_id not in held:
                     raise
-                LOG.warning("server %s keeps its key of volume %s: %s", record.uuid, volume.volume_id, error.message)
+                LOG.warning(
+                    "server %s keeps its current key for volume %s: %s", record.uuid, volume.volume_id, error.message
+                )
 
     def disconnect(self, record: Record, keep: Iterable[AttachedVolume] = ()) -> None:
         """For disks that its guest does not use. The record is the caller's to keep."""
@@ -116,7 +120,7 @@ class Volumes:
         try:
             self._driver.volumes().thaw(uuid)
         except MeshError as error:
-            LOG.error("server %s may be frozen still: %s", uuid, error.message)
+            LOG.error("server %s may still be frozen: %s", uuid, error.message)
 
     def _drop_key(self, record: Record, attachment_id: str) -> None:
         self._driver.volumes().drop_key(attachment_id)
@@ -128,13 +132,13 @@ class Volumes:
         target = connection.target
         if not isinstance(target, RbdTarget):
             return None
-        refused = f"{self._driver.host}: volume {volume.volume_id}: its host names"
+        refused = f"{self._driver.host}: volume {volume.volume_id}: the volume's host returned"
         if not all(fields.one_machines(monitor.address) for monitor in target.monitors):
-            raise VolumeError(f"{refused} a monitor at no machine's address: an administrator mends its ceph.conf")
+            raise VolumeError(f"{refused} an invalid Ceph monitor address: ask an administrator to fix its ceph.conf")
         try:
             key = base64.b64decode(target.key, validate=True)
         except binascii.Error:
-            raise VolumeError(f"{refused} a key that is none of Ceph's: an administrator looks at that host") from None
+            raise VolumeError(f"{refused} an invalid Ceph key: ask an administrator to check that host") from None
         if connection.key is not None:
             return None
         monitors = tuple((monitor.address, monitor.port) for monitor in target.monitors)

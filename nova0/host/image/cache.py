@@ -116,11 +116,11 @@ class ImageCache:
         """Leave for node `peer` to fetch an image that is here. Raises ImageUnusable where it is not, or another."""
         path = self.directory / image_id
         if not _SAFE.fullmatch(image_id) or path.suffix == ".part" or not path.exists():
-            raise ImageUnusable(f"{self.host}: image {image_id} is not here")
+            raise ImageUnusable(f"{self.host}: image {image_id} is not cached on this host")
         _touch(path)  # not removed while others want it
         offer = self._files.offer(path, peer=peer)
         if offer.digest != digest:
-            raise ImageUnusable(f"{self.host}: image {image_id} is another one here")
+            raise ImageUnusable(f"{self.host}: the cached copy of image {image_id} has a different digest")
         return offer.ticket
 
     def age(self, used: set[str], unused_s: float) -> list[str]:
@@ -129,7 +129,7 @@ class ImageCache:
         removed: list[str] = []
         moved, self._aged_at = clock.jumped_s(self._aged_at), clock.moment()
         if moved:  # ages tell nothing now: they start over
-            LOG.warning("%s: image cache: not cleaned: this host's clock was moved by %+.0f s", self.host, moved)
+            LOG.warning("%s: image cache cleanup skipped: this host's clock was moved by %+.0f s", self.host, moved)
             for path in self.directory.iterdir():
                 _touch(path)
             return removed
@@ -146,7 +146,9 @@ class ImageCache:
 
     def _check_name_and_format(self, image: ImageRef) -> None:
         if not _SAFE.fullmatch(image.id):
-            raise ImageUnusable(f"{self.host}: image id {image.id!r} cannot name a file: register it under another id")
+            raise ImageUnusable(
+                f"{self.host}: image id {image.id!r} is not a valid file name: register it under another id"
+            )
         if image.disk_format not in (*self._formats, *KERNELS):
             disks = [name for name in self._formats if name != "iso"]
             raise ImageUnusable(
@@ -169,7 +171,7 @@ class ImageCache:
                 error = self._no_space(image, image.size)
             elif not isinstance(error, MeshError):
                 LOG.exception("%s: image %s: download failed", self.host, image.id)
-                error = ImageUnusable(f"{self.host}: image {image.name}: {error}: check {self.directory}, ask again")
+                error = ImageUnusable(f"{self.host}: image {image.name}: {error}: check {self.directory} and try again")
             coming.done.set_exception(error)
         else:
             coming.done.set(None)
@@ -184,8 +186,8 @@ class ImageCache:
         held = self._holders(image)
         if held.size != image.size:
             raise ImageUnusable(
-                f"{self.host}: image {image.name}: its file on the controller has {held.size} bytes, not "
-                f"{image.size}: it is damaged: upload it again"
+                f"{self.host}: image {image.name} is damaged: its file on the controller has {held.size} bytes, not "
+                f"{image.size}: upload it again"
             )
 
         def tell(done: int, size: int) -> None:
@@ -197,13 +199,16 @@ class ImageCache:
             if digest.hexdigest() != image.sha512.lower():
                 part.unlink()
                 raise ImageUnusable(
-                    f"{self.host}: image {image.name} ({image.id}) arrived with another checksum than it was stored "
-                    "with: upload it again; the bad copy is removed here"
+                    f"{self.host}: image {image.name} ({image.id}) does not match its checksum: upload it again; the "
+                    "downloaded copy was removed"
                 )
             self._check_content(image, part)
 
         if len(held.holders) > MOST_HOLDERS:
-            raise ImageUnusable(f"{self.host}: image {image.name}: the controller names {len(held.holders)} holders")
+            raise ImageUnusable(
+                f"{self.host}: image {image.name}: the controller returned an invalid number of sources "
+                f"({len(held.holders)})"
+            )
         sources = {holder: partial(self._images().ticket, image.id, holder) for holder in held.holders}
         try:
             self._files.fetch(
@@ -220,8 +225,8 @@ class ImageCache:
         except FileIncomplete as error:
             done = error.data.get("done", 0)
             raise ImageUnusable(
-                f"{self.host}: image {image.name}: stopped after {done} of {image.size} bytes: {error}; "
-                "what came is kept and continued at the next attempt"
+                f"{self.host}: image {image.name}: the download stopped after {done} of {image.size} bytes: {error}; "
+                "it resumes at the next attempt"
             ) from error
 
     def _holders(self, image: ImageRef) -> ImageHolders:
@@ -237,7 +242,7 @@ class ImageCache:
             except (Unreachable, CallTimeout, Busy) as error:
                 if time.monotonic() >= give_up:
                     raise ImageUnusable(
-                        f"{self.host}: image {image.name}: nobody says where it is: {error}: ask again later"
+                        f"{self.host}: cannot locate image {image.name}: {error}: try again later"
                     ) from error
                 gevent.sleep(BETWEEN_S)
 

@@ -54,10 +54,10 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
     if platform.machine() != "x86_64":
         raise CannotBuild("a Debian image can be built only on x86-64: use `nova0 image add debian`")
     if os.geteuid() != 0:
-        raise CannotBuild("a Debian image is built as root: use sudo")
+        raise CannotBuild("building a Debian image requires root: use sudo")
     missing = [package for program, package in NEEDED.items() if shutil.which(program) is None]
     if missing:
-        raise CannotBuild(f"missing here: apt-get install --no-install-recommends {' '.join(missing)}")
+        raise CannotBuild(f"required packages are missing: apt-get install --no-install-recommends {' '.join(missing)}")
     output_dir.mkdir(parents=True, exist_ok=True)
     work = Path(tempfile.mkdtemp(prefix=".debian-", dir=output_dir))
     work.chmod(0o755)  # apt fetches as a user of its own
@@ -66,13 +66,13 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
         _packages(tree, progress)
         for name, text in FILES.items():
             atomic_file.write(tree / name, text, 0o644, sync=False)
-        progress("making the boot loader")
+        progress("building the boot loader")
         _run("chroot", str(tree), "grub-mkimage", "-O", "i386-pc", "-o", "/boot/grub/core.img",
              "-p", "(hd0,msdos1)/boot/grub", *GRUB_MODULES)  # fmt: skip
-        progress("making the disk")
+        progress("creating the disk")
         _disk(tree, disk)
         shutil.rmtree(tree)
-        progress("packing it")
+        progress("compressing the disk")
         packed = work / "debian.qcow2"
         _run("qemu-img", "convert", "-c", "-O", "qcow2", str(disk), str(packed))
         packed.replace(output_dir / packed.name)
@@ -86,7 +86,7 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
 def _packages(tree: Path, progress: Callable[[str], None]) -> None:
     system = dict(line.split("=", 1) for line in Path("/etc/os-release").read_text().splitlines() if "=" in line)
     release = system.get("VERSION_CODENAME", "").strip('"') if system.get("ID", "").strip('"') == "debian" else ""
-    progress(f"Debian {release or 'stable'}, {len(PACKAGES)} packages and what they need")
+    progress(f"installing Debian {release or 'stable'}: {len(PACKAGES)} packages and their dependencies")
     command = ["mmdebstrap", "--mode=root", "--variant=minbase", "--architectures=amd64",
                f"--include={','.join(PACKAGES)}", release or "stable", str(tree)]  # fmt: skip
     _run(*command, on_line=lambda line: progress(line[3:]) if line.startswith("I: ") else None)
@@ -123,7 +123,7 @@ def _disk(tree: Path, disk: Path) -> None:
     boot = (tree / "usr/lib/grub/i386-pc/boot.img").read_bytes()
     core = (tree / "boot/grub/core.img").read_bytes()
     if len(core) > (FIRST_SECTOR - 1) * SECTOR:
-        raise CannotBuild(f"GRUB's core has {len(core)} bytes: too many for the gap before the partition")
+        raise CannotBuild(f"GRUB's core image ({len(core)} bytes) is too large for the gap before the partition")
     with open(disk, "wb") as file:
         file.truncate(size)
     _run("mke2fs", "-q", "-t", "ext4", "-L", "root", "-O", EXT4, "-E", f"offset={FIRST_SECTOR * SECTOR}",

@@ -62,7 +62,7 @@ class MetadataServer:
         except OSError as error:
             why = f"cannot listen on {self._address} port {self._port} ({error})"
             if refused_before != why:
-                LOG.error("%s: metadata service of network %s: %s; tried again soon", self.host, network_id, why)
+                LOG.error("%s: metadata service of network %s: %s; retrying", self.host, network_id, why)
             self.refused[network_id] = why
             return ("", 0)
         server = _Server(
@@ -147,7 +147,7 @@ def answer(instance: Instance | None, method: str, path: str) -> tuple[str, str,
         return "200 OK", _kind(path), files[path]
     listed = metadata.listing(instance, files, path)
     if listed is None:
-        return "404 Not Found", "text/plain", f"there is no /{path} here\n".encode()
+        return "404 Not Found", "text/plain", f"/{path} was not found\n".encode()
     return "200 OK", "text/plain; charset=utf-8", listed
 
 

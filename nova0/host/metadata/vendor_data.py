@@ -37,7 +37,7 @@ def _read(path: str) -> Any:
         with open(path, "rb") as file:
             text = file.read(MOST_BYTES + 1)
         if len(text) > MOST_BYTES:
-            raise OSError(f"it has more than {MOST_BYTES} bytes")
+            raise OSError(f"the file is larger than {MOST_BYTES} bytes")
         return msgspec.json.decode(text)
     except (OSError, msgspec.DecodeError) as error:
-        raise DriverError(f"vendordata_jsonfile_path {path}: {error}: mend it, or take the option away") from None
+        raise DriverError(f"vendordata_jsonfile_path {path}: {error}: fix the file, or unset the option") from None

@@ -99,7 +99,7 @@ class Bridges:
             name = names.get((device.kind, device.id), device.name)
             if name not in (device.name, *seen.names):
                 lines += [f"link set dev {device.name} down", f"link set dev {device.name} name {name}"]
-                LOG.warning("%s: %s was renamed to %s; it has its name again", self.host, name, device.name)
+                LOG.warning("%s: %s was renamed to %s; restoring its name", self.host, name, device.name)
         links.change_where_possible(self.host, "ip", lines)
         return bool(lines)
 
@@ -119,7 +119,7 @@ class Bridges:
             self._passing_on[port.id] = view.vxlan
             lines.append(f"link set dev {view.vxlan} type bridge_slave hairpin on")
         for program, batch in [*self._entries(view, before, set(before[0]), self._far(view)), ("ip", lines)]:
-            links.change(self.host, f"following {port.tap}", program, batch)
+            links.change(self.host, f"redirecting the traffic of {port.tap}", program, batch)
 
     def _hairpins_off(self, port_ids: set[str]) -> list[str]:
         tunnels = {self._passing_on.pop(port_id) for port_id in port_ids & self._passing_on.keys()}

@@ -102,14 +102,14 @@ class Builder(NetworkDriver):
         missing = self._missing(view) if look else []
         if missing or rules:
             why = "; ".join(missing[:3]) or "the firewall rules of its gateway"
-            LOG.warning("%s: others changed network %s; it is mended: %s", self.host, view.name, why)
+            LOG.warning("%s: network %s was changed outside nova0; repairing: %s", self.host, view.name, why)
         if missing or rules or view.id not in self._built:
             self._built.pop(view.id, None)  # until it is whole
             self._build(view)
             self._serve(view)
             self._built[view.id] = view
         elif (not self._dhcp(view.id).runs() or look) and self._serve(view):
-            LOG.warning("%s: the DHCP server of network %s was gone; started again", self.host, view.name)
+            LOG.warning("%s: the DHCP server of network %s had exited; restarting it", self.host, view.name)
 
     def _missing(self, view: NetworkView) -> list[str]:
         """What iproute2 would have to do for the network to be as its view says."""
@@ -155,7 +155,7 @@ class Builder(NetworkDriver):
         guests from saying there what they must not."""
         if lines := self._segments.lacks(view, seen):
             self._load_rules(view)
-            links.change(self.host, f"joining network {view.name} to its physical network", "ip", lines)
+            links.change(self.host, f"connecting network {view.name} to its physical network", "ip", lines)
         self._leases.listen(view, self._look() if lines else seen)
 
     def _place(self, view: NetworkView) -> Place | None:
@@ -175,7 +175,7 @@ class Builder(NetworkDriver):
             self._build(view)
             place = self._place(view)
         if place is None:
-            raise NetworkError(f"{self.host}: network {view.name}: its gateway is deleted again and again: by whom?")
+            raise NetworkError(f"{self.host}: network {view.name}: another program keeps deleting its gateway")
         missing = not dhcp.serves(place)
         dhcp.serve(view, place, self._routed_to(view))
         return missing
@@ -212,7 +212,7 @@ class Builder(NetworkDriver):
 
     def _keep(self, view: NetworkView) -> None:
         if "/" in view.id or view.id in ("", ".", ".."):
-            raise NetworkError(f"{self.host}: {view.id!r} cannot name a network's folder")
+            raise NetworkError(f"{self.host}: network ID {view.id!r} is not a valid directory name")
         place = self.directory / view.id
         place.mkdir(parents=True, exist_ok=True)
         atomic_file.write(place / "view.json", msgspec.json.encode(view))

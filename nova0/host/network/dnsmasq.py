@@ -160,7 +160,7 @@ class Dhcp:
     def _start(self, inside: str) -> None:
         program = shutil.which("dnsmasq", path=PATH)
         if program is None:
-            raise NetworkError(f"{self.host}: no dnsmasq here: install dnsmasq-base")
+            raise NetworkError(f"{self.host}: dnsmasq was not found: install dnsmasq-base")
         done = programs.run([*entering(inside), program, f"--conf-file={self._config}"])
         if done.returncode:
             words = " ".join(done.stderr.split())[-300:]
@@ -222,7 +222,7 @@ def _written(lines: list[str]) -> str:
     """The file's text: each line one line. Raises NetworkError."""
     for line in lines:
         if holds_control(line):
-            raise NetworkError(f"DHCP: a value holds a control character and is not written: {line!r:.200}")
+            raise NetworkError(f"refusing to write a DHCP setting that contains a control character: {line!r:.200}")
     return "".join(f"{line}\n" for line in lines)
 
 

@@ -136,7 +136,7 @@ class Gateways:
         used = {_number(path) for path in self.directory.glob("*/number")} | self._taken()
         free = next((number for number in range(1, MOST) if number not in used), None)
         if free is None:
-            raise NetworkError(f"{self.host}: more than {MOST} networks on one host: use more hosts")
+            raise NetworkError(f"{self.host}: more than {MOST} networks on one host are not supported: use more hosts")
         place.parent.mkdir(parents=True, exist_ok=True)
         atomic_file.write(place, f"{free}\n", 0o644)
         return free

@@ -65,7 +65,9 @@ class Seen:
     def check_free(self, host: str, name: str) -> None:
         """Raises NetworkError where a device that is to be made is there already: then it is another's."""
         if name in self.names:
-            raise NetworkError(f"{host}: a device {name} exists and is not ours: rename or remove it")
+            raise NetworkError(
+                f"{host}: a device {name} exists and does not belong to this cluster: rename or remove it"
+            )
 
 
 class Route(NamedTuple):
@@ -223,7 +225,7 @@ def _device(link: dict[str, Any], kind: str = "", id_: str = "") -> Device:
 
 def ask(host: str, *command: str, inside: str = "") -> list[dict[str, Any]]:
     """What an iproute2 program says in JSON."""
-    text = _run(host, "looking at the network devices", [*entering(inside), *command], "")
+    text = _run(host, "listing the network devices", [*entering(inside), *command], "")
     return msgspec.json.decode(text) if text.strip() else []
 
 
@@ -249,7 +251,7 @@ def _batch(host: str, step: str, lines: list[str]) -> str:
     """The text of a batch, each line one command. Raises NetworkError."""
     for line in lines:
         if holds_control(line) or "\\" in line or "#" in line:
-            raise NetworkError(f"{host}: {step}: a value does not belong in a command and is not run: {line!r:.200}")
+            raise NetworkError(f"{host}: {step}: refusing to run a command with invalid characters: {line!r:.200}")
     return "\n".join(lines) + "\n"
 
 
@@ -258,7 +260,7 @@ def _run(host: str, step: str, command: list[str], text: str) -> str:
         done = programs.run(command, text, env=ENVIRONMENT)
     except FileNotFoundError as error:
         package = "util-linux" if command[0] == "nsenter" else "iproute2"
-        raise NetworkError(f"{host}: {step}: no {command[0]} here: install {package}") from error
+        raise NetworkError(f"{host}: {step}: {command[0]} was not found: install {package}") from error
     if done.returncode:
         words = " ".join(done.stderr.split())[-300:]
         remedy = ": run as root" if "not permitted" in words else ""

@@ -84,10 +84,10 @@ class LinuxNetworkDriver(Builder):
                 try:
                     view = kept_view(path.read_bytes())
                 except (OSError, msgspec.DecodeError) as error:
-                    LOG.warning("%s: %s cannot be read (%s); its network is asked for again", self.host, path, error)
+                    LOG.warning("%s: %s cannot be read (%s); requesting the network again", self.host, path, error)
                     continue
                 if view.id != path.parent.name:
-                    LOG.warning("%s: %s is of another network; it is asked for again", self.host, path)
+                    LOG.warning("%s: %s belongs to another network; requesting the network again", self.host, path)
                 elif view.id in there:  # else the machine was restarted: asked for again
                     self._views[view.id] = self._leases.with_leases(view) if view.segment else view
             with contextlib.suppress(OSError):
@@ -98,7 +98,7 @@ class LinuxNetworkDriver(Builder):
                 try:
                     self._load_rules()
                 except NetworkError as error:  # what is loaded stays, and each network is taken up by itself
-                    LOG.error("%s; all networks are asked for again", error)
+                    LOG.error("%s; requesting all networks again", error)
                     self._views.clear()
                 self.tend()
 
@@ -194,7 +194,8 @@ class LinuxNetworkDriver(Builder):
             view = self._views.get(port.network_id)
             if view is None:
                 raise NetworkError(
-                    f"{self.host}: plug {port.tap}: network {port.network_name} is not carried here: apply it first"
+                    f"{self.host}: plug {port.tap}: network {port.network_name} is not set up on this host: apply it "
+                    "first"
                 )
             if all(other.id != port.id for other in view.ports):  # else the view knows its rules better
                 self._change_ports(view, (*view.ports, port))
@@ -253,7 +254,7 @@ class LinuxNetworkDriver(Builder):
     def namespace(self, network_id: str) -> Namespace:
         held = self._namespaces.held.get(network_id)
         if held is None:
-            raise NetworkError(f"{self.host}: network {network_id} is not carried here: ask a host that has it")
+            raise NetworkError(f"{self.host}: network {network_id} is not set up on this host: use a host that has it")
         return held
 
     def shield(self, addresses: frozenset[str]) -> None:
@@ -277,17 +278,17 @@ class LinuxNetworkDriver(Builder):
         return self._firewall_monitor.troubles()
 
     def troubles(self) -> list[Trouble]:
-        remedy = "mend what it names: it is tried again every few seconds"
+        remedy = "fix the cause; nova0 retries every few seconds"
         broken = (self._broken | self._routers.broken | self._vpns.broken).values()
         physical = self._segments.troubles(self._seen) + self._leases.troubles()
         return (
             self._firewall_monitor.troubles()
             + physical
-            + [Trouble(what=one_line(f"can't be mended: {why}"), remedy=remedy) for why in broken]
+            + [Trouble(what=one_line(f"automatic repair failed: {why}"), remedy=remedy) for why in broken]
             + [
                 Trouble(
-                    what=f"the floating address {ip} is in use by {mac}",
-                    remedy="take it from that machine, or the pool",
+                    what=f"the floating IP {ip} is in use by {mac}",
+                    remedy="remove the address from that machine or from the allocation pool",
                 )
                 for ip, mac in self._routers.taken().items()
             ]
@@ -365,7 +366,7 @@ class LinuxNetworkDriver(Builder):
     def tend(self) -> bool:
         with self._lock:
             if self.underlay is not None:
-                self._alone(UNDERLAY, "its encrypted underlay", self.underlay.tend)
+                self._alone(UNDERLAY, "encrypted underlay", self.underlay.tend)
             doubted, self._doubted = self._doubted, set()
             ruled, moved = self._namespaces.changed()
             ruled |= doubted
@@ -375,13 +376,13 @@ class LinuxNetworkDriver(Builder):
                 self._seen = self._look()
                 if self._bridges.rename_back(self._views.values(), self._seen):
                     self._seen = self._look()
-                self._alone(CARDS, "its cards", partial(self._segments.tend, self._seen))
+                self._alone(CARDS, "NICs", partial(self._segments.tend, self._seen))
             for view in list(self._views.values()):
                 mend = partial(self._mend, view, look=look, rules=view.id in ruled)
                 self._alone(view.id, f"network {view.name}", mend)
-            self._alone(ROUTERS, "its routers", partial(self._routers.tend, look))
+            self._alone(ROUTERS, "routers", partial(self._routers.tend, look))
             self._vpns.tend()
-            self._alone(HOST, "its firewall", partial(self._mend_host, changed=look))
+            self._alone(HOST, "firewall", partial(self._mend_host, changed=look))
             return look
 
     def close(self) -> None:

@@ -48,7 +48,7 @@ class Namespace:
 
         def make() -> int:
             if _libc.unshare(_CLONE_NEWNET):
-                raise OSError(ctypes.get_errno(), "making a network namespace")
+                raise OSError(ctypes.get_errno(), "creating a network namespace")
             return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
         return cls(apart(make))

@@ -51,7 +51,10 @@ class NetworkDriver(ABC):
 
     def run_vpns(self, vpns: Sequence[VpnView]) -> list[VpnState]:
         """Run exactly these VPN servers, on networks that are carried; returns what became of them."""
-        error = "its host makes no network devices (network_driver none, as with fake servers): use one that does"
+        error = (
+            "the VPN's host only simulates networks (network_driver none, as with fake servers): use a host with "
+            "real networking"
+        )
         return [VpnState(id=vpn.id, revision=vpn.revision, error=error) for vpn in vpns]
 
     def vpn_networks(self) -> set[str]:

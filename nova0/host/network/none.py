@@ -51,9 +51,7 @@ class NoopNetworkDriver(NetworkDriver):
             try:
                 self._recorded = msgspec.json.decode(self._file.read_bytes(), type=_Recorded)
             except (OSError, msgspec.DecodeError) as error:
-                LOG.warning(
-                    "%s: %s cannot be read (%s); its networks are asked for again", self.host, self._file, error
-                )
+                LOG.warning("%s: %s cannot be read (%s); requesting the networks again", self.host, self._file, error)
 
     def apply(self, view: NetworkView, *, even_older: bool = False) -> bool:
         if view.revision < self._recorded.revisions.get(view.id, -1) and not even_older:
@@ -80,7 +78,7 @@ class NoopNetworkDriver(NetworkDriver):
     def plug(self, port: Port) -> None:
         if port.network_id not in self._recorded.revisions:
             raise NetworkError(
-                f"{self.host}: plug {port.tap}: network {port.network_name} is not carried here: apply it first"
+                f"{self.host}: plug {port.tap}: network {port.network_name} is not set up on this host: apply it first"
             )
         if port.id not in self._recorded.plugged:
             self._recorded.plugged[port.id] = _Plugged(port.network_id, port.tap, port.mac)
@@ -98,7 +96,7 @@ class NoopNetworkDriver(NetworkDriver):
 
     def namespace(self, network_id: str) -> Namespace:
         raise NotSupported(
-            f"{self.host}: this host's networks are simulated (network_driver=none): no guest answers there"
+            f"{self.host}: this host's networks are simulated (network_driver=none), so guests are unreachable"
         )
 
     def shield(self, addresses: frozenset[str]) -> None:

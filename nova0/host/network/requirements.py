@@ -32,17 +32,17 @@ def check(host: str) -> None:
         Namespace.made().close()
     except OSError as error:
         raise NetworkError(
-            f"{host}: no network namespace can be made here ({error}): networks need CAP_SYS_ADMIN; give it, "
-            "or set network_driver=none"
+            f"{host}: cannot create a network namespace ({error}): grant CAP_SYS_ADMIN, or set network_driver=none"
         ) from error
     for program, package in PROGRAMS:
         if shutil.which(program, path=PATH) is None:
-            raise NetworkError(f"{host}: no {program} here: install {package}")
+            raise NetworkError(f"{host}: {program} was not found: install {package}")
     if not BRIDGE_NETFILTER.exists():
         programs.run(["modprobe", "br_netfilter"], env=ENVIRONMENT)
         if not BRIDGE_NETFILTER.exists():
             raise NetworkError(
-                f"{host}: this kernel has no br_netfilter, so rules cannot hold between guests: modprobe br_netfilter"
+                f"{host}: this kernel has no br_netfilter, so security groups cannot filter traffic between guests: "
+                "modprobe br_netfilter"
             )
         for family in ("iptables", "ip6tables", "arptables"):  # loading it must not change others' bridges
             BRIDGE_NETFILTER.with_name(f"bridge-nf-call-{family}").write_text("0")

@@ -87,7 +87,7 @@ class Adoption:
                 level = logging.INFO if isinstance(error, Unreachable) else logging.WARNING
                 LOG.log(
                     level if first else logging.DEBUG,
-                    "%s: comparing with the store: %s; guests stay as they are, tried again until it answers",
+                    "%s: reconciling with the database failed: %s; leaving guests unchanged and retrying",
                     *(self._guests.host, error),
                 )
 
@@ -101,7 +101,7 @@ class Adoption:
         try:
             atomic_file.write(self._guests.records.directory / "boot-id", self._boot_id())
         except OSError as error:  # asked again at the next start
-            LOG.warning("%s: the machine's boot is not remembered: %s", self._guests.host, error)
+            LOG.warning("%s: cannot save the host's boot ID: %s", self._guests.host, error)
 
 
 def adopt(guests: Guests, resume: bool = False) -> None:
@@ -109,7 +109,7 @@ def adopt(guests: Guests, resume: bool = False) -> None:
     placed = set()
     for instance in _placed(guests):
         placed.add(instance.uuid)
-        _alone(guests, instance.uuid, "take up", partial(_take_up, guests, instance))
+        _alone(guests, instance.uuid, "adopt", partial(_take_up, guests, instance))
     cut = set(guests.lease.cut)
     for record in guests.records.all() if resume or cut else ():
         wanted = record.run and (resume or record.uuid in cut)
@@ -123,7 +123,7 @@ def adopt(guests: Guests, resume: bool = False) -> None:
     try:
         guests.networks.refresh()
     except NetworkError as error:  # one network that cannot be carried keeps nobody waiting; its keeper tries on
-        LOG.warning("%s: networks: %s", guests.host, error)
+        LOG.warning("%s: updating networks failed: %s", guests.host, error)
         guests.networks.refresh_soon()
     missing: set[str] = set()  # networks that could not be carried: asked for once, not once a guest
     for record in guests.records.all():
@@ -154,7 +154,7 @@ def reconcile(guests: Guests) -> None:
     """Report the guests here to the controller, and remove what it does not place here, unless that is too much at once
     (unassigned_guests.py). Raises the mesh's errors, DriverError."""
     if guests.lease.cut or any(map(guests.lease.has_ended_for, guests.lease.servers)):  # they would stay stopped
-        raise ControllerUnavailable(f"{guests.host} has fenced itself, and its guests do not run again yet")
+        raise ControllerUnavailable(f"{guests.host} has fenced itself, and its guests have not been restarted yet")
     finish_deletes(guests)
     by_person.replay(guests)
     held = guests.all_and_unfinished()
@@ -163,11 +163,11 @@ def reconcile(guests: Guests) -> None:
     doubt = guests.store_mismatch() if unassigned else ""
     if doubt:
         LOG.error(
-            "%s: the store no longer places %d guests here, which are kept: %s", guests.host, len(unassigned), doubt
+            "%s: the database no longer places %d guests here; keeping them: %s", guests.host, len(unassigned), doubt
         )
         return
     for uuid in guests.unassigned.judge(unassigned, generations):
-        LOG.info("%s: instance %s: the store no longer places it here: removing", guests.host, uuid)
+        LOG.info("%s: removing instance %s: the database no longer places it here", guests.host, uuid)
         _alone(guests, uuid, "remove", partial(remove_unassigned, guests, uuid, generations[uuid]))
 
 
@@ -175,11 +175,11 @@ def release(guests: Guests, uuids: list[str]) -> list[str]:
     """See ComputeAPI.release."""
     doubt = guests.store_mismatch()
     if doubt:
-        raise StoreMismatch(f"{guests.host}: nothing is released: {doubt}")
+        raise StoreMismatch(f"{guests.host}: no guests were released: {doubt}")
     kept = guests.unassigned.kept()
     for uuid in uuids:
         if uuid in kept:
-            LOG.warning("%s: instance %s: released by a person at this machine: removing", guests.host, uuid)
+            LOG.warning("%s: removing instance %s: a local operator released it", guests.host, uuid)
             known = guests.info(uuid).generation
             if known <= kept[uuid].generation:  # else it was given new work since
                 remove_unassigned(guests, uuid, known)
@@ -238,7 +238,7 @@ def _plug_again(guests: Guests, record: Record, missing: set[str]) -> None:
             if guests.records.get(record.uuid) is record:
                 for port in record.instance.ports:
                     if port.network_id in missing:
-                        raise NetworkError(f"network {port.network_id} is not carried here")
+                        raise NetworkError(f"network {port.network_id} is not set up on this host")
                     try:
                         guests.networks.plug(port)
                     finally:

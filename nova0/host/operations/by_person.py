@@ -39,14 +39,14 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
                 if isinstance(error, NetworkError):
                     raise
                 raise NetworkError(
-                    f"{guests.host}: its network {port.network_name} is not known here until the controller answers "
+                    f"{guests.host}: network {port.network_name} is unavailable until the controller responds "
                     f"({error.message}); nothing was started"
                 ) from error
         try:
             guests.volumes.connect_missing(record)
         except MeshError as error:
             raise StartRefused(
-                f"{guests.host}: its volumes are out of reach until the controller and their hosts answer "
+                f"{guests.host}: the guest's volumes are unreachable until the controller and their hosts respond "
                 f"({error.message}); nothing was started"
             ) from error
         _wish(guests, record, action, run=True)
@@ -90,18 +90,20 @@ def _startable(guests: Guests, uuid: str) -> Record:
     record = _known(guests, uuid)
     if uuid in guests.unassigned.kept():
         raise StartRefused(
-            f"{guests.host}: the cloud does not place {uuid} here: see `nova0 guests`; nothing was started"
+            f"{guests.host}: {uuid} is not assigned to this host: see `nova0 guests`; nothing was started"
         )
     if uuid in guests.lease.servers or is_evacuated_automatically(record.instance):
         raise StartRefused(
-            f"{guests.host}: {uuid} is evacuated automatically, and may run elsewhere: this start is the controller's"
+            f"{guests.host}: {uuid} is evacuated automatically, and may run elsewhere: only the controller can start it"
         )
     if record.mirroring:  # what it wrote might be on the volume that the store does not choose
-        raise StartRefused(f"{guests.host}: a volume of {uuid} is being swapped: this start is the controller's")
+        raise StartRefused(
+            f"{guests.host}: a volume of {uuid} is being swapped: only the controller can start the guest"
+        )
     if not record.leased:
         raise StartRefused(
-            f"{guests.host}: {uuid} never ran here as it is now, or a move of it has begun: this start is the "
-            "controller's"
+            f"{guests.host}: {uuid} never ran here in its current configuration, or is being migrated: only the "
+            "controller can start it"
         )
     return record
 

@@ -57,7 +57,7 @@ def remove(guests: Guests, uuid: str) -> None:
         if files.exists():
             offload(shutil.rmtree, files)
     except OSError as error:
-        failed.append(f"{guests.host}: disks of {uuid}: {error}: remove {files} by hand")
+        failed.append(f"{guests.host}: cannot delete the disks of {uuid}: {error}: remove {files} by hand")
     if guests.shared.id or (record and storage_of(record.instance.disk)):
         try:
             if record:
@@ -65,7 +65,9 @@ def remove(guests: Guests, uuid: str) -> None:
             guests.shared.remove(uuid)
         except (OSError, DriverError) as error:
             if record and any(map(storage_of, (record.instance.disk, *record.bases))):  # else it has nothing there
-                failed.append(getattr(error, "message", f"{guests.host}: shared disks of {uuid}: {error}"))
+                failed.append(
+                    getattr(error, "message", f"{guests.host}: cannot delete the shared disks of {uuid}: {error}")
+                )
     if failed:
         raise DriverError("; ".join(failed))
     guests.records.drop(uuid)
@@ -88,5 +90,6 @@ def _refuse_older(guests: Guests, uuid: str, generation: int) -> None:
     known = guests.records.highest(uuid)
     if generation < known:
         raise Stale(
-            f"{guests.host}: delete of {uuid}: generation {generation} is past, {known} is known here", known=known
+            f"{guests.host}: cannot delete {uuid}: generation {generation} was superseded by generation {known}",
+            known=known,
         )

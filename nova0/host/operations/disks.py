@@ -41,7 +41,7 @@ def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> 
             source = guests.disk(uuid, disk)
             used = file_server.call(os.stat, source).st_blocks * 512 if file_server.exists(source) else 0
             if used > shutil.disk_usage(guests.transfers).free:
-                raise OSError(errno.ENOSPC, "there is no room for a copy")
+                raise OSError(errno.ENOSPC, "there is not enough space for a copy")
             driver.owner().file(part)
             try:
                 driver.export_disk(instance, source, part, partial(guests.check, uuid, generation))
@@ -71,7 +71,9 @@ def receive(
     """See ComputeAPI.receive_disk."""
     uuid, driver = instance.uuid, guests.driver
     if disk_format != driver.export_format:
-        raise ImageUnusable(f"{guests.host}: the {driver.name} driver takes no {disk_format} disk: name another host")
+        raise ImageUnusable(
+            f"{guests.host}: the {driver.name} driver does not support {disk_format} disks: choose another host"
+        )
     sizes = {one.device: (one.beside(instance.disk), one.size_mb // 1024) for one in instance.ephemeral_disks}
     if device and device not in sizes:
         raise BadArguments(f"{guests.host}: server {uuid} has no ephemeral disk {device}", field="device")
@@ -92,7 +94,7 @@ def receive(
             return
         if not copy.exists():
             if offered is None:
-                raise FileNotFoundError(errno.ENOENT, "its copy is gone", str(copy))
+                raise FileNotFoundError(errno.ENOENT, "the copy no longer exists", str(copy))
             fetch_offered(files, offered, copy, watch)
         crash_point("host.receive.fetched")
         driver.owner().file(copy)
@@ -124,7 +126,7 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
         _drop_transfer(guests, uuid, disk)
         record = guests.records.get(uuid)
         if record and record.instance.disk == disk and generation // STRIDE < record.generation // STRIDE:
-            raise Stale(f"{guests.host}: that has become the root disk of {uuid} since: it is kept")
+            raise Stale(f"{guests.host}: the disk was not removed, because it is now the root disk of {uuid}")
         for name in (disk_name(disk), config_drive_name(disk), nvram_name(disk)):
             offload((guests.files(uuid) / name).unlink, missing_ok=True)
         guests.driver.drop_tpm_state(uuid, disk)

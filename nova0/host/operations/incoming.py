@@ -90,7 +90,7 @@ def end(guests: Guests, uuid: str, generation: int, order: TargetOrder, run: boo
             return TargetState.NOTHING
         incoming, migration = guests.incoming.get(uuid), guests.driver.live_migration()
         if incoming and incoming.by_post_copy and incoming.streams:
-            raise DriverError(f"{guests.host}: the memory of {uuid} is still coming")
+            raise DriverError(f"{guests.host}: the memory of {uuid} is still being transferred")
         if incoming:
             incoming.close(keep_control=True)
         if record.generation < generation:
@@ -129,7 +129,7 @@ def take_connections(
 def _serve(guests: Guests, receiving: Receiving, incoming: Incoming, name: str, stream: Stream) -> None:
     instance = receiving.instance
     if not incoming.takes or name in incoming.used:
-        raise Stale(f"{guests.host}: the move of {instance.uuid} takes no stream {name} any more")
+        raise Stale(f"{guests.host}: the migration of {instance.uuid} no longer accepts the stream {name}")
     incoming.used.add(name)
     incoming.streams[name] = stream
     try:
@@ -151,7 +151,7 @@ def _await_word(guests: Guests, uuid: str, incoming: Incoming, mode: MigrationMo
     with guests.locks.hold(uuid):
         record = guests.records.get(uuid)
         if record is None or guests.incoming.get(uuid) is not incoming:
-            raise Stale(f"{guests.host}: the controller has settled the move of {uuid}")
+            raise Stale(f"{guests.host}: the controller has already ended the migration of {uuid}")
         migration = guests.driver.live_migration()
         if migration.is_whole(uuid):
             _arrive(guests, record, mode.run)
@@ -160,7 +160,7 @@ def _await_word(guests: Guests, uuid: str, incoming: Incoming, mode: MigrationMo
             incoming.by_post_copy = True  # its hypervisor resumes it
             _take_frames(guests, record)
         else:
-            raise BadArguments(f"{guests.host}: not all of {uuid} has come")
+            raise BadArguments(f"{guests.host}: the transfer of {uuid} is incomplete")
     stream.send(ARRIVED)
 
 
@@ -171,7 +171,7 @@ def _arrive(guests: Guests, record: Record, run: bool) -> None:
         guests.driver.live_migration().resume(record.uuid, run)
     except DriverError as error:
         guests.driver.find(record.uuid)  # raises where the hypervisor is away: then this is asked again
-        LOG.error("%s; it is this host's all the same, and is reported as it is", error.message)
+        LOG.error("%s; the guest now belongs to this host anyway, and its actual state is reported", error.message)
     _take_frames(guests, record)
 
 

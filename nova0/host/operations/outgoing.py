@@ -77,7 +77,9 @@ class Target:
 
     def open(self, name: str) -> Stream:
         if name not in self.tickets:
-            raise BadArguments(f"{self.host} offers no stream {name}: does it have the same driver and nova0?")
+            raise BadArguments(
+                f"{self.host} offers no stream {name}: check that both hosts use the same driver and nova0 version"
+            )
         return self.bus.open_stream(self.tickets[name], of=self.host, roles=(Role.HOST,))
 
 
@@ -92,7 +94,7 @@ def begin(guests: Guests, uuid: str, generation: int, target: Target, mode: Migr
             return
         state = guests.info(uuid).power_state
         if state not in (PowerState.RUNNING, PowerState.PAUSED):
-            raise DriverError(f"{guests.host}: guest {uuid} does not run: start it, or migrate it cold")
+            raise DriverError(f"{guests.host}: guest {uuid} is not running: start it, or use cold migration")
         record.leased = False
         guests.records.keep(record)
         outgoing = guests.outgoing[uuid] = Outgoing(generation)
@@ -104,7 +106,7 @@ def watch(guests: Guests, uuid: str, generation: int, wish: MigrationWish) -> Mi
     """See ComputeAPI.watch_outgoing."""
     outgoing = _of(guests, uuid, generation)
     if outgoing is None:
-        why = f"nova0 on {guests.host} was started again while it sent the guest"
+        why = f"nova0 on {guests.host} restarted during the migration"
         return MigrationProgress(ended=True, error=why, cut=True)
     outgoing.wish = wish or outgoing.wish
     outgoing.sending.join(WATCH_S)
@@ -150,7 +152,7 @@ def _send(guests: Guests, record: Record, outgoing: Outgoing, target: Target, mo
             _send_connections(guests, record, target)
     except Exception as error:
         why = getattr(error, "message", "") or f"{guests.host}: {type(error).__name__}: {error}"
-        LOG.warning("live migration of %s: %s", record.uuid, why, exc_info=not isinstance(error, MeshError))
+        LOG.warning("live migration of %s failed: %s", record.uuid, why, exc_info=not isinstance(error, MeshError))
         outgoing.progress = replace(outgoing.progress, error=one_line(why), cut=isinstance(error, _CUTS))
 
 
@@ -180,7 +182,7 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
         allowed_s = CONF.libvirt.live_migration_completion_timeout * gib
         late = 0 < allowed_s < time.monotonic() - began
         if outgoing.wish == MigrationWish.ABORT:
-            raise DriverError("it was aborted")
+            raise DriverError("the migration was aborted")
         if forced:
             return
         if outgoing.wish or (late and CONF.libvirt.live_migration_timeout_action == MigrationWish.FORCE_COMPLETE):
@@ -191,8 +193,8 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
                 forced = True
         elif late:
             raise DriverError(
-                f"{guests.host}: not complete after {allowed_s:.0f} s, for the guest changes too much or the network "
-                "is too slow: try again, and force it to complete"
+                f"{guests.host}: the migration is not complete after {allowed_s:.0f} s, because the guest writes too "
+                "fast or the network is too slow: try again, and force it to complete"
             )
 
     def off_here() -> None:
@@ -202,7 +204,13 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
                 streams[CONTROL].send(OFF_HERE)
                 arrived = streams[CONTROL].recv() == ARRIVED
         except MeshError as error:
-            LOG.warning("%s: %s hears from the controller that %s has left: %s", guests.host, target.host, uuid, error)
+            LOG.warning(
+                "%s: cannot notify %s that %s has left this host, so the controller will: %s",
+                guests.host,
+                target.host,
+                uuid,
+                error,
+            )
             return
         for port in record.instance.ports if arrived else ():
             guests.networks.redirect(port, target.tunnel_address)
@@ -213,7 +221,7 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
             streams[name] = target.open(name)
             opened.callback(streams[name].close)
         drive = guests.files(uuid) / config_drive_name(record.instance.disk)
-        with gevent.Timeout(ANSWER_S, StreamBroken(f"{target.host} does not take the config drive")):
+        with gevent.Timeout(ANSWER_S, StreamBroken(f"{target.host} did not accept the config drive")):
             if drive.exists():
                 streams[CONFIG_DRIVE].send(offload(guests.driver.owner().read, drive, MOST_CONFIG_DRIVE_BYTES))
             streams[CONFIG_DRIVE].finish()

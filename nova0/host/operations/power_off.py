@@ -66,7 +66,7 @@ def unpause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.unpause."""
     with guests.work_on(uuid, generation):
         if (mirroring := guests.record(uuid, generation).mirroring) and mirroring.paused:
-            raise DriverError(f"{guests.host}: guest {uuid} is paused until the swap of its volume is decided: wait")
+            raise DriverError(f"{guests.host}: guest {uuid} is paused for a volume swap: wait until the swap ends")
         guests.driver.unpause(uuid)
         return guests.info(uuid)
 

@@ -170,6 +170,7 @@ def _write_config_drive(guests: Guests, instance: Instance, disks: GuestDisks) -
         owner.file(path)
     except OSError as error:
         raise DriverError(
-            f"{guests.host}: config drive of {instance.domain_name}: {error}: check space and rights of {path.parent}"
+            f"{guests.host}: cannot write the config drive of {instance.domain_name}: {error}: check the free space "
+            f"and permissions of {path.parent}"
         ) from error
     return dataclasses.replace(disks, config_drive=path)

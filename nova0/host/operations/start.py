@@ -41,8 +41,8 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
         lease_ms = guests.conductor().may_start(uuid, generation)
     except (Unreachable, CallTimeout, Busy, ControllerUnavailable) as error:
         raise StartRefused(
-            f"{guests.host}: start of {uuid}: the controller did not permit it ({error}); "
-            "nothing was started: try again when it answers",
+            f"{guests.host}: cannot start {uuid}: the controller did not permit it ({error}); nothing was started: "
+            "try again when the controller responds",
             unanswered=True,
         ) from error
     crash_point("host.start.permitted")
@@ -59,8 +59,9 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     late_ms = (time.monotonic() - asked_at) * 1000 - lease_ms
     if late_ms >= 0:
         raise StartRefused(
-            f"{guests.host}: start of {record.instance.domain_name}: its lease of {lease_ms} ms ended {late_ms:.0f} ms "
-            "ago; nothing was started: the host is too busy or its disk too slow, try again",
+            f"{guests.host}: cannot start {record.instance.domain_name}: its lease of {lease_ms} ms expired "
+            f"{late_ms:.0f} ms ago, because the host is too busy or its disk is too slow; nothing was started: try "
+            "again",
             expired=True,
         )
     guests.driver.start(uuid)

@@ -25,7 +25,9 @@ def change(guests: Guests, uuid: str, generation: int) -> None:
         _end_mirror(guests, record, instance)
         state, sockets, had = guests.info(uuid).power_state, guests.volumes.sockets(instance), driver.attached(uuid)
         if state == PowerState.SUSPENDED and had != sockets.keys():
-            raise DriverError(f"{guests.host}: guest {uuid} is suspended with other volumes: resume or reboot it")
+            raise DriverError(
+                f"{guests.host}: cannot change volumes while guest {uuid} is suspended: resume or reboot it"
+            )
         for attachment_id in sorted(had - sockets.keys()):
             driver.detach(uuid, attachment_id, partial(guests.check, uuid, generation))
             crash_point("host.volumes.detached")
@@ -51,7 +53,7 @@ def mirror(guests: Guests, uuid: str, generation: int, wanted: Mirror) -> int:
         _running(guests, uuid)
         mirroring = record.mirroring = record.mirroring or Mirroring(mirror=wanted, generation=generation)
         if mirroring.mirror.to.attachment_id != wanted.to.attachment_id:
-            raise DriverError(f"{guests.host}: guest {uuid} has not ended an earlier swap: see this host's log")
+            raise DriverError(f"{guests.host}: guest {uuid} has not finished an earlier swap: see this host's log")
         if not mirroring.begun or mirroring.generation != generation:
             mirroring.generation = generation
             guests.records.keep(record)
@@ -60,15 +62,17 @@ def mirror(guests: Guests, uuid: str, generation: int, wanted: Mirror) -> int:
                 try:
                     sources = guests.volumes.connect(record, [wanted.to])
                 except (Unreachable, CallTimeout, OutcomeUnknown) as error:
-                    raise ControllerUnavailable(f"{guests.host}: no connection was given ({error.message})") from error
+                    raise ControllerUnavailable(
+                        f"{guests.host}: cannot get the volume's connection details ({error.message})"
+                    ) from error
                 mirrors.begin(uuid, wanted, sources[wanted.to.attachment_id])
             crash_point("host.volumes.mirrored")
             mirroring.begun = True
             guests.records.keep(record)
         if (percent := mirrors.progress(uuid, wanted)) is None:
             raise DriverError(
-                f"{guests.host}: the mirror of guest {uuid} has failed: see that both pools work and have "
-                "room, and try again"
+                f"{guests.host}: the mirror of guest {uuid} has failed: check that both pools work and have free "
+                "space, and try again"
             )
         return percent
 
@@ -88,7 +92,7 @@ def pivot(guests: Guests, uuid: str, generation: int, attachment_id: str) -> Non
             guests.driver.pause(uuid)
         crash_point("host.volumes.paused")
         if (found := guests.driver.find(uuid)) and found.disk_error:  # it would be let go on by itself
-            raise DriverError(f"{guests.host}: guest {uuid} waits for a disk that fails: mend that, and try again")
+            raise DriverError(f"{guests.host}: guest {uuid} is blocked by a disk error: fix the disk, and try again")
         mirrors.pivot(uuid, mirroring.mirror)
         crash_point("host.volumes.pivoted")
 
@@ -117,7 +121,7 @@ def _end_mirror(guests: Guests, record: Record, instance: Instance) -> None:
 def _running(guests: Guests, uuid: str) -> int:
     state = guests.info(uuid).power_state
     if state not in (PowerState.RUNNING, PowerState.PAUSED):
-        raise DriverError(f"{guests.host}: guest {uuid} does not run, and so can't mirror a volume: start it")
+        raise DriverError(f"{guests.host}: cannot mirror a volume, because guest {uuid} is not running: start it")
     return state
 
 
@@ -135,12 +139,16 @@ def extend(guests: Guests, uuid: str, attachment_id: str, size_gb: int) -> None:
             try:
                 guests.volumes.connect(record, its)
             except (Unreachable, CallTimeout, OutcomeUnknown) as error:
-                raise ControllerUnavailable(f"{guests.host}: no connection was given ({error.message})") from error
+                raise ControllerUnavailable(
+                    f"{guests.host}: cannot get the volume's connection details ({error.message})"
+                ) from error
         if found.power_state in OFF:
             return
         if found.power_state == PowerState.SUSPENDED or its[0].read_only:
-            why = "has it read-only" if its[0].read_only else "is suspended"
-            raise NotSupported(f"{guests.host}: guest {uuid} {why}, and can't be told of a volume's size: reboot it")
+            why = "has the volume attached read-only" if its[0].read_only else "is suspended"
+            raise NotSupported(
+                f"{guests.host}: guest {uuid} {why}, and cannot be notified of the volume's new size: reboot it"
+            )
         guests.driver.volumes().grow(uuid, attachment_id, size_gb * 1024**3)
         # QEMU pauses a guest that uses the volume while its connector restarts, and repeats the requests on resume.
         if (found := guests.driver.find(uuid)) and found.disk_error and not found.no_space:

@@ -45,7 +45,7 @@ class ConsoleSocket:
 
     def send(self, data: bytes) -> None:
         try:
-            with gevent.Timeout(self._within_s, DriverError("its console: the server takes nothing of what is typed")):
+            with gevent.Timeout(self._within_s, DriverError("the server is not reading console input")):
                 self._socket.sendall(data)
         except OSError as error:
             raise DriverError(self._ended) from error

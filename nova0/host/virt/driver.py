@@ -158,7 +158,7 @@ class Driver(ABC):
         nothing."""
         for program, package in self.packages.items():
             if Look(self.state_dir).program(program) is None:
-                raise DriverError(f"{self.host}: no {program} here: install {package}")
+                raise DriverError(f"{self.host}: {program} was not found: install {package}")
 
     def diagnose(self, look: Look) -> list[Finding]:
         """What `nova0 doctor` shows of this machine for the driver. Asked before `open`; changes nothing."""
@@ -255,7 +255,7 @@ class Driver(ABC):
 
     def grow_disk(self, copy: Path, size_gb: int) -> None:
         """Check a copy that any host exported, and grow it to that size (0: as it is)."""
-        raise NotSupported(f"{self.host}: the {self.name} driver cannot take in a server's disk")
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot import a server's disk")
 
     def check_shared_disk(self, disk: Path) -> None:
         """One that another host has made, and may be writing to. Raises ImageUnusable, OSError."""
@@ -266,23 +266,23 @@ class Driver(ABC):
         """Return the UEFI variables and the TPM state that belong to one of the server's root disks.
 
         The controller calls this method and the next only on hosts that report `Hardware.devices`."""
-        raise NotSupported(f"{self.host}: the {self.name} driver keeps no firmware state")
+        raise NotSupported(f"{self.host}: the {self.name} driver does not support firmware state")
 
     def write_firmware_state(self, instance: Instance, state: FirmwareState) -> None:
         """Replace the UEFI variables and the TPM state of a guest that is defined and off."""
-        raise NotSupported(f"{self.host}: the {self.name} driver keeps no firmware state")
+        raise NotSupported(f"{self.host}: the {self.name} driver does not support firmware state")
 
     def drop_tpm_state(self, uuid: str, disk: str) -> None:  # noqa: B027  (most drivers have no TPM)
         """Delete the TPM state that belongs to a root disk, if it is kept outside the guest's directory."""
 
     def live_migration(self) -> LiveMigration:
-        raise NotSupported(f"{self.host}: the {self.name} driver cannot migrate a server while it runs")
+        raise NotSupported(f"{self.host}: the {self.name} driver does not support live migration")
 
     def consoles(self) -> GuestConsoles:
         raise NotSupported(f"{self.host}: the {self.name} driver has no consoles")
 
     def volumes(self) -> GuestVolumes:
-        raise NotSupported(f"{self.host}: the {self.name} driver takes no volumes")
+        raise NotSupported(f"{self.host}: the {self.name} driver does not support volumes")
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         """To its definition, and to the guest if it runs. The tap is there."""

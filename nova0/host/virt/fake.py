@@ -39,8 +39,8 @@ STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpaus
           "export_disk", "grow_disk", "attach_interface", "detach_interface", "set_password", "inject_nmi",
           "migrate", "change_cdrom", "attach_volume", "detach_volume", "extend_volume",
           "mirror_volume", "pivot_volume")  # fmt: skip
-NO_SPACE = "paused since its disk found no space: free some on this host, then it goes on by itself"
-DISK_FAILS = "paused by an I/O error of its disk: see this host's kernel log; it is tried again every few minutes"
+NO_SPACE = "paused because there is no space for its disk: free space on this host, and the guest resumes automatically"
+DISK_FAILS = "paused by an I/O error on its disk: see this host's kernel log; nova0 retries every few minutes"
 MONITOR_S = 0.02
 FAIL_KEY = "nova0:fail"  # server property: the stage that shall fail, e.g. nova0:fail=start
 
@@ -99,14 +99,14 @@ class FakeDriver(Driver):
         unknown = sorted((set(CONF.fake.delays) | set(CONF.fake.fail)) - set(STAGES))
         if unknown:
             raise DriverError(
-                f"{self.host}: [fake] delays and fail know no operation {', '.join(unknown)}: use {', '.join(STAGES)}"
+                f"{self.host}: unknown operation {', '.join(unknown)} in [fake] delays or fail: use {', '.join(STAGES)}"
             )
         if CONF.fake.persist and self._file.exists():
             try:
                 self._all = _guests.decode(self._file.read_bytes())
             except (OSError, msgspec.DecodeError) as error:
-                LOG.error("%s: %s cannot be read (%s): fake guests are gone", self.host, self._file, error)
-        return ["guests are fake: they have a state and a console line, nothing runs"]
+                LOG.error("%s: %s cannot be read (%s): the simulated guests are lost", self.host, self._file, error)
+        return ["guests are simulated: they have a power state and a console log, but nothing runs"]
 
     def close(self) -> None:
         self._all = dict(self._all)  # guests run on; nothing to disconnect
@@ -312,7 +312,7 @@ class FakeDriver(Driver):
     def _guest(self, uuid: str) -> FakeGuest:
         guest = self._all.get(uuid)
         if guest is None:
-            raise InstanceNotFound(f"{self.host}: no guest {uuid} here")
+            raise InstanceNotFound(f"{self.host}: guest {uuid} was not found on this host")
         return guest
 
     def _work(self, stage: str, guest: FakeGuest) -> None:
@@ -326,14 +326,15 @@ class FakeDriver(Driver):
         pattern = CONF.fake.fail.get(stage, "")
         if guest.fail == stage or (pattern and fnmatch.fnmatchcase(guest.name, pattern)):
             raise DriverError(
-                f"{self.host}: {stage} {guest.domain}: fails as ordered by [fake] fail or its property {FAIL_KEY}"
+                f"{self.host}: {stage} {guest.domain}: simulated failure, requested by [fake] fail or the server "
+                f"property {FAIL_KEY}"
             )
 
     def _work_in_running(self, stage: str, uuid: str) -> None:
         guest = self._guest(uuid)
         self._work(stage, guest)
         if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
-            raise DriverError(f"{self.host}: {stage} {guest.domain}: it does not run: start it first")
+            raise DriverError(f"{self.host}: {stage} {guest.domain}: the guest is not running: start it first")
 
     def _obey(self, uuid: str, guest: FakeGuest) -> None:
         if self._all.get(uuid) is guest and guest.power == PowerState.RUNNING:
@@ -357,7 +358,7 @@ class FakeDriver(Driver):
             atomic_file.write(self._file, msgspec.json.encode(self._all), sync=False)
         except OSError as error:
             raise DriverError(
-                f"{self.host}: keeping fake guests: {error}: free space, or set persist=false in [fake]"
+                f"{self.host}: cannot save the simulated guests: {error}: free space, or set persist=false in [fake]"
             ) from error
 
 
@@ -380,12 +381,12 @@ class FakeMigration(LiveMigration):
             gevent.sleep(MONITOR_S)
         driver._fail_as_ordered("migrate", guest)
         if guest.power not in (PowerState.RUNNING, PowerState.PAUSED):
-            raise DriverError(f"{driver.host}: migrate {guest.domain}: it does not run any more")
+            raise DriverError(f"{driver.host}: migrate {guest.domain}: the guest is no longer running")
         disk = sending.disk.read_bytes() if sending.mode.block and sending.disk.exists() else b""
         by_post_copy = guest.migration == "switched"
         stream.send(len(disk).to_bytes(8) + bytes([by_post_copy]) + disk)
         if not stream.recv():
-            raise DriverError(f"{driver.host}: migrate {guest.domain}: its target has hung up")
+            raise DriverError(f"{driver.host}: migrate {guest.domain}: the destination closed the connection")
         driver._become(uuid, PowerState.SHUTDOWN, "stopped", migration="sent")
         sending.off_here()
         if by_post_copy:

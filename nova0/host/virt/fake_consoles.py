@@ -39,7 +39,7 @@ class FakeConsoles(GuestConsoles):
         if kind not in self.kinds(uuid):
             raise NotSupported(f"{self._host}: server {uuid} has no {kind} console")
         if self._power_of(uuid) not in RUNS:
-            raise NotRunning(f"{self._host}: server {uuid} does not run: start it first")
+            raise NotRunning(f"{self._host}: server {uuid} is not running: start it first")
         ours, theirs = socket.socketpair()
 
         def serve() -> None:

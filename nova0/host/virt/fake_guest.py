@@ -60,7 +60,7 @@ class FakeMirrors(Mirrors):
         guest = self.volumes.guest(uuid)
         self.volumes.work("pivot_volume", guest)
         if guest.mirrors.pop(mirror.of, 0) != 100:
-            raise DriverError(f"guest {uuid} has no whole mirror")
+            raise DriverError(f"guest {uuid} has no completed mirror")
         del guest.volumes[mirror.of]
         guest.volumes[mirror.to.attachment_id] = mirror.to.volume_id
         self.volumes.save()

@@ -30,12 +30,12 @@ def start(lease: Path, host: str, uid: int) -> None:
     if _runs(lease):
         return
     if os.geteuid() not in (0, uid):
-        raise PermissionError("only root can end guests without libvirt")
+        raise PermissionError("only root can stop guests without libvirt")
     command, nowhere = [sys.executable, "-I", "-S", __file__, str(lease.absolute()), host, str(uid)], subprocess.DEVNULL
     child = subprocess.Popen(command, stdin=nowhere, stdout=nowhere, stderr=nowhere, start_new_session=True, cwd="/")
     while not _runs(lease):
         if child.poll() is not None:
-            raise OSError(f"its watchdog has ended with {child.returncode}: try {' '.join(command)}")
+            raise OSError(f"the watchdog exited with status {child.returncode}: try {' '.join(command)}")
         time.sleep(0.02)  # a lock says nothing when another takes it
 
 

@@ -55,11 +55,13 @@ def backends(host: str, entries: Sequence[str], simulated: bool) -> list[Backend
         driver, _, argument = rest.partition(":")
         try:
             if not driver or name in found or len(found) == MOST_POOLS:
-                raise DriverError(f"write NAME:DRIVER, each name once, at most {MOST_POOLS}")
+                raise DriverError(f"expected at most {MOST_POOLS} NAME:DRIVER entries with unique names")
             kind = loader.load(GROUP, driver, VolumeDriver)  # type: ignore[type-abstract]
             found[name] = Backend(msgspec.convert(name, PathPart), kind, argument)
         except msgspec.ValidationError:
-            raise DriverError(f"{host}: volume_backends: {entry}: name it with letters, digits and ._-") from None
+            raise DriverError(
+                f"{host}: volume_backends: {entry}: the name must consist of letters, digits and ._-"
+            ) from None
         except DriverError as error:
             raise DriverError(f"{host}: volume_backends: {entry}: {error.message}") from error
     return list(found.values())

@@ -61,7 +61,7 @@ def cancel(execute: Execute) -> None:
     deadline = time.monotonic() + CANCEL_TIMEOUT_S
     while job := _job(execute):
         if time.monotonic() > deadline:
-            raise VolumeError("a cancelled backup job does not end: check whether the disk hangs")
+            raise VolumeError("a cancelled backup job did not stop: check whether the disk hangs")
         with suppress(Refused):  # The job may have changed its state since the query.
             execute("job-dismiss" if job["status"] == "concluded" else "job-cancel", {"id": JOB})
         gevent.sleep(POLL_INTERVAL_S)

@@ -139,7 +139,7 @@ class Connectors:
                     if daemon.pid and not warned:
                         warned = True
                         LOG.warning(
-                            "%s: connectors may notice hours late that a volume's host has booted again (%s): give "
+                            "%s: connectors may take hours to detect that a volume's host has rebooted (%s): give "
                             "nova0 CAP_SYS_PTRACE, or lower net.ipv4.tcp_keepalive_time",
                             *(self._machine.host, error),
                         )
@@ -199,8 +199,8 @@ class Connectors:
                 where = (self._machine.host, attachment_id, target, error.message)
                 LOG.warning("%s: attachment %s: no connection to %s: %s", *where)
                 raise VolumeError(  # a member may read this, who is not to learn the other host's name
-                    "the host that keeps its volume is not reached: try again; an administrator sees that it runs and "
-                    "lets its volume_ports in, and finds more in this host's log"
+                    "the volume's host is unreachable: try again, or ask an administrator to check that it is "
+                    "running and its volume_ports are open; this host's log has details"
                 ) from error
 
     def _opening(self, connection: Connection, volume: dict[str, Any]) -> list[Command]:
@@ -240,4 +240,4 @@ class Connectors:
         except (VolumeError, NoSpace) as error:
             raise VolumeError(where + error.message.removeprefix(where)) from error
         except (OSError, msgspec.ValidationError) as error:
-            raise VolumeError(f"{where}{error}: see to {self._machine.state_dir}") from error
+            raise VolumeError(f"{where}{error}: check {self._machine.state_dir}") from error

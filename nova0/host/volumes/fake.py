@@ -30,7 +30,7 @@ class FakeVolumeDriver(VolumeDriver):
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
         if argument and not (argument.isdecimal() and len(argument) < 12):
-            raise ValueError(f"{argument!r} is no size: write {backend}:fake:GIB")
+            raise ValueError(f"{argument!r} is not a valid size: use {backend}:fake:GIB")
         self._total_gb = int(argument or TOTAL_GB)
         self._folder = machine.state_dir / "volumes" / backend
         self.volumes: dict[str, _Pretended] = {}
@@ -111,7 +111,9 @@ class FakeVolumeDriver(VolumeDriver):
 
     def _take(self, size_gb: int) -> None:
         if size_gb > self._free_gb():
-            raise NoSpace(f"pool {self.backend} has {self._free_gb()} GiB free, not {size_gb}: delete volumes")
+            raise NoSpace(
+                f"pool {self.backend} has {self._free_gb()} GiB free, but {size_gb} GiB are needed: delete volumes"
+            )
 
     def _find(self, volume_id: str, snapshot_id: str) -> None:
         if snapshot_id not in self.volumes[volume_id].snapshots:

@@ -39,14 +39,18 @@ class Offered:
                 self.progress({"percent": percent})
 
         if self.offer.size > volume.size_bytes * 1.01 + TABLES_BYTES:
-            raise ImageUnusable(f"the copy is a file of {self.offer.size} bytes, too many for {volume.size_gb} GiB")
+            raise ImageUnusable(
+                f"the copy's file ({self.offer.size} bytes) is too large for a volume of {volume.size_gb} GiB"
+            )
         path.parent.mkdir(mode=0o700, exist_ok=True)
         offload(path.unlink, missing_ok=True)
         fetch_offered(self.files, self.offer, path, watch)
         try:
             size = _virtual_size(path)
             if size > volume.size_bytes:
-                raise ImageUnusable(f"the copy is of {size} bytes, and does not fit {volume.size_gb} GiB")
+                raise ImageUnusable(
+                    f"the copy's virtual size ({size} bytes) does not fit a volume of {volume.size_gb} GiB"
+                )
         except ImageUnusable:
             offload(path.unlink)
             raise

@@ -77,7 +77,7 @@ class Records:
     def get(self, volume_id: str) -> Record | None:
         """Raises VolumeError where it can't be read: no order for that volume can be told from a late one."""
         if volume_id in self.damaged:
-            raise VolumeError(f"{self.damaged[volume_id]} can't be read: put it back from a backup, and restart nova0")
+            raise VolumeError(f"{self.damaged[volume_id]} can't be read: restore it from a backup, and restart nova0")
         return self._known.get(volume_id)
 
     def pools(self) -> dict[str, str]:

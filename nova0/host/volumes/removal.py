@@ -66,4 +66,4 @@ def _errors() -> Iterator[None]:
     try:
         yield
     except (OSError, DriverError) as error:
-        raise VolumeError(f"its volumes: {getattr(error, 'message', error)}") from error
+        raise VolumeError(f"cannot clean up this host's volumes: {getattr(error, 'message', error)}") from error

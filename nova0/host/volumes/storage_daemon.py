@@ -131,7 +131,7 @@ class StorageDaemon:
         """It runs and has done these commands, or it does not run."""
         self.stop()
         if shutil.which(PROGRAM) is None:
-            raise VolumeError(f"there is no {PROGRAM}: {install_hint(PACKAGE)}")
+            raise VolumeError(f"{PROGRAM} was not found: {install_hint(PACKAGE)}")
         with contextlib.ExitStack() as stack:
             with listen_at(self._monitor) as listener:
                 connection = stack.enter_context(self._send(commands))
@@ -156,7 +156,7 @@ class StorageDaemon:
                 output = process.stderr.read(4096).decode(errors="replace").strip()
                 if type(error) in (VolumeError, Silent) and output:
                     why = output.splitlines()[-1].rpartition("}: ")[2]  # after the argument that it quotes
-                    raise VolumeError(f"{PROGRAM} does not start: {why}") from None
+                    raise VolumeError(f"{PROGRAM} failed to start: {why}") from None
                 raise
 
     def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
@@ -168,7 +168,7 @@ class StorageDaemon:
         try:
             return {one["id"] for one in self.execute("query-block-exports", within_s=within_s)}
         except (TypeError, KeyError):
-            raise VolumeError(f"its {PROGRAM} answers nonsense") from None
+            raise VolumeError(f"{PROGRAM} sent an invalid reply") from None
 
     def end_if_it_hangs(self, is_busy: Callable[[], bool]) -> bool:
         """Whether it was killed, which loses nothing that it has acknowledged. It may be called beside other callers:
@@ -204,7 +204,7 @@ class StorageDaemon:
         for pid, process in list(self._processes.items()):
             ended = graceful_s and _ends(process, signal.SIGTERM, graceful_s)
             if not ended and not _ends(process, signal.SIGKILL, ENDS_S):
-                raise VolumeError(f"its {PROGRAM} (process {pid}) does not end: see whether its disk hangs")
+                raise VolumeError(f"{PROGRAM} (process {pid}) did not exit: check whether its disk hangs")
             posix.close(self._processes.pop(pid))
         self._monitor.unlink(missing_ok=True)
 
@@ -249,7 +249,7 @@ class Watch:
         try:
             gevent.sleep(ASK_S * random.uniform(0.5, 1))  # noqa: S311  not all at once
             if daemon.end_if_it_hangs(is_busy):
-                LOG.error("%s: its storage daemon has not answered for %g s, and is ended", whose, HANGS_S)
+                LOG.error("%s: the storage daemon has not answered for %g s; stopping it", whose, HANGS_S)
         finally:
             del self._asked[daemon]
 
@@ -257,14 +257,14 @@ class Watch:
 def _answers(connection: socket.socket, count: int, within_s: float) -> list[Any]:
     """To that many commands, after the one that opens a monitor."""
     found: list[Any] = []
-    late = Silent(f"its {PROGRAM} does not answer within {within_s:g} s")
+    late = Silent(f"{PROGRAM} does not answer within {within_s:g} s")
     with gevent.Timeout(within_s, late), connection.makefile("rb") as lines:
         while len(found) <= count:
             try:
                 message = dict(json.loads(lines.readline(MOST_LINE)))
                 why = str(message["error"]["desc"]) if "error" in message else None
             except (ValueError, TypeError, KeyError, ConnectionError):
-                raise VolumeError(f"its {PROGRAM} has ended: ask again") from None
+                raise VolumeError(f"{PROGRAM} has exited: try again") from None
             if why is not None:
                 why = re.sub(r"[0-9a-f]{32}", "...", why[:500])  # the name of an export
                 raise NoSpace(f"{why}: free space there") if "No space left" in why else Refused(why)

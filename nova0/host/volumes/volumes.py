@@ -98,9 +98,9 @@ class Volumes:
         found = [trouble for some in self._troubles.values() for trouble in some]
         for backend in sorted({volume.backend for volume in self.held()} - set(self.drivers)):
             what = f"{self.machine.host} has volumes in the pool {backend}, which is not among its volume_backends"
-            found.append(Trouble(what=what, remedy="name it there again, and restart nova0"))
+            found.append(Trouble(what=what, remedy="add the pool to volume_backends again, and restart nova0"))
         for path in self.records.damaged.values():
-            found.append(Trouble(what=one_line(f"{path} can't be read"), remedy="put it back from a backup"))
+            found.append(Trouble(what=one_line(f"{path} can't be read"), remedy="restore it from a backup"))
         return found
 
     def create(
@@ -108,7 +108,7 @@ class Volumes:
     ) -> None:
         with self._errors(volume):
             if source and (image or source.volume_id == volume.id):
-                raise VolumeError("it is made of an image or of another volume: name one")
+                raise VolumeError("the source must be either an image or another volume")
             driver = self._announce(volume)
             with self._bytes.hold(volume.id), contextlib.ExitStack() as stack:
                 if self._admit(volume, whole=False).state == "whole":
@@ -173,7 +173,7 @@ class Volumes:
         with self._alone(volume) as driver:
             size_gb = self._admit(volume).volume.size_gb
             if volume.size_gb < size_gb:
-                raise VolumeError(f"it has {size_gb} GiB, and can't shrink to {volume.size_gb}")
+                raise VolumeError(f"the volume is {size_gb} GiB, and can't shrink to {volume.size_gb} GiB")
             if volume.size_gb > size_gb:
                 if not driver.extends_online:
                     _refuse_exported(driver, volume)
@@ -206,10 +206,12 @@ class Volumes:
         """`doubt`: why the store is in doubt. It may not know of a guest, so it opens exports and closes none."""
         with self._errors(volume), self._exports.hold(volume.id):
             if len({export.name for export in exports}) < len(exports):
-                raise VolumeError("two of its exports have one name")
+                raise VolumeError("two exports have the same name")
             driver = self._driver(self._admit(volume).volume)
             if doubt and any(export not in exports for export in driver.exports(volume.id)):
-                raise StoreMismatch(f"{self.machine.host}: volume {volume.id} keeps its exports: {doubt}")
+                raise StoreMismatch(
+                    f"{self.machine.host}: refusing to close the exports of volume {volume.id}: {doubt}"
+                )
             return driver.set_exports(volume.id, exports)
 
     def make_copy(
@@ -232,11 +234,11 @@ class Volumes:
             def check() -> None:
                 self._refuse_deleted(volume.id)
                 if not part.exists():
-                    raise VolumeError("its copy is not wanted any more")
+                    raise VolumeError("the copy was cancelled")
                 if most_bytes is not None and part.stat().st_size > most_bytes:
-                    raise NoSpace(f"its copy has over {most_bytes} bytes, which is all that is taken", over=True)
+                    raise NoSpace(f"the copy exceeds the limit of {most_bytes} bytes", over=True)
                 if shutil.disk_usage(part.parent).free < SPARE_BYTES:
-                    raise NoSpace(f"{part.parent} has no room for its copy: free space there")
+                    raise NoSpace(f"{part.parent} has no space for the copy: free space there")
 
             try:
                 driver.copy_out(volume.id, disk_format, part, check, snapshot_id)
@@ -282,7 +284,9 @@ class Volumes:
         else:
             _refuse_exported(driver, volume)
             if volume.size_gb < record.volume.size_gb:
-                raise VolumeError(f"it has {record.volume.size_gb} GiB, and can't shrink to {volume.size_gb}")
+                raise VolumeError(
+                    f"the volume is {record.volume.size_gb} GiB, and can't shrink to {volume.size_gb} GiB"
+                )
             if volume.size_gb > record.volume.size_gb:
                 driver.extend(volume)
             (driver.update if in_place else driver.reimage)(volume, image, check)
@@ -321,7 +325,7 @@ class Volumes:
     ) -> contextlib.AbstractContextManager[Image | None]:
         """What its driver is to write."""
         if volume.encrypted != (key is not None):
-            raise VolumeError("it is written with a key if it is encrypted, and only then")
+            raise VolumeError("a key is required for an encrypted volume, and not allowed for an unencrypted one")
         clear = self._image(image, check) if image else None
         if key is None:
             return contextlib.nullcontext(clear)
@@ -352,12 +356,12 @@ class Volumes:
             record = self.records.get(volume.id)
             self._refuse_deleted(volume.id)
             if record is None or record.volume.backend != volume.backend:
-                raise VolumeNotFound(f"it is not in the pool {volume.backend}")
+                raise VolumeNotFound(f"the volume is not in the pool {volume.backend}")
             known = record.volume.generation
             if volume.generation < known:
                 raise Stale(f"generation {volume.generation} is older than {known}", known=known)
             if whole and record.state != "whole":
-                raise VolumeNotFound("it was never made whole: delete it")
+                raise VolumeNotFound("the volume's creation never completed: delete it")
             label = volume.label or record.volume.label
             record = replace(record, volume=replace(record.volume, generation=volume.generation, label=label))
             self.records.put(record)
@@ -394,20 +398,20 @@ class Volumes:
     def _refuse_deleted(self, volume_id: str) -> None:
         record = self.records.get(volume_id)
         if record is not None and record.is_tombstone:
-            raise Stale("it was deleted", known=record.volume.generation)
+            raise Stale("the volume was deleted", known=record.volume.generation)
 
     def _refuse_unfit(self, source: Source, volume: Volume) -> None:
         record = self.records.get(source.volume_id)
         if record is None or record.state != "whole" or record.volume.backend != volume.backend:
-            raise VolumeNotFound(f"its source {source.volume_id} is not in the pool {volume.backend}")
+            raise VolumeNotFound(f"the source {source.volume_id} is not in the pool {volume.backend}")
         if record.volume.encrypted != volume.encrypted:
-            raise VolumeError("it is encrypted if its source is, and only then")
+            raise VolumeError("the volume and its source must both be encrypted or both be unencrypted")
         if not source.snapshot_id and record.volume.size_gb > volume.size_gb:
-            raise VolumeError(f"its source has {record.volume.size_gb} GiB: make it at least as large")
+            raise VolumeError(f"the volume must be at least as large as its source ({record.volume.size_gb} GiB)")
 
     def _driver(self, volume: Volume) -> VolumeDriver:
         if volume.backend not in self.drivers:
-            raise VolumeError(f"there is no pool {volume.backend}: name it in volume_backends")
+            raise VolumeError(f"there is no pool {volume.backend}: add it to volume_backends")
         if volume.backend in self._unopened:
             raise VolumeError(self._unopened[volume.backend])
         return self.drivers[volume.backend]
@@ -422,7 +426,7 @@ class Volumes:
             raise type(error)(f"{where}: {message}", **error.data) from error
         except OSError as error:
             kind = NoSpace if atomic_file.is_full(error) else VolumeError
-            raise kind(f"{where}: {error}: free space there, or see to that disk") from error
+            raise kind(f"{where}: {error}: free space there, or check that disk") from error
 
     def _pool(self, driver: VolumeDriver) -> Pool:
         trouble = self._unopened.get(driver.backend)
@@ -460,14 +464,14 @@ class Volumes:
                 if before != (before := news()):
                     gevent.spawn(self._changed)
             except Exception:
-                LOG.exception("%s: pool %s", self.machine.host, driver.backend)
+                LOG.exception("%s: the periodic check of pool %s failed", self.machine.host, driver.backend)
                 gevent.sleep(40 * UPKEEP_S)
 
 
 def _words(driver: VolumeDriver, error: Exception) -> str:
-    return one_line(f"pool {driver.backend}: {getattr(error, 'message', None) or f'{error}: see to that disk'}")
+    return one_line(f"pool {driver.backend}: {getattr(error, 'message', None) or f'{error}: check that disk'}")
 
 
 def _refuse_exported(driver: VolumeDriver, volume: Volume) -> None:
     if driver.exports(volume.id):
-        raise VolumeError("it is in use: detach it first")
+        raise VolumeError("the volume is in use: detach it first")

@@ -90,7 +90,7 @@ def _build(work: Path, output_dir: Path, progress: Callable[[str], None], arch: 
     for archive in archives:
         packages.unpack(archive, tree)
     version = kernel_package.removeprefix("linux-image-")
-    progress(f"making the ramdisk for Linux {version}")
+    progress(f"building the ramdisk for Linux {version}")
     ramdisk = work / "tiny.initrd"
     _ramdisk(tree, _modules(tree, version), arch).write(ramdisk)
     kernel = work / "tiny.vmlinuz"
@@ -117,7 +117,7 @@ def _modules(tree: Path, version: str) -> Path:
     for place in (tree / "lib/modules" / version, tree / "usr/lib/modules" / version):
         if place.is_dir():
             return place
-    raise CannotBuild(f"the kernel package of {version} holds no modules")
+    raise CannotBuild(f"the kernel package of {version} contains no modules")
 
 
 def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
@@ -131,7 +131,7 @@ def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
     for target, sources in PROGRAMS.items():
         source = next((tree / place for place in sources if (tree / place).is_file()), None)
         if source is None:
-            raise CannotBuild(f"the packages hold no {sources[0]}")
+            raise CannotBuild(f"the packages do not contain {sources[0]}")
         guest.file(target, source.read_bytes(), 0o755)
         _libraries(guest, tree, source)
     for stage, wanted in (("early", drivers.EARLY), ("late", drivers.LATE)):
@@ -157,7 +157,7 @@ def _libraries(guest: Ramdisk, tree: Path, program: Path) -> None:
             continue
         source = next((path for path in sorted(tree.rglob(Path(name).name)) if path.is_file()), None)
         if source is None:
-            raise CannotBuild(f"{program.name} needs {name}, which no downloaded package holds")
+            raise CannotBuild(f"{program.name} needs {name}, which no downloaded package contains")
         guest.file(target, source.resolve().read_bytes(), 0o755)
         _libraries(guest, tree, source)
 

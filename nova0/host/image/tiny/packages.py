@@ -24,7 +24,7 @@ def require_apt() -> None:
     """Raise CannotBuild if apt or dpkg is missing."""
     for program in ("apt-get", "apt-cache", "dpkg", "dpkg-deb"):
         if shutil.which(program) is None:
-            raise CannotBuild(f"no {program} here: the tiny image is made of Debian packages; build it on Debian")
+            raise CannotBuild(f"{program} was not found: the tiny image is made of Debian packages; build it on Debian")
 
 
 class Archive:

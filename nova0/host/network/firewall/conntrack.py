@@ -51,7 +51,9 @@ def create(zone: int, port: Port, connections: list[TrackedConnection]) -> None:
     addresses = _addresses(port)
     for one in connections:
         if not addresses & {one.source, one.destination} or (":" in one.source) != (":" in one.destination):
-            raise NetworkError(f"a connection from {one.source} to {one.destination} is not one of port {port.id}")
+            raise NetworkError(
+                f"the connection from {one.source} to {one.destination} does not belong to port {port.id}"
+            )
     with closing(_socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)) as netlink:
         for one in connections:
             let_others()

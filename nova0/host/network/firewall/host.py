@@ -29,7 +29,9 @@ class Firewall:
     def is_intact(self) -> bool:
         """Whether the tables are as this process loaded them."""
         if self.events is not None and self.events.rules() and self._loaded:
-            LOG.warning("%s: others changed the firewall rules of networks here; loaded again", self.host)
+            LOG.warning(
+                "%s: the firewall rules of guest networks were changed outside nova0; reloading them", self.host
+            )
             self._loaded = None
         return self._loaded is not None
 
@@ -58,7 +60,7 @@ class Firewall:
             try:
                 nft.load(self.host, nft.changes(self._name, known, wanted))
             except NetworkError as error:
-                LOG.warning("%s; all rules are loaded instead", error)
+                LOG.warning("%s; reloading all rules instead", error)
                 known = None
         if not (known and wanted):
             nft.load(self.host, nft.whole(self._name, wanted))

@@ -68,7 +68,7 @@ def ranges(texts: Iterable[str], version: int) -> list[Range]:
     try:
         found = [ipaddress.ip_network(text, strict=False) for text in texts if (":" in text) == (version == 6)]
     except ValueError as error:
-        raise NetworkError(f"the firewall: a value is no address and is not loaded: {error!s:.200}") from None
+        raise NetworkError(f"refusing to load a firewall rule with an invalid address: {error!s:.200}") from None
     return list(ipaddress.collapse_addresses(found))  # type: ignore[type-var]
 
 
@@ -88,7 +88,7 @@ def changes(name: str, old: Ruleset, new: Ruleset) -> str:
         lines += _changes(where, old.get(family, Table()), table)
     for line in lines:
         if holds_control(line) or "#" in line:
-            raise NetworkError(f"the firewall: a value does not belong in a rule and is not loaded: {line!r:.200}")
+            raise NetworkError(f"refusing to load a firewall rule with invalid characters: {line!r:.200}")
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -133,7 +133,7 @@ def load(host: str, text: str, inside: str = "") -> None:
     try:
         done = programs.run([*links.entering(inside), "nft", "-f", "-"], text, env=ENVIRONMENT)
     except FileNotFoundError as error:
-        raise NetworkError(f"{host}: loading the firewall rules: no nft here: install nftables") from error
+        raise NetworkError(f"{host}: loading the firewall rules: nft was not found: install nftables") from error
     if done.returncode:
         words = " ".join(done.stderr.split())[:300]
         remedy = ": run as root" if "not permitted" in words else ""

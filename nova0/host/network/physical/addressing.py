@@ -64,7 +64,7 @@ class Addressing:
         """Raises NetworkError for a route that would not be the same afterwards."""
         for route in self.routes:
             if kind := next((kind for kind in _NOT_MOVED if kind in route), None):
-                raise NetworkError(f"its route to {route['dst']} is of a kind that nova0 does not move ({kind})")
+                raise NetworkError(f"nova0 cannot move the route to {route['dst']}: its type is not supported ({kind})")
 
     def taken_from(self, device: str) -> list[str]:
         """Secondary addresses first: they would go with their primary one."""

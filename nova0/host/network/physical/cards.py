@@ -28,7 +28,7 @@ LOG = logging.getLogger(__name__)
 KIND = "physical"  # in the alias of such a bridge; its id is the card's name
 ROLL_BACK_S = 30.0
 ANSWER_S = 1.0  # for a neighbour to answer ARP
-OWN_BRIDGE = "put the card into a bridge in the machine's own network settings, and name that in physical_networks"
+OWN_BRIDGE = "add the NIC to a bridge in the host's network configuration, and use that bridge in physical_networks"
 _GUARD = 'sleep "$1"; mv "$2" "$2.taken" && ip -force -batch "$2.taken"; rm -f "$2.taken"'
 _SETTINGS = {  # that the bridge has as the card had them
     "ipv4": ("forwarding", "rp_filter", "arp_ignore", "arp_announce", "proxy_arp", "accept_redirects"),
@@ -70,12 +70,14 @@ class Cards:
             for name, check in checks.items():
                 while not check():
                     if time.monotonic() > deadline:
-                        raise NetworkError(f"in the bridge {bridge} it did not reach {name}, and was taken out again")
+                        raise NetworkError(
+                            f"the NIC could not reach {name} from the bridge {bridge}, so the move was undone"
+                        )
                     time.sleep(0.1)  # a switch takes its time to learn the move
             try:
                 path.unlink()
             except FileNotFoundError:
-                raise NetworkError(f"its move into {bridge} was not confirmed in time, and was undone") from None
+                raise NetworkError(f"the NIC's move into {bridge} was not confirmed in time, and was undone") from None
         except Exception:
             links.change_where_possible(self.host, "ip", back)
             path.unlink(missing_ok=True)
@@ -86,13 +88,18 @@ class Cards:
                     os.killpg(guard.pid, signal.SIGKILL)
                 guard.wait()
         self._mark(card.name, bool(had.leased))
-        LOG.info("%s: %s is in the bridge %s, which has its addresses and routes", self.host, card.name, bridge)
+        LOG.info("%s: moved %s and its addresses and routes to the bridge %s", self.host, card.name, bridge)
 
     def take_again(self, card: str) -> None:
         """Others took it out of its bridge, or gave it addresses again. Raises NetworkError."""
         bridge, had = bridge_name(card), Addressing.of(self.host, card)
-        LOG.warning("%s: others changed %s; it is in the bridge %s again, without addresses", self.host, card, bridge)
-        links.change(self.host, f"mending {card}", "ip", [f"link set dev {card} master {bridge} up"])
+        LOG.warning(
+            "%s: %s was changed outside nova0; returning it to the bridge %s, without addresses",
+            self.host,
+            card,
+            bridge,
+        )
+        links.change(self.host, f"repairing {card}", "ip", [f"link set dev {card} master {bridge} up"])
         links.change_where_possible(self.host, "ip", [*had.taken_from(card), *had.given_to(bridge)])
         if had.addresses:
             self._mark(card, True)

@@ -25,7 +25,7 @@ def lacks(host: str) -> frozenset[str]:
         made = links.look_inside(host, namespace.path).names
         found = {kind for kind in ("vlan", "vxlan") if f"try-{kind}" not in made}
         try:
-            links.change(host, "trying limits of bandwidth", "tc", _SHAPING, namespace.path)
+            links.change(host, "testing support for bandwidth limits", "tc", _SHAPING, namespace.path)
         except NetworkError:
             found.add("qos")
     finally:

@@ -80,7 +80,7 @@ class Leases:
         return {port: ip for its in self._kept.values() for port, ip in its.items()}
 
     def troubles(self) -> list[Trouble]:
-        remedy = "give the subnet the DHCP server's range, and allocation pools that the server does not give from"
+        remedy = "make the subnet cover the DHCP server's range, and keep its allocation pools outside that range"
         here = {port for its in self._ports.values() for port in its.values()}
         return [Trouble(what=one_line(why), remedy=remedy) for port, why in self._refused.items() if port in here]
 
@@ -125,7 +125,9 @@ class Leases:
                 continue
             self._refused.pop(port.id, None)
             if not any(IPv4Address(ip) in subnet.range for subnet in view.subnets):
-                self.refuse(port.id, f"port {port.id}: its lease {ip} is in no subnet of network {view.name}")
+                self.refuse(
+                    port.id, f"port {port.id}: the DHCP lease {ip} is outside the subnets of network {view.name}"
+                )
             elif ip not in port.ipv4 or port.id in kept:
                 new[port.id] = ip
         self._keep(view.id, self._kept.get(view.id, {}) | new)

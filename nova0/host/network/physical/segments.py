@@ -30,9 +30,11 @@ def mapping(host: str, entries: Iterable[str]) -> dict[str, str]:
     for entry in entries:
         name, _, interface = (part.strip() for part in entry.partition(":"))
         if not (_NAME.fullmatch(name) and _INTERFACE.fullmatch(interface)):
-            raise NetworkError(f"{host}: physical_networks: {entry!r} is not NAME:INTERFACE: write e.g. lab:eth0")
+            raise NetworkError(f"{host}: physical_networks: {entry!r} is not NAME:INTERFACE (for example, lab:eth0)")
         if name in found or interface in found.values():
-            raise NetworkError(f"{host}: physical_networks: {entry}: name each network and each interface once")
+            raise NetworkError(
+                f"{host}: physical_networks: {entry}: each network and each interface may appear only once"
+            )
         found[name] = interface
     return found
 
@@ -58,7 +60,7 @@ class Segments:
         try:
             return kernel.lacks(self.host)
         except (NetworkError, OSError) as error:  # building a network will say what is wrong
-            LOG.warning("%s: what its kernel can do could not be tried: %s", self.host, error)
+            LOG.warning("%s: cannot detect the kernel's network features: %s", self.host, error)
             return frozenset()
 
     def carries(self, seen: links.Seen, *, tunnels: bool) -> Carries:
@@ -74,7 +76,10 @@ class Segments:
             if unusable := self._unusable(card, seen):
                 found.append(Trouble(what=one_line(f"physical network {name}: {unusable[0]}"), remedy=unusable[1]))
             elif cards.bridge_name(card) in seen.devices and self._cards.is_managed(card):
-                what = f"a DHCP client or network manager looks after {card}, and can't renew a lease in its bridge"
+                what = (
+                    f"a DHCP client or network manager controls {card}, and can't renew a lease while the NIC is in a "
+                    "bridge"
+                )
                 found.append(Trouble(what=what, remedy=cards.OWN_BRIDGE))
         return found
 
@@ -159,7 +164,7 @@ class Segments:
         name, where = view.segment.physical_network, f"{self.host}: network {view.name}"
         if name not in self.interfaces:
             raise NetworkError(
-                f"{where}: not on the physical network {name}: add {name}:INTERFACE to physical_networks"
+                f"{where}: this host is not on the physical network {name}: add {name}:INTERFACE to physical_networks"
             )
         if unusable := self._unusable(self.interfaces[name], seen):
             raise NetworkError(f"{where}: {unusable[0]}: {unusable[1]}")
@@ -167,18 +172,20 @@ class Segments:
             raise NetworkError(f"{where}: {lacking(self.host, 'vlan')}")
         card = seen.every[self.interfaces[name]]
         if view.mtu > card.mtu:
-            raise NetworkError(f"{where}: its MTU is {view.mtu}, that of {card.name} {card.mtu}: make them the same")
+            raise NetworkError(
+                f"{where}: its MTU is {view.mtu}, but {card.name} has MTU {card.mtu}: make them the same"
+            )
         return card
 
     def _unusable(self, name: str, seen: links.Seen) -> tuple[str, str] | None:
         """Why, and the remedy."""
         card = seen.every.get(name)
         if card is None:
-            return f"there is no interface {name}", "name one of `ip link` in physical_networks"
+            return f"there is no interface {name}", "use an interface from `ip link` in physical_networks"
         if len(card.mac) != 17 or name == "lo":
-            return f"{name} is no Ethernet", "name another interface in physical_networks"
+            return f"{name} is not an Ethernet interface", "use another interface in physical_networks"
         if card.master not in ("", cards.bridge_name(name)):
-            return f"{name} is a port of {card.master}", f"name {card.master} in physical_networks"
+            return f"{name} is a port of {card.master}", f"use {card.master} in physical_networks"
         if name in self._failed:
-            return self._failed[name], f"{cards.OWN_BRIDGE}; or mend that and start nova0 here again"
+            return self._failed[name], f"{cards.OWN_BRIDGE}; or fix the cause and restart nova0 on this host"
         return None

@@ -87,7 +87,7 @@ class Routers:
             try:
                 view = msgspec.json.decode(path.read_bytes(), type=RouterView)
             except (OSError, msgspec.DecodeError) as error:
-                LOG.warning("%s: %s cannot be read (%s); its router is asked for again", self.host, path, error)
+                LOG.warning("%s: %s cannot be read (%s); requesting the router again", self.host, path, error)
                 continue
             if view.id == path.parent.name:
                 self._routers[view.id] = _Router(view, lan=devices.lan_of(view, seen))
@@ -125,7 +125,12 @@ class Routers:
             before = election.held
             election.step()
             for address in sorted(before ^ election.held):
-                LOG.info("%s %s %s", self.host, "gives up" if address in before else "answers for", address)
+                LOG.info(
+                    "%s %s %s",
+                    self.host,
+                    "is no longer active for" if address in before else "is now active for",
+                    address,
+                )
                 changed = True
         if changed:
             self._settle(look=False, again=False)
@@ -195,7 +200,7 @@ class Routers:
                 try:
                     link = ArpLink(lan.device, str(lan.own.ip))
                 except OSError as error:  # it went a moment ago
-                    LOG.warning("%s: no ARP on %s: %s", self.host, lan.device, error)
+                    LOG.warning("%s: cannot use ARP on %s: %s", self.host, lan.device, error)
                     continue
                 self._elections[lan] = (link, Election(link, time.monotonic))
                 held = {ip for ip, device in devices.routing(self.host).proxied if device == lan.device}

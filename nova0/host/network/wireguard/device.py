@@ -58,13 +58,15 @@ class Device:
         done = programs.run(["ip", "link", "add", "name", self.name, *there, "type", "wireguard"], env=ENVIRONMENT)
         if not done.returncode:
             return
-        self._need("wireguard-go", "wireguard-go (this kernel makes no WireGuard device)")
+        self._need("wireguard-go", "wireguard-go (this kernel does not support WireGuard)")
         programs.run(["setsid", "--fork", "wireguard-go", "-f", self.name], env={"PATH": PATH, "LOG_LEVEL": "silent"})
         if not _within(WAIT_S, self._socket.exists):
             self.stop()
-            raise NetworkError(f"{self.host}: wireguard-go makes no device: `wireguard-go -f {self.name}` says why")
+            raise NetworkError(
+                f"{self.host}: wireguard-go did not create a device: run `wireguard-go -f {self.name}` to see why"
+            )
         if inside:
-            links.change(self.host, f"making {self.name}", "ip", [f"link set dev {self.name} netns {inside}"])
+            links.change(self.host, f"creating {self.name}", "ip", [f"link set dev {self.name} netns {inside}"])
 
     def configure(self, port: int, peers: Iterable[Peer], inside: str = "") -> None:
         """Exactly these peers; sessions of those that stay go on. Raises NetworkError, OSError."""
@@ -72,7 +74,7 @@ class Device:
         lines = ["[Interface]", f"PrivateKey = {key}", f"ListenPort = {port}"]
         for peer in peers:
             if holds_control("".join(peer)):
-                raise NetworkError(f"{self.host}: {self.name}: a value does not belong in a peer: {peer!r:.200}")
+                raise NetworkError(f"{self.host}: {self.name}: a peer has an invalid value: {peer!r:.200}")
             lines += ["[Peer]", f"PublicKey = {peer.public_key}", f"AllowedIPs = {peer.address}"]
             lines += [f"Endpoint = {peer.endpoint}"] if peer.endpoint else []
         text = "".join(f"{line}\n" for line in lines)
@@ -85,10 +87,14 @@ class Device:
             done = programs.run(command, text, env=ENVIRONMENT, timeout_s=WAIT_S)
         except subprocess.TimeoutExpired:
             self.stop()
-            raise NetworkError(f"{self.host}: the wireguard-go of {self.name} hung: it is started again") from None
+            raise NetworkError(
+                f"{self.host}: the wireguard-go process of {self.name} hung and will be restarted"
+            ) from None
         if done.returncode:
             words = " ".join(done.stderr.replace(key, "...").split())[-300:]
-            raise NetworkError(f"{self.host}: WireGuard on UDP port {port}: {words}: is that port another program's?")
+            raise NetworkError(
+                f"{self.host}: WireGuard on UDP port {port}: {words}: check whether another program uses that port"
+            )
         self._configured = text
 
     def stop(self) -> None:
@@ -117,12 +123,12 @@ class Device:
             return X25519PrivateKey.from_private_bytes(base64.b64decode(self._key_file.read_bytes()))
         except ValueError:
             raise NetworkError(
-                f"{self.host}: {self._key_file} holds no key: remove it, and a new one is made"
+                f"{self.host}: {self._key_file} does not contain a valid key: remove it, and nova0 generates a new one"
             ) from None
 
     def _need(self, program: str, package: str) -> None:
         if shutil.which(program, path=PATH) is None:
-            raise NetworkError(f"{self.host}: no {program} here: install {package}")
+            raise NetworkError(f"{self.host}: {program} was not found: install {package}")
 
 
 def _kill(pid: int) -> None:

@@ -88,7 +88,7 @@ class Underlay:
             self._open()
         except OSError as error:
             raise NetworkError(
-                f"{self.host}: its encrypted underlay: {error}: mend that, or unset encrypt_underlay"
+                f"{self.host}: cannot set up the encrypted underlay: {error}: fix the cause, or unset encrypt_underlay"
             ) from error
 
     def _open(self) -> None:

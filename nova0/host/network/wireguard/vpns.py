@@ -55,7 +55,7 @@ class Vpns:
             try:
                 view = msgspec.json.decode(path.read_bytes(), type=VpnView)
             except (OSError, msgspec.DecodeError) as error:
-                LOG.warning("%s: %s cannot be read (%s); its VPN is asked for again", self.host, path, error)
+                LOG.warning("%s: %s cannot be read (%s); requesting the VPN again", self.host, path, error)
                 continue
             if view.id == path.parent.name and view.network_id in self._networks:  # else clients may be revoked since
                 self.views[view.id] = view

@@ -110,7 +110,7 @@ class Connection:
                 raise error
             if last or not self._is_lost(conn, error):
                 raise DriverError(f"{self.host}: {step}: {error}") from error
-            LOG.warning("%s: the connection to libvirt was lost (%s); opening it again", self.host, error)
+            LOG.warning("%s: the connection to libvirt was lost (%s); reconnecting", self.host, error)
             self._drop(conn)
         raise AssertionError("unreachable")
 
@@ -141,7 +141,7 @@ class Connection:
                 self.open()
             except DriverError as error:
                 if error.message != self._refused:
-                    LOG.warning("%s; tried again until it works", error.message)
+                    LOG.warning("%s; retrying", error.message)
                 self._refused = error.message
                 gevent.sleep(wait_s)
                 wait_s = min(wait_s * 2, AGAIN_S)
@@ -162,7 +162,7 @@ class Connection:
     def tend(self) -> None:
         """A libvirtd of ours whose socket somebody deleted is started again: nobody could reach it any more."""
         if self._conn is not None and self.uses_own and not self.daemon.socket.exists():
-            LOG.warning("%s: the socket of nova0's own libvirtd was deleted: it is started again", self.host)
+            LOG.warning("%s: the socket of nova0's own libvirtd was deleted; restarting libvirtd", self.host)
             self.daemon.stop()  # word of its end opens the connection again
 
     def socket(self) -> Path:
@@ -170,16 +170,14 @@ class Connection:
         uri = urlsplit(self.daemon.uri if self.uses_own else self._uri or SYSTEM)
         paths = parse_qs(uri.query).get("socket") or [path for path in SYSTEM_SOCKETS if Path(path).exists()]
         if uri.scheme not in ("qemu", "qemu+unix") or uri.netloc or uri.path != "/system" or not paths:
-            raise NotSupported(
-                f"{self.host}: live migration needs the machine's own libvirtd: see libvirt.connection_uri"
-            )
+            raise NotSupported(f"{self.host}: live migration needs a local libvirtd: see libvirt.connection_uri")
         return Path(paths[0])
 
     def troubles(self) -> list[Trouble]:
         """Whether it is lost for now."""
         if self._conn is not None or not self._refused:
             return []
-        what = "no libvirtd answers: servers run on, but none can be started, stopped or looked after"
+        what = "libvirtd is not responding: servers keep running, but cannot be started, stopped or monitored"
         return [Trouble(what=what, remedy=one_line(self._refused))]
 
     def check(self) -> None:
@@ -206,7 +204,7 @@ class Connection:
         if not any(Path(path).exists() for path in SYSTEM_SOCKETS):
             # Debian's libvirt-daemon alone brings no service: then there is nobody's daemon to wait for.
             if SYSTEMD.is_dir() and any(Path(unit).exists() for unit in SYSTEM_UNITS):
-                raise DriverError(f"{self.host}: no libvirtd runs here: systemctl enable --now libvirtd")
+                raise DriverError(f"{self.host}: libvirtd is not running: systemctl enable --now libvirtd")
             return False
         run_event_loop()  # Without it, libvirt prints errors about keep-alive messages.
         conn, error = native.offload(_attempt, _open, SYSTEM)

@@ -46,5 +46,5 @@ def _open(path: Path, flags: int) -> int:
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
         os.close(descriptor)
-        raise OSError(f"{path} is no file of its own")
+        raise OSError(f"{path} is a link or not a regular file")
     return descriptor

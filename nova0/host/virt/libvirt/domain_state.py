@@ -22,8 +22,8 @@ POWER = {
 STOPPED = (5, 6)  # states in which a domain has no process
 LAST_BYTES = 16384  # of a console, in which a kernel's last words are
 _PANIC = re.compile(r"Kernel panic - not syncing: ([^\r\n]{1,200})")
-_WATCHDOG = "its watchdog ran out: `nova0 log` shows its console; reboot it"
-_FAILED = "its QEMU ended by itself or was killed: see the log of that host's libvirtd, then start it again"
+_WATCHDOG = "the guest's watchdog expired: check the console with `nova0 log`, then reboot the server"
+_FAILED = "QEMU exited unexpectedly or was killed: see the host's libvirtd log, then start the server again"
 
 
 def power_state(state: int) -> PowerState:
@@ -51,7 +51,7 @@ def reason(domain: Any, state: int, why: int, console: Callable[[], bytes]) -> t
 def _panic(console: bytes) -> str:
     reasons = _PANIC.findall(console.decode(errors="replace"))
     words = f" ({reasons[-1].strip()})" if reasons else ""
-    return f"its kernel panicked{words}: `nova0 log` shows its console; start it again"
+    return f"the guest's kernel panicked{words}: check the console with `nova0 log`, then start the server again"
 
 
 def _io_error(domain: Any) -> tuple[str, bool]:
@@ -62,9 +62,13 @@ def _io_error(domain: Any) -> tuple[str, bool]:
         errors, volumes = {}, {}.values()
     for disk in volumes:
         if error := errors.get(disk.findall("target")[0].attrib["dev"]):
-            why = "found no space" if error == libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE else "fails, or is out of reach"
-            return f"paused since volume {disk.findtext('serial')} {why}: it is tried again every few minutes", False
+            why = "ran out of space" if error == libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE else "failed or is unreachable"
+            return f"paused because volume {disk.findtext('serial')} {why}; nova0 retries every few minutes", False
     disks = ", ".join(sorted(errors)) or "its disk"
     if libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE in errors.values():
-        return f"paused since {disks} found no space: free some on this host, then it goes on by itself", True
-    return f"paused by an I/O error of {disks}: see this host's kernel log; it is tried again every few minutes", False
+        return (
+            f"paused because there is no space for {disks}: free space on this host, and the guest resumes "
+            "automatically",
+            True,
+        )
+    return f"paused by an I/O error on {disks}: see this host's kernel log; nova0 retries every few minutes", False

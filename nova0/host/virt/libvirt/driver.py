@@ -152,30 +152,32 @@ class LibvirtDriver(Driver):
             choice = self._choose_virt_type(None)
             self.connection.daemon.without_kvm = choice[0] != "kvm"
         self.connection.open()
-        arch = self._call("reading its capabilities", lambda conn: conn.getInfo()[0])
-        emulator = self._call("reading its capabilities", lambda conn: capacity.emulator(conn, arch))
+        arch = self._call("reading the host's capabilities", lambda conn: conn.getInfo()[0])
+        emulator = self._call("reading the host's capabilities", lambda conn: capacity.emulator(conn, arch))
         if emulator is None:
             remedy = install_hint(kvm_probe.EMULATOR_PACKAGE)
             raise DriverError(f"{self.host}: libvirt has no emulator for {arch}: {remedy}")
         virt_type, note = choice or self._choose_virt_type(emulator)
         if virt_type == "kvm" and self._wanted_type == "auto":
-            offered = self._call("reading its capabilities", lambda conn: capacity.offers_kvm(conn, arch))
+            offered = self._call("reading the host's capabilities", lambda conn: capacity.offers_kvm(conn, arch))
             virt_type, note = ("kvm", "") if offered else ("qemu", NOT_OFFERED)
         self._capabilities = self._capabilities_for(emulator, arch, virt_type)
         self.notes = [note] if note else []
-        self._owner = self._call("asking whose guests are", capacity.owner)
-        if "apparmor" in self._call("reading its capabilities", capacity.security_models):
+        self._owner = self._call("looking up the hypervisor's user", capacity.owner)
+        if "apparmor" in self._call("reading the host's capabilities", capacity.security_models):
             with self._errors_of("preparing AppArmor"):
                 self._apparmor.install()
-        self._call("looking at its guests' screens", lambda conn: screen.close_all(conn, self._about, self._directory))
+        self._call(
+            "checking the guests' VNC consoles", lambda conn: screen.close_all(conn, self._about, self._directory)
+        )
         self._events.paused = {guest.uuid for guest in self.found() if guest.power_state == PowerState.PAUSED}
         return list(self.notes)
 
     def _capabilities_for(self, emulator: str, arch: str, virt_type: str) -> guest_xml.HostCapabilities:
         firmwares = uefi.installed(arch)
-        cpus = self._call("reading its processor", lambda conn: hardware.read(conn, emulator, arch, virt_type))
+        cpus = self._call("reading the host's CPU model", lambda conn: hardware.read(conn, emulator, arch, virt_type))
         devices = self._call(
-            "reading its capabilities", lambda conn: hardware.devices(conn, emulator, arch, virt_type, firmwares)
+            "reading the host's capabilities", lambda conn: hardware.devices(conn, emulator, arch, virt_type, firmwares)
         )
         return guest_xml.HostCapabilities(
             cluster_id=self.cluster_id,
@@ -203,10 +205,12 @@ class LibvirtDriver(Driver):
 
     def host_state(self) -> HostState:
         virt_type = self._opened().virt_type
-        state = self._call("reading its capacity", lambda c: capacity.read(c, self.host, self.state_dir, virt_type))
+        state = self._call(
+            "reading the host's capacity", lambda c: capacity.read(c, self.host, self.state_dir, virt_type)
+        )
         state.address, state.tunnel_address, state.notes = self.address, self.tunnel_address, list(self.notes)
         state.hardware = self._opened().hardware
-        described = self._call("reading its capacity", lambda conn: conn.getCapabilities())
+        described = self._call("reading the host's capacity", lambda conn: conn.getCapabilities())
         state.numa, state.resources = numa.capacity(numa.cells_of(described, self._dedicated))
         consoles = (self.state_dir / "instances").glob(f"*/{guest_xml.CONSOLE_LOG}")
         for log in (*consoles, *self.connection.daemon.logs.rglob("*.log")):
@@ -220,7 +224,7 @@ class LibvirtDriver(Driver):
             about = self._call(step, lambda conn: self._about(known))
             if about is None:
                 raise DriverError(
-                    f"{self.host}: {step}: libvirt has a guest {instance.uuid} that is not this cluster's"
+                    f"{self.host}: {step}: libvirt has a guest {instance.uuid} that does not belong to this cluster"
                 )
             if self._call(step, lambda conn: known.state()[0]) not in STOPPED:
                 return
@@ -255,7 +259,7 @@ class LibvirtDriver(Driver):
         self.on_guest("shutting down", uuid, power.shut_down)
 
     def cut_power(self, uuid: str) -> None:
-        self.on_guest("cutting the power of", uuid, power.cut)
+        self.on_guest("powering off", uuid, power.cut)
 
     def reset(self, uuid: str) -> None:
         self.cut_power(uuid)
@@ -300,10 +304,10 @@ class LibvirtDriver(Driver):
 
     def abort_export(self, uuid: str) -> None:
         with self._slow:
-            self.on_guest("ending the copy of", uuid, backup.abort)
+            self.on_guest("aborting the disk copy of", uuid, backup.abort)
 
     def grow_disk(self, copy: Path, size_gb: int) -> None:
-        with self._errors_of("taking in a disk"):
+        with self._errors_of("importing a disk"):
             copies.grow(copy, size_gb, self._owner)
 
     def check_shared_disk(self, disk: Path) -> None:
@@ -339,10 +343,12 @@ class LibvirtDriver(Driver):
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         element = guest_xml.interface(port, instance.image_properties)
-        self.on_guest("attaching to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element))
+        self.on_guest(
+            "attaching an interface to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element)
+        )
 
     def detach_interface(self, uuid: str, port: Port) -> None:
-        self.on_guest("detaching from", uuid, lambda domain: interfaces.detach(domain, port.mac))
+        self.on_guest("detaching an interface from", uuid, lambda domain: interfaces.detach(domain, port.mac))
 
     def change_cdrom(self, instance: Instance, medium: Path | None) -> None:
         with self._slow:
@@ -358,10 +364,10 @@ class LibvirtDriver(Driver):
         self.on_guest("interrupting", uuid, lambda domain: domain.injectNMI())
 
     def diagnostics(self, uuid: str) -> Diagnostics:
-        return self.on_guest("looking at", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
+        return self.on_guest("inspecting", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
 
     def counters(self) -> dict[str, GuestCounters]:
-        return self._call("reading its guests' counters", counters.of_all)
+        return self._call("reading the guests' counters", counters.of_all)
 
     def remove(self, uuid: str) -> None:
         def work(conn: Any) -> str | None:
@@ -397,16 +403,18 @@ class LibvirtDriver(Driver):
             try:
                 native.offload(tap_grip.hold, uuid, self._owner.uid, guest_xml.taps(text, taps))
             except OSError as error:
-                lacks.append(f"it has no network: its tap was deleted, and the new one can't be given to it ({error})")
+                lacks.append(
+                    f"the guest has no network: its tap was deleted, and the new one cannot be attached ({error})"
+                )
         if not (self._directory(uuid) / guest_xml.CONSOLE_LOG).exists():
-            lacks.append("its console log was deleted: what it writes there is lost")
+            lacks.append("the console log was deleted, so console output is lost")
         if not self._has_screen(uuid) and guest_xml.has_screen(text):
             try:
                 self.on_guest(
-                    "giving a screen to", uuid, lambda domain: screen.give(domain, self._screen(domain, uuid))
+                    "restoring the VNC console of", uuid, lambda domain: screen.give(domain, self._screen(domain, uuid))
                 )
             except DriverError as error:
-                lacks.append(f"its screen was deleted: {error.message}")
+                lacks.append(f"the VNC socket was deleted: {error.message}")
         return lacks
 
     def _has_screen(self, uuid: str) -> bool:
@@ -473,7 +481,9 @@ class LibvirtDriver(Driver):
             try:
                 confinement.hand_over(found[0], folder, self._owner)
             except OSError as error:
-                raise DriverError(f"{self.host}: the files of guest {uuid}: {error}: mend {folder}") from error
+                raise DriverError(
+                    f"{self.host}: cannot set up the files of guest {uuid}: {error}: check {folder}"
+                ) from error
 
     def _directory(self, uuid: str) -> Path:
         return self.state_dir / "instances" / uuid
@@ -507,7 +517,7 @@ class LibvirtDriver(Driver):
         def find_and_work(conn: Any) -> T:
             domain = lookup.by_uuid(conn, uuid)
             if domain is None or self._about(domain) is None:
-                raise InstanceNotFound(f"{self.host}: {doing} guest {uuid}: there is none here")
+                raise InstanceNotFound(f"{self.host}: {doing} guest {uuid}: the guest was not found on this host")
             return work(domain)
 
         return self._call(f"{doing} guest {uuid}", find_and_work)

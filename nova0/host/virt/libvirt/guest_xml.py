@@ -112,14 +112,14 @@ def _check(domain: ET.Element, instance: Instance) -> None:
         for what, text in ((element.tag, element.text or ""), *element.attrib.items()):
             if _NOT_XML.search(text):
                 where = f"server {instance.uuid}: {element.tag} {what}"
-                raise DriverError(f"{where}: {text!r:.100} holds control characters")
+                raise DriverError(f"{where}: {text!r:.100} contains control characters")
 
 
 def _word(properties: dict[str, str], name: str, usual: str) -> str:
     """An image's property that names a kind of device. Raises DriverError."""
     word = properties.get(name, usual)
     if not _WORD.fullmatch(word):
-        raise DriverError(f"image property {name}: {word!r:.100} is no kind of device: change it on the image")
+        raise DriverError(f"image property {name}: {word!r:.100} is not a valid device type: change it on the image")
     return word
 
 
@@ -269,7 +269,7 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
         root = volume_disk(first, disks.volumes[first.attachment_id], devices)
         devices.append(root)
     elif instance.root_volume:
-        raise DriverError(f"server {instance.uuid} has lost its root volume: make another server of that volume")
+        raise DriverError(f"server {instance.uuid} has lost its root volume: create a new server from that volume")
     elif disks.base is not None or instance.image or instance.flavor.root_gb:
         root = _add_disk(devices, disks.root(instance), "qcow2", "disk", disk_bus, "vd")
         if disks.shared:  # another host goes on with it, and may have written its header

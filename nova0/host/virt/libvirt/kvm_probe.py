@@ -36,9 +36,9 @@ _EXIT_STATUS = (_EXIT_VALUE << 1) | 1  # what QEMU's isa-debug-exit makes of the
 _BOOT_SECTOR = (bytes([0xB0, _EXIT_VALUE, 0xE6, _EXIT_PORT, 0xF4, 0xEB, 0xFD])).ljust(510, b"\0") + b"\x55\xaa"
 
 EMULATOR_PACKAGE = "qemu-system-arm" if platform.machine() == AARCH64 else "qemu-system-x86"
-NO_DEVICE = "no /dev/kvm here; emulating (load kvm_intel or kvm_amd, or turn virtualisation on in the firmware)"
-NO_RIGHTS = "/dev/kvm is there, but this user may not use it; emulating (sudo adduser $USER kvm, then log in again)"
-NOT_GIVEN = "/dev/kvm is there, but not even root may use it; emulating (give this container the device)"
+NO_DEVICE = "/dev/kvm does not exist; emulating (load kvm_intel or kvm_amd, or turn virtualisation on in the firmware)"
+NO_RIGHTS = "/dev/kvm exists, but this user may not use it; emulating (sudo adduser $USER kvm, then log in again)"
+NOT_GIVEN = "/dev/kvm exists, but not even root may use it; emulating (give this container the device)"
 NO_ANSWER = "KVM does not answer; emulating"
 
 

@@ -189,8 +189,8 @@ class OwnDaemon:
             if child.poll() is not None or time.monotonic() > deadline:
                 words = (self.logs / "start.log").read_text(errors="replace").strip()[-300:]
                 raise DriverError(
-                    f"{self.host}: nova0's own libvirtd does not come up: {words or 'it says nothing'}: "
-                    f"see {self.home}/log, or start the machine's libvirtd and set libvirt.connection_uri"
+                    f"{self.host}: nova0's own libvirtd failed to start: {words or 'no error output'}: see "
+                    f"{self.home}/log, or start the system libvirtd and set libvirt.connection_uri"
                 )
             time.sleep(0.02)  # a daemon says nothing of its start and end
 
@@ -223,12 +223,12 @@ class OwnDaemon:
         """Raises DriverError naming the remedy where this machine cannot start one."""
         if os.geteuid() != 0:
             raise DriverError(
-                f"{self.host}: no libvirtd answers and only root can start one: run as root, or start libvirtd "
+                f"{self.host}: libvirtd is unreachable and only root can start one: run as root, or start libvirtd "
                 "and add this user to the group libvirt"
             )
         for program, package in (("libvirtd", "libvirt-daemon"), ("unshare", "util-linux")):
             if shutil.which(program, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin") is None:
-                raise DriverError(f"{self.host}: no {program} here: {install_hint(package)}")
+                raise DriverError(f"{self.host}: {program} was not found: {install_hint(package)}")
         if len(str(self.socket).encode()) > MOST_SOCKET_PATH:
             raise DriverError(f"{self.host}: {self.socket} is too long for a socket: set a shorter state_path")
 
@@ -281,10 +281,12 @@ class OwnDaemon:
         try:
             folder.mkdir(mode=0o700, exist_ok=True)
             if (status := folder.lstat()).st_uid or not stat.S_ISDIR(status.st_mode):
-                raise PermissionError("it is not root's own")
+                raise PermissionError("the directory does not belong exclusively to root")
             (folder / "qemu").mkdir(exist_ok=True)
         except OSError as error:
-            raise DriverError(f"{self.host}: {folder}: {error}: remove it, and see that {MEMORY} is a tmpfs") from error
+            raise DriverError(
+                f"{self.host}: {folder}: {error}: remove it, and check that {MEMORY} is a tmpfs"
+            ) from error
         return str(folder / "qemu")
 
     def _has_guests(self) -> bool:

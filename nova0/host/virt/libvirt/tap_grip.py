@@ -29,13 +29,15 @@ def hold(uuid: str, uid: int, taps: dict[str, bool]) -> None:
     if not free:
         return  # it holds what it has: who asks saw it start
     if len(free) != len(taps):
-        raise OSError(f"its QEMU has {len(free)} interfaces without a tap, not {len(taps)}")
+        raise OSError(f"the QEMU process has {len(free)} interfaces without a tap, not {len(taps)}")
     process = os.pidfd_open(pid)
     try:
         for number, (tap, virtio) in zip(free, taps.items(), strict=True):
             file = _libc.syscall(_PIDFD_GETFD, process, number, 0)
             if file < 0:
-                raise OSError(ctypes.get_errno(), f"its QEMU's files can't be had: {os.strerror(ctypes.get_errno())}")
+                raise OSError(
+                    ctypes.get_errno(), f"cannot access QEMU's file descriptors: {os.strerror(ctypes.get_errno())}"
+                )
             try:
                 flags = _TAP | _NO_PACKET_INFO | (_HEADERS if virtio else 0)
                 fcntl.ioctl(file, _TUNSETIFF, struct.pack("16sH22x", tap.encode(), flags))
@@ -57,7 +59,7 @@ def process_of(uuid: str, uid: int) -> int:
                 return int(path.parent.name)
         except OSError:  # it ended meanwhile
             continue
-    raise OSError("its QEMU is not found")
+    raise OSError("the guest's QEMU process was not found")
 
 
 def _free(pid: int) -> list[int]:

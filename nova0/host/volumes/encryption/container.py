@@ -38,7 +38,7 @@ def of(
             raise VolumeError(error.message) from error
         return scratch
 
-    name, size = (image.ref.name, image.ref.size) if image else ("of its header", 0)
+    name, size = (image.ref.name, image.ref.size) if image else ("(LUKS header)", 0)
     try:
         yield Image(ImageRef(id=volume.id, name=name, size=size, sha512="0" * 128, disk_format="qcow2"), fetch)
     finally:
@@ -70,6 +70,8 @@ def _source(qemu_img: QemuImg, image: Image, volume: Volume) -> tuple[str, int]:
     base = image.fetch()
     size = overlay.stands_alone(base, disk_format)
     if size > volume.size_gb * GIB:
-        raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
+        raise ImageUnusable(
+            f"image {image.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
+        )
     node = qemu_img.node(base, disk_format) | ({"backing": None} if disk_format == "qcow2" else {})
     return f"json:{json.dumps(node)}", size

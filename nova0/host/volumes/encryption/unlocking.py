@@ -40,8 +40,8 @@ class Unlocking:
         expected = (luks.fields(self.key), luks2.fields(self.key))
         if size <= LUKS_HEADER_BYTES or _start_of(daemon, volume, found) not in expected:
             raise NotItsHeader(
-                "its volume does not begin with the header of its key, and is left alone: revert it to a snapshot, or "
-                "restore a backup"
+                "the volume's LUKS header does not match its key, so the volume was not opened: revert it to a "
+                "snapshot, or restore a backup"
             )
         os.ftruncate(header, size)
         clear = {"driver": "luks", "node-name": "clear", "key-secret": "key", "read-only": read_only}
@@ -80,7 +80,7 @@ def _start_of(daemon: StorageDaemon, node: str, found: int) -> bytes:
     while (job := daemon.execute("query-jobs")[0])["status"] != "concluded" and time.monotonic() < deadline:
         gevent.sleep(LOOK_S)
     if job["status"] != "concluded" or "error" in job:
-        raise VolumeError(f"its header is not read: {job.get('error', 'no answer')}")
+        raise VolumeError(f"cannot read the volume's LUKS header: {job.get('error', 'no answer')}")
     daemon.execute("job-dismiss", {"id": "read"})
     for name in ("start", "found"):
         daemon.execute("blockdev-del", {"node-name": name})

@@ -46,7 +46,7 @@ class FileVolumeDriver(VolumeDriver):
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
         if argument and not os.path.isabs(argument):
-            raise ValueError(f"{argument!r} is no absolute path: write {backend}:file:/FOLDER")
+            raise ValueError(f"{argument!r} is not an absolute path: use {backend}:file:/DIRECTORY")
         self.folder: Path = PoolPath(_folder(backend, argument, machine.state_dir))
         self._probe = Probe(self.folder)
         if argument:
@@ -57,14 +57,14 @@ class FileVolumeDriver(VolumeDriver):
     def findings(cls, argument: str, look: Look) -> list[Finding]:
         found = [one for one in look.programs(PROGRAMS, "volumes", WARNING) if one.level != OK]
         if argument and not os.path.isdir(argument):
-            found.append(Finding("volumes", WARNING, f"{argument} is no folder", "make or mount it"))
+            found.append(Finding("volumes", WARNING, f"{argument} is not a directory", "create or mount it"))
         return found
 
     @classmethod
     def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
         folder = _folder(backend, argument, state_dir)
         if argument and volume_ids and not folder.is_dir():
-            raise VolumeError(f"{folder} is not there: mount it; if it is lost for good, make it again, empty")
+            raise VolumeError(f"{folder} does not exist: mount it, or recreate it empty if it is permanently lost")
         for volume_id in volume_ids:
             with contextlib.suppress(FileNotFoundError):
                 shutil.rmtree(folder / volume_id)
@@ -74,9 +74,9 @@ class FileVolumeDriver(VolumeDriver):
     def open(self, volume_ids: list[str]) -> None:
         for program, package in PROGRAMS.items():
             if shutil.which(program) is None:
-                raise VolumeError(f"there is no {program}: {install_hint(package)}")
+                raise VolumeError(f"{program} was not found: {install_hint(package)}")
         if self.argument and self._probe.usage() is None and not file_server.offload(os.path.isdir, self.argument):
-            raise VolumeError(f"{self.argument} is no folder: make or mount it")
+            raise VolumeError(f"{self.argument} is not a directory: create or mount it")
         if not volume_ids:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._refuse_missing()
@@ -88,7 +88,11 @@ class FileVolumeDriver(VolumeDriver):
         for serving in self._servings.values():
             serving.upkeep()
         failures = (serving.restarts.failure for serving in self._servings.values())
-        return [Trouble(what=what, remedy="mend that: its guests wait, and go on") for what in failures if what]
+        return [
+            Trouble(what=what, remedy="fix the cause; guests that use the volume wait until then")
+            for what in failures
+            if what
+        ]
 
     def close(self) -> None:
         for serving in list(self._servings.values()):
@@ -116,7 +120,7 @@ class FileVolumeDriver(VolumeDriver):
             else:
                 holder = self._holder(content.volume_id, content.snapshot_id)
                 if int(holder.suffixes[0][1:]) > volume.size_bytes:
-                    raise VolumeError("its snapshot is larger: make it at least as large")
+                    raise VolumeError("the volume must be at least as large as its source snapshot")
                 self._convert(holder, content.snapshot_id, "qcow2", new, check)
         slow_call(atomic_file.sync_folder, self.folder)
 
@@ -268,19 +272,19 @@ class FileVolumeDriver(VolumeDriver):
         needed, free = min(disk.stat().st_blocks * 512, GIB), slow_call(shutil.disk_usage, self.folder)[2]
         if free < needed:
             raise NoSpace(
-                f"pool {self.backend} has {free >> 20} MiB free, and a snapshot needs {-(-needed // 2**20)} for what "
-                "is written after it: free space there"
+                f"pool {self.backend} has {free >> 20} MiB free, but a snapshot needs {-(-needed // 2**20)} MiB for "
+                "later writes: free space there"
             )
 
     def _usage(self) -> tuple[int, int]:
         """Return the pool's total and free bytes. Raises VolumeError if it is missing or does not respond."""
         if (usage := self._probe.usage()) is None:
-            raise VolumeError(f"{self.folder} is not there: mount it")
+            raise VolumeError(f"{self.folder} does not exist: mount it")
         return usage
 
     def _refuse_missing(self) -> None:
         if not self.folder.is_dir():
-            raise VolumeError(f"{self.folder} is not there: mount it")
+            raise VolumeError(f"{self.folder} does not exist: mount it")
 
     @contextlib.contextmanager
     def _offline(self, volume_id: str) -> Iterator[Path]:
@@ -312,7 +316,9 @@ class FileVolumeDriver(VolumeDriver):
         with self._qemu_img() as qemu_img:
             size = overlay.stands_alone(base, disk_format)
             if size > volume.size_bytes:
-                raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
+                raise ImageUnusable(
+                    f"image {image.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
+                )
             qemu_img.run(["convert", "-O", "qcow2", _named(qemu_img, base, disk_format), qemu_img.name(new)], check)
 
     def _convert(self, holder: Path, snapshot_id: str, disk_format: str, target: Path, check: Check) -> None:

@@ -139,7 +139,7 @@ class Serving:
         if not exports:
             return None
         if not one_machines(self._address):
-            raise VolumeError(f"other hosts can't reach it at {self._address}: set my_ip")
+            raise VolumeError(f"other hosts can't reach the volume at {self._address}: set my_ip")
         before, credentials = self.wanted, self._machine.credentials
         names = {export.host: before.tls_names[export.host] for export in kept if before}
         for host in {export.host for export in exports if export not in kept}:
@@ -166,7 +166,7 @@ class Serving:
     def _restart(self) -> None:
         with self.lock:
             if self.wanted and self.daemon.pid is None:
-                LOG.warning("%s: volume %s: its storage daemon is started again", self._machine.host, self._id)
+                LOG.warning("%s: volume %s: restarting its storage daemon", self._machine.host, self._id)
             self._settle()
 
     def _settle(self) -> None:
@@ -203,7 +203,9 @@ class Serving:
         try:
             listener = self._listener or self._listen(wanted.port)
         except OSError as error:
-            raise VolumeError(f"its port {wanted.port} at {self._address}: {error.strerror}: free it") from error
+            raise VolumeError(
+                f"cannot listen on port {wanted.port} at {self._address}: {error.strerror}: free that port"
+            ) from error
         hosts = sorted({wanted.tls_names[export.host] for export in wanted.exports})
         rules = [{"match": f"CN={name}", "policy": "allow", "format": "exact"} for name in hosts]
         # Last, for nobody gets in before it. An export that appears in the midst of a handshake fails reads (EINVAL).
@@ -239,7 +241,9 @@ class Serving:
             asked = struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, WRITERS_BYTE, 1, 0)
             held = file_server.call(lambda _: fcntl.fcntl(disk, fcntl.F_OFD_GETLK, asked), self._disk)
             if struct.unpack(_LOCK, held)[0] != fcntl.F_UNLCK:
-                raise VolumeError(f"another program has it open for writing: end that (fuser -v {self._disk})")
+                raise VolumeError(
+                    f"another program has the volume open for writing: stop that program (fuser -v {self._disk})"
+                )
 
     def _listen_anywhere(self) -> int:
         free = list(set(CONF.volume_ports) - self._taken())
@@ -249,8 +253,10 @@ class Serving:
                 return port
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:
-                    raise VolumeError(f"it can't be served at {self._address}: {error.strerror}: see my_ip") from error
-        raise VolumeError("no port is free for it: widen volume_ports")
+                    raise VolumeError(
+                        f"the volume can't be served at {self._address}: {error.strerror}: check my_ip"
+                    ) from error
+        raise VolumeError("no port is free to export the volume: widen volume_ports")
 
     def _listen(self, port: int) -> socket.socket:
         family = socket.AF_INET6 if ":" in self._address else socket.AF_INET
@@ -279,7 +285,9 @@ class Serving:
         except FileNotFoundError:
             return None
         except (OSError, msgspec.DecodeError):
-            LOG.error("%s: %s can't be read: reboot that volume's servers hard", self._machine.host, self._file)
+            LOG.error(
+                "%s: %s can't be read: hard reboot the servers that use this volume", self._machine.host, self._file
+            )
             return None
 
 

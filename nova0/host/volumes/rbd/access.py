@@ -39,7 +39,7 @@ class CephPool:
         with contextlib.suppress(msgspec.ValidationError):
             if not any(more) and os.path.isabs(found.conf) and msgspec.convert([pool, found.user], list[PathPart]):
                 return found
-        raise ValueError(f"{argument!r} names no pool of Ceph: write NAME:rbd:POOL[:/PATH/ceph.conf[:USER]]")
+        raise ValueError(f"{argument!r} is not a valid Ceph pool: use NAME:rbd:POOL[:/PATH/ceph.conf[:USER]]")
 
     def ask(
         self,

@@ -166,7 +166,9 @@ class Volume:
             record.read()
             known = max(map(int, record.all("generation")))
             if known > generation:
-                raise Refused("Stale", f"generation {generation} is older than {known}, which Ceph has", known=known)
+                raise Refused(
+                    "Stale", f"generation {generation} is older than {known}, which is recorded in Ceph", known=known
+                )
             others = [f"worker {one}" for one in record.all("worker") if f"worker {one}" != me]
             if others:
                 self.ceph.blocklist({one.split()[1] for one in others})
@@ -209,7 +211,7 @@ class Volume:
 
     def use_image(self, name: str) -> None:
         if self.record.all("image").get(name, {"unused": True}).get("unused") or self.record.all("export"):
-            raise Refused("VolumeError", "another host has worked on it meanwhile: try again")
+            raise Refused("VolumeError", "another host changed the volume concurrently: try again")
         self.record.put({"current": name})
 
     def extend(self, size: int) -> None:
@@ -274,7 +276,7 @@ class Volume:
     def end_copies(self, read: str | None = None) -> None:
         """`read`: a snapshot that must still be there, for one that was removed reads as zeroes."""
         if read and not self._holder(read):
-            raise Refused("VolumeError", "its snapshot was removed while it was copied: try again")
+            raise Refused("VolumeError", "the snapshot was removed while it was copied: try again")
         for user in self.record.all("copier"):
             self.ceph.ask("auth rm", entity=f"client.{user}")
             self.record.put({}, without=[f"copier {user}"])
@@ -299,7 +301,9 @@ class Volume:
         theirs |= watchers - set(sessions) - set(noted)
         ceph.blocklist(theirs)
         if theirs and (left := theirs & self._watchers(self._current())):
-            raise Refused("VolumeError", f"Ceph still lets {', '.join(sorted(left))} in: see `ceph osd blocklist ls`")
+            raise Refused(
+                "VolumeError", f"Ceph has not blocked {', '.join(sorted(left))} yet: see `ceph osd blocklist ls`"
+            )
         clients = [f"client {user} {address}" for address, user in noted.items() if user not in but]
         record.put({}, without=[*clients, *(f"export {user}" for user in going)])
 
@@ -344,7 +348,9 @@ class Volume:
         """An export that writes may write the image's header, and have it name another volume's bytes."""
         with rbd.Image(self.ceph.objects, image["name"], read_only=read_only) as opened:
             if "data" in image and opened.block_name_prefix() != image["data"]:
-                raise Refused("VolumeError", f"the header of {image['name']} was forged: see to the hosts that had it")
+                raise Refused(
+                    "VolumeError", f"the header of {image['name']} was forged: check the hosts that had access to it"
+                )
             yield opened
 
 
@@ -370,7 +376,7 @@ def main() -> None:
         answer = error.answer
     except (rados.Error, rbd.Error) as error:
         full = abs(getattr(error, "errno", None) or 0) in (errno.ENOSPC, errno.EDQUOT)
-        remedy = "make room in the pool" if full else "see `ceph -s` with this pool's configuration file and user"
+        remedy = "free space in the pool" if full else "see `ceph -s` with this pool's configuration file and user"
         answer = Refused("NoSpace" if full else "VolumeError", f"Ceph: {error}: {remedy}").answer
     print(json.dumps(answer), flush=True)
 

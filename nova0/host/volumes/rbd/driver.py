@@ -63,7 +63,7 @@ class RbdVolumeDriver(VolumeDriver):
         try:
             ceph = CephPool.of(argument)
             if not os.path.isfile(ceph.conf):
-                raise ValueError(f"{ceph.conf} is not there: copy it from a machine of Ceph, with the user's keyring")
+                raise ValueError(f"{ceph.conf} does not exist: copy it and the user's keyring from a Ceph node")
             if not found and os.path.exists(PYTHON):
                 ceph.ask("look", seen=[], within_s=LOOK_S)
         except (ValueError, VolumeError, NoSpace) as error:
@@ -73,7 +73,7 @@ class RbdVolumeDriver(VolumeDriver):
 
     @classmethod
     def remove(cls, backend: str, argument: str, state_dir: Path, volume_ids: list[str]) -> None:
-        raise VolumeError(f"the volumes of the pool {backend} are in Ceph, and go with no machine")
+        raise VolumeError(f"the volumes of the pool {backend} are in Ceph, and are not removed with a host")
 
     def open(self, volume_ids: list[str]) -> None:
         self._untidy = set(volume_ids)
@@ -189,7 +189,9 @@ class RbdVolumeDriver(VolumeDriver):
             try:
                 self._remove_unused(volume.id)
             except (VolumeError, NoSpace, Stale) as error:
-                LOG.warning("%s: volume %s may keep an image too many: %s", self.machine.host, volume.id, error.message)
+                LOG.warning(
+                    "%s: volume %s may have a leftover RBD image: %s", self.machine.host, volume.id, error.message
+                )
 
     def _fill(self, volume: Volume, image: dict[str, Any], content: Source | Image, check: Check) -> None:
         with self._converter() as converter, contextlib.ExitStack() as stack:
@@ -198,7 +200,7 @@ class RbdVolumeDriver(VolumeDriver):
             else:
                 source, size = stack.enter_context(self._reading(content, converter))
                 if size > image["size"]:
-                    raise VolumeError("its source is larger: make it at least as large")
+                    raise VolumeError("the volume must be at least as large as its source")
             target = msgspec.convert(self._ceph.ask("write_to", volume.id, name=image["name"]), RbdTarget)
             written = converter.image(target)
             converter.convert(["-n", "--target-is-zero", "-W", "-t", "none", "-O", "raw", source, written], check)
@@ -230,7 +232,9 @@ def _file_of(image: Image, most_bytes: int, converter: Converter) -> str:
     base = image.fetch()
     size = overlay.stands_alone(base, disk_format)
     if size > most_bytes:
-        raise ImageUnusable(f"image {image.ref.name} needs {-(-size // GIB)} GiB: make a volume that large")
+        raise ImageUnusable(
+            f"image {image.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
+        )
     node = converter.node(base, disk_format)
     return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)
 

@@ -31,17 +31,17 @@ def _guests(look: Look) -> list[Finding]:
         by_tcp += b"-vnc" in words and not words[words.index(b"-vnc") + 1].startswith((b"unix:", b"vnc=unix:", b"none"))
         unbounded += "/machine" not in groups
     findings = []
-    again = "stop and start their servers"
+    again = "stop and start those servers"
     if as_root:
-        found = f"{as_root} guests run as root, from an earlier version"
+        found = f"{as_root} guests run as root, because an earlier version started them"
         findings.append(Finding("guests' user", WARNING, found, again))
     elif every:
         findings.append(Finding("guests' user", OK, f"{every} guests, none as root"))
     if by_tcp:
-        found = f"{by_tcp} guests show their screens on a TCP port of this machine, to all of its users"
-        findings.append(Finding("screens", WARNING, found, f"{again}, or set libvirt.vnc = false before"))
+        found = f"{by_tcp} guests have VNC on a TCP port that any local user can connect to"
+        findings.append(Finding("screens", WARNING, found, f"{again}; to disable VNC, set libvirt.vnc = false first"))
     if unbounded:
-        findings.append(Finding("bounds", WARNING, f"{unbounded} guests are in no control group", again))
+        findings.append(Finding("bounds", WARNING, f"{unbounded} guests are not in a control group", again))
     return findings
 
 
@@ -49,7 +49,7 @@ def _sockets(look: Look) -> list[Finding]:
     places = [look.root / place for place in _READ_ONLY] + [look.state_path / "libvirt/run/libvirt-sock-ro"]
     return [
         Finding(
-            "libvirt's socket", WARNING, f"any user of this machine may ask {place} about guests",
+            "libvirt's socket", WARNING, f"any local user can query guests through {place}",
             "libvirtd.conf: unix_sock_ro_perms = \"0700\" (with systemd: SocketMode of its socket unit)",
         )
         for place in places
@@ -64,8 +64,8 @@ def _files(look: Look) -> list[Finding]:
     seen = [path for folder in folders for path in _listed(folder) if path.is_file() and _mode(path) & 0o004]
     if not seen:
         return []
-    remedy = "start nova0 again; stop and start their servers"
-    return [Finding("guests' files", WARNING, f"other users of this machine can read {len(seen)} of them", remedy)]
+    remedy = "restart nova0, then stop and start the affected servers"
+    return [Finding("guests' files", WARNING, f"{len(seen)} are readable by other local users", remedy)]
 
 
 def _bounds(look: Look) -> list[Finding]:
@@ -75,8 +75,11 @@ def _bounds(look: Look) -> list[Finding]:
     missing = [name for name in ("cpu", "memory") if not has(name)]
     if not missing:
         return []
-    remedy = "mount them (Debian does); until then a broken guest may take all of it"
-    return [Finding("control groups", WARNING, f"none here for {' and '.join(missing)} of guests", remedy)]
+    remedy = (
+        "mount the cgroup controllers (Debian does by default); otherwise a faulty guest can exhaust the host's "
+        "resources"
+    )
+    return [Finding("control groups", WARNING, f"not available to limit the {' and '.join(missing)} of guests", remedy)]
 
 
 def _listed(folder: Path) -> list[Path]:

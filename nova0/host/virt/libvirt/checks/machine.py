@@ -24,7 +24,9 @@ def check(look: Look) -> list[Finding]:
 def _kvm(look: Look) -> Finding:
     if note := kvm_probe.unusable():
         found, _, remedy = note.partition("; emulating (")
-        return Finding("KVM", WARNING, found, f"{remedy.removesuffix(')')}; until then guests run emulated, slower")
+        return Finding(
+            "KVM", WARNING, found, f"{remedy.removesuffix(')')}; until then guests run emulated, which is slower"
+        )
     works, note = kvm_probe.answers(look.state_path if look.state_path.exists() else None)
     if works:
         return Finding("KVM", OK, "answers")
@@ -32,7 +34,8 @@ def _kvm(look: Look) -> Finding:
         "KVM",
         WARNING,
         note,
-        "guests run emulated, slower; turn virtualisation on in the firmware, or nesting on for a virtual machine",
+        "guests run emulated, which is slower; enable virtualisation in the firmware, or nested virtualisation if "
+        "this host is a VM",
     )
 
 
@@ -52,7 +55,7 @@ def _emulator(look: Look) -> list[Finding]:
     descriptors = tuple(look.root / directory.relative_to("/") for directory in uefi.DIRECTORIES)
     if platform.machine() == AARCH64 and not uefi.installed(AARCH64, descriptors):
         remedy = install_hint("qemu-efi-aarch64", look.root)
-        found.append(Finding("UEFI firmware", BLOCKS, "not installed (arm64 guests boot with it)", remedy))
+        found.append(Finding("UEFI firmware", BLOCKS, "not installed (required to boot arm64 guests)", remedy))
     return found
 
 
@@ -61,15 +64,17 @@ def _own_libvirt(look: Look) -> Finding:
         return Finding(
             "libvirt",
             BLOCKS,
-            "none runs, and its user libvirt-qemu does not exist",
+            "not running, and the user libvirt-qemu does not exist",
             "groupadd -r libvirt-qemu; useradd -r -g kvm -G libvirt-qemu -d /var/lib/libvirt libvirt-qemu",
         )
     if os.geteuid() == 0:
-        return Finding("libvirt", OK, "none runs: nova0 starts one of its own")
-    return Finding("libvirt", BLOCKS, "none runs, and starting one needs root", "sudo nova0 up, or nova0 up --fake")
+        return Finding("libvirt", OK, "not running: nova0 starts its own libvirtd")
+    return Finding("libvirt", BLOCKS, "not running, and starting it needs root", "sudo nova0 up, or nova0 up --fake")
 
 
 def _running_libvirt(look: Look, socket: str) -> Finding:
     if os.access(look.root / socket.lstrip("/"), os.R_OK | os.W_OK):
-        return Finding("libvirt", OK, f"{socket} is ours to use")
-    return Finding("libvirt", BLOCKS, f"{socket} is not ours to use", "usermod -aG libvirt $USER, then log in again")
+        return Finding("libvirt", OK, f"{socket} is accessible")
+    return Finding(
+        "libvirt", BLOCKS, f"{socket} is not accessible to this user", "usermod -aG libvirt $USER, then log in again"
+    )

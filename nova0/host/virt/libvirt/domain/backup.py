@@ -55,8 +55,8 @@ def wait_for_success(on_domain: OnDomain, check: Callable[[], None]) -> None:
     wait_for_end(on_domain, check)
     ended = on_domain(lambda domain: domain.jobStats(libvirt.VIR_DOMAIN_JOB_STATS_COMPLETED))
     if ended.get("type") != libvirt.VIR_DOMAIN_JOB_COMPLETED:
-        why = ended.get("errmsg", "it was cut short")
-        raise DriverError(f"{why}: see that the host has room for a copy of the disk, and try again")
+        why = ended.get("errmsg", "the copy was interrupted")
+        raise DriverError(f"{why}: check that the host has space for a copy of the disk, and try again")
 
 
 def abort(domain: Any) -> None:
@@ -74,7 +74,7 @@ def see_thawed(on_domain: OnDomain, slow: AbstractContextManager[Any], check: Ca
                 return
         check()
         gevent.sleep(LOOK_S)
-    raise DriverError("its guest agent does not answer, and may have frozen its file systems: reboot the server")
+    raise DriverError("the guest agent does not answer, and may have frozen the file systems: reboot the server")
 
 
 def _begin(domain: Any, target: Path, must_quiesce: bool) -> None:
@@ -84,7 +84,7 @@ def _begin(domain: Any, target: Path, must_quiesce: bool) -> None:
     ET.SubElement(disk, "driver", type="qcow2")
     try:
         if not guest_agent.freeze(domain) and must_quiesce:
-            raise DriverError("its image says os_require_quiesce, and no guest agent answers: stop the server first")
+            raise DriverError("the image sets os_require_quiesce, but no guest agent answers: stop the server first")
         text = ET.tostring(backup, encoding="unicode")
         domain.backupBegin(text, None, libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL)
     finally:

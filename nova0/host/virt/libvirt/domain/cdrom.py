@@ -13,13 +13,13 @@ from nova0.objects.errors import DriverError
 def change(domain: Any, medium: Path | None) -> None:
     """Also where the guest has locked the tray. Raises DriverError, libvirtError."""
     if not domain.isActive() and domain.hasManagedSaveImage():
-        raise DriverError("it is suspended with the CD that it had: resume it first")
+        raise DriverError("the CD cannot be changed while the server is suspended: resume it first")
     for live in (True, False) if domain.isActive() else (False,):
         tree = ET.fromstring(domain.XMLDesc(0 if live else libvirt.VIR_DOMAIN_XML_INACTIVE))  # noqa: S314  libvirt's own
         drive = tree.find(f"devices/disk/alias[@name='{guest_xml.DRIVE}']/..")
         if drive is None:
             if medium is not None:
-                raise DriverError("its guest runs without a CD drive: stop it first")
+                raise DriverError("the server is running without a CD drive: stop it first")
         elif [one.get("file") for one in drive.iterfind("source[@file]")] != ([str(medium)] if medium else []):
             where = libvirt.VIR_DOMAIN_AFFECT_LIVE if live else libvirt.VIR_DOMAIN_AFFECT_CONFIG
             domain.updateDeviceFlags(_holding(drive, medium), where | libvirt.VIR_DOMAIN_DEVICE_MODIFY_FORCE)

@@ -48,24 +48,26 @@ class DomainConsoles(GuestConsoles):
         if device is None:
             raise NotSupported(f"{self._host}: server {uuid} has no {kind} console")
         if domain.get("id") is None:
-            raise NotRunning(f"{self._host}: server {uuid} does not run: start it first")
+            raise NotRunning(f"{self._host}: server {uuid} is not running: start it first")
         try:
             if kind is ConsoleKind.VNC:
                 return ConsoleSocket(self._screen(uuid, device.get("socket")), ended(self._host, uuid))
             return self._serial(uuid, device)
         except (OSError, termios.error) as error:
             remedy = "nova0 must run as root there" if isinstance(error, PermissionError) else "reboot it with --hard"
-            raise DriverError(f"{self._host}: the {kind} console of server {uuid}: {error}: {remedy}") from error
+            raise DriverError(
+                f"{self._host}: cannot open the {kind} console of server {uuid}: {error}: {remedy}"
+            ) from error
 
     def _domain(self, uuid: str) -> ET.Element:
-        text = self._on_guest("looking for the consoles of", uuid, lambda domain: domain.XMLDesc())
+        text = self._on_guest("listing the consoles of", uuid, lambda domain: domain.XMLDesc())
         return ET.fromstring(text)  # noqa: S314  libvirt's own answer
 
     def _screen(self, uuid: str, path: str | None) -> socket.socket:
         if path is not None:
             return connect(path, self._uid)
         # One of an earlier version, on TCP until its next start: libvirt hands QEMU one of a pair of sockets.
-        descriptor = self._on_guest("opening the screen of", uuid, lambda domain: domain.openGraphicsFD(0))
+        descriptor = self._on_guest("opening the VNC console of", uuid, lambda domain: domain.openGraphicsFD(0))
         os.set_inheritable(descriptor, False)
         return socket.socket(fileno=descriptor)
 
@@ -99,7 +101,7 @@ def connect(path: str, uid: int) -> socket.socket:
         try:
             status = os.fstat(descriptor)
             if not stat.S_ISSOCK(status.st_mode) or status.st_uid != uid:
-                raise OSError(f"{path} is no socket of the hypervisor's user")
+                raise OSError(f"{path} is not a socket owned by the hypervisor's user")
             connection = unless_connected.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
             connection.settimeout(CONNECT_S)
             connection.connect(f"/proc/self/fd/{descriptor}")
@@ -116,12 +118,12 @@ class Terminal:
     def __init__(self, path: str, uid: int, why_ended: str) -> None:
         """Raises OSError, termios.error."""
         if not _TERMINAL.fullmatch(path):
-            raise OSError(f"{path!r:.80} is no pseudo-terminal")
+            raise OSError(f"{path!r:.80} is not a pseudo-terminal")
         self._ended = why_ended
         self._descriptor = os.open(path, os.O_RDWR | os.O_NOCTTY | os.O_NOFOLLOW | os.O_NONBLOCK)
         try:
             if os.fstat(self._descriptor).st_uid != uid:
-                raise OSError(f"{path} is no terminal of the hypervisor's user")
+                raise OSError(f"{path} is not a terminal owned by the hypervisor's user")
             tty.setraw(self._descriptor, termios.TCSANOW)
         except BaseException:
             self.close()

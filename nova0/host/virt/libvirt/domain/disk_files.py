@@ -25,7 +25,7 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
     root = disks.root(instance)
     owner.folder(disks.directory)
     if instance.image and (instance.rescue or not (disks.base or disks.blank)) and not file_server.exists(root):
-        raise DriverError(f"its disk {root} is gone: put it back, or rebuild the server")
+        raise DriverError(f"the disk {root} is missing: restore it, or rebuild the server")
     boots, size_gb = root, 0 if instance.root_volume else instance.flavor.root_gb
     if instance.rescue:
         boots, size_gb = disks.directory / disk_name(instance.rescue.disk), 0
@@ -50,7 +50,7 @@ def check_header(disk: Path) -> None:
     head = ownership.read_at(disk, 0, _HEADER.size).ljust(_HEADER.size, b"\0")
     magic, backing_file, features = _HEADER.unpack(head)
     if magic != b"QFI\xfb\0\0\0\3" or backing_file or features & _DATA_FILE:
-        raise ImageUnusable(f"{disk} is no qcow2 that stands alone: see who has changed it")
+        raise ImageUnusable(f"{disk} is not a standalone qcow2 file: check who changed it")
 
 
 def _copy_whole(local: Path, base: Path | None, shared: Path, owner: Owner) -> None:

@@ -138,7 +138,7 @@ class TpmStates:
 
 def _compressed(content: bytes, what: str) -> bytes:
     if len(compressed := zlib.compress(content, 1)) > MAX_STATE_BYTES:
-        raise DriverError(f"the file with the server's {what} is larger than any valid one: see what changed it")
+        raise DriverError(f"the file with the server's {what} is too large to be valid: check what changed it")
     return compressed
 
 

@@ -16,12 +16,14 @@ TIMEOUT_S = 20  # libvirt's own is for ever
 def set_password(domain: Any, user: str, password: str) -> None:
     """Raises DriverError."""
     if not _prepared(domain):
-        raise DriverError("QEMU guest agent is not enabled: its image needs the agent, and hw_qemu_guest_agent=yes")
+        raise DriverError(
+            "QEMU guest agent is not enabled: the image must include the agent and set hw_qemu_guest_agent=yes"
+        )
     try:
         domain.setUserPassword(user, password)
     except libvirt.libvirtError as error:
         why = str(error).replace(password, "...")[:300]
-        raise DriverError(f"{why}: see that qemu-guest-agent runs in the guest") from None
+        raise DriverError(f"{why}: check that qemu-guest-agent runs in the guest") from None
 
 
 def freeze(domain: Any) -> bool:

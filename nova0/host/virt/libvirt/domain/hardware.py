@@ -60,7 +60,7 @@ def read(conn: Any, emulator: str, arch: str, virt_type: str) -> Hardware:
     features_of = partial(_features, conn, emulator, arch, virt_type)
     features = () if own is None else features_of(*own)
     if mode == "baseline" and not features:
-        raise DriverError("libvirt does not know this host's processor: set libvirt.cpu_mode to host-passthrough")
+        raise DriverError("libvirt does not recognise this host's CPU: set libvirt.cpu_mode to host-passthrough")
     usable = {}
     for model in cpu.iterfind("cpu/mode/model[@usable='yes']"):
         with suppress(libvirt.libvirtError):  # one that it has a name for, and no description
@@ -69,7 +69,9 @@ def read(conn: Any, emulator: str, arch: str, virt_type: str) -> Hardware:
     models = tuple(sorted(of_64_bits, key=lambda name: (-len(usable[name]), name)))
     chosen = next((name for name in CONF.libvirt.cpu_models if name in models), "") if mode == "custom" else ""
     if mode == "custom" and not chosen:
-        raise DriverError(f"libvirt.cpu_models names no model that this host has: use one of {', '.join(models)}")
+        raise DriverError(
+            f"this host supports none of the models in libvirt.cpu_models: use one of {', '.join(models)}"
+        )
     return Hardware(cpu_mode=mode, cpu_model=chosen, cpu_models=models, cpu_features=features, machine_types=types)
 
 

@@ -13,7 +13,7 @@ def attach(domain: Any, mac: str, interface: ET.Element) -> None:
     """Where it is missing. One that the guest has not let go of since a detach is its own again, if it is the same
     port. Raises DriverError, libvirtError (no free slot)."""
     if mac in not_released(domain) and _tap(by_mac(domain, live=True).get(mac, interface)) != _tap(interface):
-        raise DriverError(f"its guest still holds {mac} from before it was detached: reboot it first")
+        raise DriverError(f"the guest has not released the detached interface {mac}: reboot it first")
     flags = 0 if mac in by_mac(domain, live=False) else libvirt.VIR_DOMAIN_AFFECT_CONFIG
     if domain.isActive() and mac not in by_mac(domain, live=True):
         flags |= libvirt.VIR_DOMAIN_AFFECT_LIVE

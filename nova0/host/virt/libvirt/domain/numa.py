@@ -34,7 +34,7 @@ def cpu_set(text: str) -> set[int]:
     for part in filter(None, text.replace(" ", "").split(",")):
         found = re.fullmatch(r"(\^?)([0-9]{1,4})(?:-([0-9]{1,4}))?", part)
         if not found:
-            raise DriverError(f"cpu_dedicated_set: {text!r} is no set of processors: write it as 2-7,^4")
+            raise DriverError(f"cpu_dedicated_set: {text!r} is not a valid CPU set (for example, 2-7,^4)")
         these = set(range(int(found[2]), int(found[3] or found[2]) + 1))
         chosen = chosen - these if found[1] else chosen | these
     return chosen
@@ -94,7 +94,7 @@ def placed(definition: str, flavor: Flavor, wanted: Wanted, cells: list[Cell]) -
     elif shared := {cpu for cell in cells for cpu in cell.shared}:
         domain.findall("vcpu")[0].set("cpuset", _listed(shared))
     else:
-        raise NoSpace("all its processors are in cpu_dedicated_set: use a flavor with hw:cpu_policy=dedicated")
+        raise NoSpace("all of the host's CPUs are in cpu_dedicated_set: use a flavor with hw:cpu_policy=dedicated")
     ET.indent(domain)
     return ET.tostring(domain, encoding="unicode") + "\n"
 
@@ -115,8 +115,8 @@ def _bind(domain: ET.Element, flavor: Flavor, wanted: Wanted, cells: list[Cell])
     chosen = sorted(filter(fits, cells), key=lambda cell: -cell.memory_kib)[: wanted.cells]
     if len(chosen) < wanted.cells:
         raise NoSpace(
-            f"{wanted.cells} NUMA cells with {vcpus} free processors and {kib // 1024} MiB are needed, {len(chosen)} "
-            "fit: see cpu_dedicated_set and the huge pages of that host, or use another flavor"
+            f"{wanted.cells} NUMA cells with {vcpus} free CPUs and {kib // 1024} MiB are needed, but only "
+            f"{len(chosen)} fit: check cpu_dedicated_set and the huge pages of that host, or use another flavor"
         )
     cputune, numatune = ET.SubElement(domain, "cputune"), ET.SubElement(domain, "numatune")
     topology = ET.SubElement((domain.findall("cpu") or [ET.SubElement(domain, "cpu")])[0], "numa")

@@ -49,6 +49,6 @@ def unpause(domain: Any) -> None:
 
 def suspend(domain: Any) -> None:
     if interfaces.not_released(domain):  # it could not be resumed: the tap is gone
-        raise DriverError("its guest still holds an interface that was detached: reboot it first")
+        raise DriverError("the guest has not released a detached interface: reboot it first")
     if domain.isActive() or not domain.hasManagedSaveImage():
         domain.managedSave()

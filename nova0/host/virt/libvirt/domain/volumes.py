@@ -38,7 +38,7 @@ class DomainVolumes(GuestVolumes):
         return BlockCopies(self.host, self.on_guest, self.slow, give_key)
 
     def attached(self, uuid: str) -> set[str]:
-        return set(self.on_guest("looking at", uuid, lambda domain: _of(domain, live=True) | _of(domain, live=False)))
+        return set(self.on_guest("inspecting", uuid, lambda domain: _of(domain, live=True) | _of(domain, live=False)))
 
     def attach(self, uuid: str, volume: AttachedVolume, source: VolumeSource) -> None:
         def work(domain: Any) -> None:
@@ -62,8 +62,8 @@ class DomainVolumes(GuestVolumes):
             check()
             if time.monotonic() > until:
                 raise DriverError(
-                    f"{self.host}: guest {uuid} has not let go of the volume in {LET_GO_S:.0f} s: "
-                    "unmount it there and detach it again, or stop the server first"
+                    f"{self.host}: guest {uuid} did not release the volume within {LET_GO_S:.0f} s: unmount it in the "
+                    "guest and detach it again, or stop the server first"
                 )
             gevent.sleep(LOOK_S)
 
@@ -78,14 +78,14 @@ class DomainVolumes(GuestVolumes):
                 if text := guest_xml.with_source(saved, attachment_id, source):
                     domain.managedSaveDefineXML(text)
 
-        self.on_guest("giving a volume to", uuid, work)
+        self.on_guest("updating a volume of", uuid, work)
 
     def with_keys(self, uuid: str) -> set[str]:
         def work(domain: Any) -> set[str]:
             direct = {one for one, disk in _of(domain, live=False).items() if disk.find("source/auth") is not None}
             return {one for one in direct if _secret(domain.connect(), one) is not None}
 
-        return set(self.on_guest("looking at", uuid, work))
+        return set(self.on_guest("inspecting", uuid, work))
 
     def drop_key(self, attachment_id: str) -> None:
         def work(conn: Any) -> None:

@@ -58,19 +58,19 @@ class BlockCopies(Mirrors):
                 100 if disk.find("mirror[@ready='yes']") is not None else min(100 * job["cur"] // (job["end"] or 1), 99)
             )
 
-        percent: int | None = self.on_guest("looking at the mirror of", uuid, work)
+        percent: int | None = self.on_guest("checking the mirror of", uuid, work)
         return percent
 
     def pivot(self, uuid: str, mirror: Mirror) -> None:
         self._end(uuid, mirror, libvirt.VIR_DOMAIN_BLOCK_JOB_ABORT_PIVOT)
         if mirror.to.attachment_id not in self.in_use(uuid):
-            raise DriverError(f"{self.host}: the mirror of guest {uuid} has failed: see to both pools, and try again")
+            raise DriverError(f"{self.host}: the mirror of guest {uuid} has failed: check both pools, and try again")
 
     def abort(self, uuid: str, mirror: Mirror) -> None:
         self._end(uuid, mirror, 0)
 
     def in_use(self, uuid: str) -> set[str]:
-        return set(self.on_guest("looking at", uuid, _disks))
+        return set(self.on_guest("inspecting", uuid, _disks))
 
     def _end(self, uuid: str, mirror: Mirror, how: int) -> None:
         """One that was told to end before ends as it was told then."""
@@ -89,7 +89,7 @@ class BlockCopies(Mirrors):
         while not self.on_guest("ending the mirror of", uuid, is_over):
             if time.monotonic() > until:
                 raise DriverError(
-                    f"{self.host}: the mirror of guest {uuid} does not end: see to the hosts of both pools"
+                    f"{self.host}: the mirror of guest {uuid} did not stop: check the hosts of both pools"
                 )
             gevent.sleep(LOOK_S)  # polling: an event would be lost with an agent that is started again
 

@@ -29,15 +29,17 @@ def domain(theirs: bytes, ours: str) -> str:
     source, made = _parsed(theirs), ET.fromstring(ours)  # noqa: S314  libvirt's own answer
     for path in ("name", "uuid", "memory", "vcpu", "os/type"):
         if source.findtext(path) != made.findtext(path):
-            raise NotAllowed(f"its {path} is {source.findtext(path)!r:.80}, and {made.findtext(path)} was ordered")
+            raise NotAllowed(
+                f"the guest's {path} is {source.findtext(path)!r:.80}, but {made.findtext(path)} was expected"
+            )
     _one(made, "os/type").set("machine", _plain(_one(source, "os/type").get("machine", "")))
     _take_cpu(source, made)
     devices, wanted = _one(made, "devices"), _devices(source)
     there = _devices(made)
     if differing := sorted(wanted.keys() ^ there.keys()):
         what = " ".join(filter(None, differing[0]))[:100]
-        has = "has a device that was not ordered" if differing[0] in wanted else "lacks a device that was ordered"
-        raise NotAllowed(f"its guest {has} ({what}): reboot it with --hard first, or migrate it cold")
+        has = "has an unexpected device" if differing[0] in wanted else "lacks an expected device"
+        raise NotAllowed(f"the guest {has} ({what}): reboot it with --hard first, or use cold migration")
     for key, device in there.items():
         for address in device.findall("address"):
             device.remove(address)
@@ -46,7 +48,7 @@ def domain(theirs: bytes, ours: str) -> str:
         devices.remove(controller)
     for controller in source.iterfind("devices/controller"):
         if controller.get("type") not in _CONTROLLERS:
-            raise NotAllowed(f"its guest has a controller that none gets here: {controller.get('type')!r:.80}")
+            raise NotAllowed(f"the guest has an unsupported device controller: {controller.get('type')!r:.80}")
         devices.append(_copy(controller, _CONTROLLER))
     return ET.tostring(made, encoding="unicode")
 
@@ -66,7 +68,7 @@ def disk_bytes(theirs: bytes, target: str) -> int:
     """The size of that disk, as the source's first cookie says."""
     capacity = _one(_parsed(theirs), f"nbd/disk[@target='{target}']").get("capacity", "")
     if not re.fullmatch(r"[1-9][0-9]{0,17}", capacity):
-        raise NotAllowed(f"{capacity!r:.80} is no size of a disk")
+        raise NotAllowed(f"{capacity!r:.80} is not a valid disk size")
     return int(capacity)
 
 
@@ -74,18 +76,18 @@ def _parsed(text: bytes) -> ET.Element:
     try:
         decoded = text.removesuffix(b"\0").decode()
         if "<!" in decoded or "\0" in decoded:
-            raise ValueError("it declares something")
+            raise ValueError("declarations, comments and NUL characters are not allowed")
         tree = ET.fromstring(decoded)  # noqa: S314  it declares no entities
     except (ValueError, ET.ParseError) as error:
-        raise NotAllowed(f"the XML of a migration can't be read: {error}") from None
+        raise NotAllowed(f"the migration XML can't be read: {error}") from None
     if sum(1 for _ in tree.iter()) > MOST_ELEMENTS or tree.find("*/*/*/*/*/*/*") is not None:
-        raise NotAllowed("the XML of a migration is larger or deeper than any")
+        raise NotAllowed("the migration XML is too large or too deeply nested")
     return tree
 
 
 def _one(parent: ET.Element, path: str) -> ET.Element:
     if (found := parent.find(path)) is None:
-        raise NotAllowed(f"the XML of a migration has no {path}")
+        raise NotAllowed(f"the migration XML has no {path}")
     return found
 
 
@@ -120,7 +122,7 @@ def _devices(tree: ET.Element) -> dict[tuple[str, ...], ET.Element]:
             key += tuple(part.get(name, "") for part in device.iterfind(path))
         key += tuple(serial.text or "" for serial in device.iterfind("serial"))  # of a disk: which volume it is
         if key in found:
-            raise NotAllowed(f"its guest has the same {device.tag!r:.80} twice")
+            raise NotAllowed(f"the guest has the same {device.tag!r:.80} twice")
         found[key] = device
     return found
 
@@ -128,7 +130,7 @@ def _devices(tree: ET.Element) -> dict[tuple[str, ...], ET.Element]:
 def _copy(element: ET.Element, children: set[str]) -> ET.Element:
     """With those children, and nothing in it but plain words."""
     if element.tag == "address" and element.get("type") not in _ADDRESSES:
-        raise NotAllowed(f"a device has an address of the kind {element.get('type')!r:.80}")
+        raise NotAllowed(f"a device has the unsupported address type {element.get('type')!r:.80}")
     made = ET.Element(element.tag, {_plain(name): _plain(value) for name, value in element.items()})
     made.text = _plain((element.text or "").strip())
     made.extend([_copy(child, set()) for child in element if child.tag in children])
@@ -137,5 +139,5 @@ def _copy(element: ET.Element, children: set[str]) -> ET.Element:
 
 def _plain(text: str) -> str:
     if not _PLAIN.fullmatch(text):
-        raise NotAllowed(f"{text!r:.80} does not belong in the XML of a migration")
+        raise NotAllowed(f"{text!r:.80} is not allowed in the migration XML")
     return text

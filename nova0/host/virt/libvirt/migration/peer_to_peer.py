@@ -158,7 +158,7 @@ class PeerToPeer(LiveMigration):
         with suppress(InstanceNotFound):
             while (state := self._driver.on_guest("ending the migration of", uuid, _outcome)) is None:
                 if time.monotonic() > deadline:
-                    raise DriverError(f"{self._host}: libvirt does not end its migration of {uuid}: see its log")
+                    raise DriverError(f"{self._host}: libvirt did not end the migration of {uuid}: see libvirt's log")
                 gevent.sleep(LOOK_S)  # libvirt has no event for the end of a job that failed
             return SourceState(state)
         return SourceState.LOST
@@ -171,7 +171,7 @@ class PeerToPeer(LiveMigration):
         try:
             descriptor = os.pidfd_open(native.offload(tap_grip.process_of, uuid, self._driver.owner().uid))
         except OSError as error:
-            LOG.info("%s: guest %s: %s: its target resumes it a moment later", self._host, uuid, error)
+            LOG.info("%s: guest %s: %s: the destination will resume the guest slightly later", self._host, uuid, error)
             return None
         until_its_end.callback(os.close, descriptor)
         return descriptor
@@ -179,7 +179,7 @@ class PeerToPeer(LiveMigration):
     def _carry(
         self, name: str, broken: list[Exception], finishing: Callable[[], None], accepted: socket.socket, stream: End
     ) -> None:
-        near: End = sockets.relayed(accepted, f"{self._host}: its stream {name}")
+        near: End = sockets.relayed(accepted, f"{self._host}: migration stream {name}")
         if name == RPC:
             near = rpc.Filtered(near, partial(rpc.of_source, finishing=finishing))
         try:
@@ -200,7 +200,7 @@ class PeerToPeer(LiveMigration):
         instance, first = receiving.instance, stream.recv()
         if not first:
             return
-        far, about = _After(stream, first[1:]), f"{self._host}: its stream {name}"
+        far, about = _After(stream, first[1:]), f"{self._host}: migration stream {name}"
         if name != RPC:
             path = self._folder(instance.uuid) / name.partition("-")[0]
             relay(far, sockets.connect(path, about, self._driver.owner()))
@@ -224,12 +224,12 @@ class PeerToPeer(LiveMigration):
     def is_whole(self, uuid: str) -> bool:
         """While it comes libvirt has it paused for another reason."""
         with suppress(InstanceNotFound):
-            return bool(self._driver.on_guest("looking at", uuid, _state) == _WHOLE)
+            return bool(self._driver.on_guest("inspecting", uuid, _state) == _WHOLE)
         return False
 
     def lacks_memory(self, uuid: str) -> bool:
         with suppress(InstanceNotFound):
-            return self._driver.on_guest("looking at", uuid, _state) in _LACKING
+            return self._driver.on_guest("inspecting", uuid, _state) in _LACKING
         return False
 
     def resume(self, uuid: str, run: bool) -> None:
@@ -252,7 +252,7 @@ class PeerToPeer(LiveMigration):
     def _prepare(self, receiving: Receiving, xml: bytes, cookie: bytes) -> tuple[rpc.Parameters, bytes]:
         instance = receiving.instance
         whole = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE
-        ours = self._driver.on_guest("taking in", instance.uuid, lambda domain: domain.XMLDesc(whole))
+        ours = self._driver.on_guest("receiving", instance.uuid, lambda domain: domain.XMLDesc(whole))
         domain = incoming_xml.domain(xml, ours)
         if receiving.mode.block:
             self._fit(instance, receiving.disk, incoming_xml.disk_bytes(cookie, ROOT))
@@ -262,9 +262,11 @@ class PeerToPeer(LiveMigration):
 
     def _fit(self, instance: Instance, disk: Path, size: int) -> None:
         if not instance.flavor.root_gb and size > file_server.call(shutil.disk_usage, disk.parent).free:
-            raise NoSpace(f"{self._host} has no room for a disk of {size} bytes: free space there")
+            raise NoSpace(f"{self._host} has no space for a disk of {size} bytes: free space there")
         if 0 < instance.flavor.root_gb * overlay.GIB < size:
-            raise NotAllowed(f"its disk has {size} bytes, and {instance.flavor.root_gb} GiB were ordered")
+            raise NotAllowed(
+                f"the guest's disk has {size} bytes, but the flavor specifies {instance.flavor.root_gb} GiB"
+            )
         if size != max(1, instance.flavor.root_gb) * overlay.GIB:
             self._empty(disk, size)
 

@@ -66,7 +66,7 @@ class Filtered:
             return b""
         length = int.from_bytes(self._waiting[:4])
         if not _HEAD.size <= length <= MOST_BYTES:
-            raise NotAllowed(f"a message of {length} bytes is none of a migration")
+            raise NotAllowed(f"a migration message has an invalid length ({length} bytes)")
         if not self._fill(length):
             return b""
         whole = bytes(self._waiting[:length])
@@ -114,13 +114,13 @@ class TargetFilter:
         if head == (REMOTE, 1, CALL, 0) and _PLAIN.get(message.procedure) == len(message.body):
             return message
         if head != (REMOTE, 1, CALL, 0) or [message.procedure] != self._due[:1]:
-            raise NotAllowed(f"libvirt's procedure {message.procedure} is not due in this migration")
+            raise NotAllowed(f"libvirt's procedure {message.procedure} is not expected at this point of the migration")
         if self._due.pop(0) == OPEN:
             return message._replace(body=_number(1) + _opaque(b"qemu:///system") + _number(0))
         reader = _Reader(message.body)
         theirs, cookie, flags = reader.parameters(), reader.opaque(), reader.number()
         if flags | _MAY_DIFFER != self._flags | _MAY_DIFFER:
-            raise NotAllowed(f"the flags {flags:#x} are not those of the migration that was ordered")
+            raise NotAllowed(f"the flags {flags:#x} do not match the requested migration")
         if message.procedure == PREPARE:
             ours, cookie = self._prepare(theirs.get(b"destination_xml", b""), cookie)
             end = b""
@@ -141,7 +141,7 @@ def of_source(message: Message, finishing: Callable[[], None]) -> Message:
 def of_target(message: Message, cookie: Callable[[bytes], bytes], finished: Callable[[], None]) -> Message:
     """For what the target answers. `finished` is called where it says that it has the whole guest."""
     if message.kind not in (REPLY, MESSAGE):
-        raise NotAllowed(f"a message of kind {message.kind} is no answer in a migration")
+        raise NotAllowed(f"a message of kind {message.kind} is not a valid reply in a migration")
     if (message.program, message.kind, message.status) == (REMOTE, REPLY, 0):
         if message.procedure == PREPARE:  # without its address: the source has its own
             return message._replace(body=_opaque(cookie(_Reader(message.body).opaque())) + _number(0))
@@ -179,7 +179,7 @@ class _Reader:
     def _take(self, length: int) -> bytes:
         self._at += length
         if self._at > len(self._body):
-            raise NotAllowed("a message of a migration ends in the middle")
+            raise NotAllowed("a migration message is truncated")
         return self._body[self._at - length : self._at]
 
 

@@ -24,7 +24,9 @@ def relayed(connection: socket.socket, name: str) -> SocketEnd:
 def checked(path: Path) -> Path:
     """Raises DriverError where no socket can have that path, or no address of libvirt's can name it."""
     if not guest_xml.fits(path) or any(sign in str(path) for sign in " %&?#;"):
-        raise DriverError(f"{path} can't be a socket of a live migration: set a shorter or plainer state_path")
+        raise DriverError(
+            f"{path} is not a valid socket path for live migration: set a shorter state_path without special characters"
+        )
     return path
 
 
@@ -51,7 +53,7 @@ def connect(path: Path, name: str, owner: Owner | None = None) -> SocketEnd:
     try:
         status = os.fstat(descriptor)
         if owner and not (stat.S_ISSOCK(status.st_mode) and status.st_uid == owner.uid):
-            raise PermissionError(f"{path} is no socket of the hypervisor's user")
+            raise PermissionError(f"{path} is not a socket owned by the hypervisor's user")
         connection.connect(f"/proc/self/fd/{descriptor}")
     except BaseException:
         connection.close()
