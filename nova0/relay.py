@@ -47,7 +47,7 @@ def relay(one: End, other: End, idle_s: float | None = None) -> None:
             if any(way.is_source_broken for way in ended):
                 break
             if not ended and ways[0].moved + ways[1].moved == before:
-                raise error or TimeoutError(f"nothing was said for {within_s:g} s")
+                raise error or TimeoutError(f"the connection was idle for {within_s:g} s")
         if error := ways[0].error or ways[1].error:
             raise error
     except BaseException as why:
@@ -115,7 +115,7 @@ class SocketEnd:
         try:
             self._socket.sendall(data)
         except OSError as error:
-            raise self._error(f"{self._name}: it closed the connection: {error}") from error
+            raise self._error(f"{self._name}: the peer closed the connection: {error}") from error
 
     def end(self) -> None:
         with suppress(OSError):  # it has ended already

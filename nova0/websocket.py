@@ -74,7 +74,7 @@ class WebSocket:
             elif isinstance(event, CloseConnection):
                 raise Closed(event.reason or f"closed with code {int(event.code)}")
             elif isinstance(event, TextMessage):
-                raise Closed("a text message came: only binary ones are taken")
+                raise Closed("received a text message, but only binary messages are supported")
 
     def send(self, data: bytes) -> None:
         """See relay.End. Raises OSError."""
@@ -92,7 +92,7 @@ class WebSocket:
         if isinstance(error, Exception):
             code, reason = CloseReason.INTERNAL_ERROR, str(error)
         elif error is not None:
-            code, reason = CloseReason.GOING_AWAY, "nova0 stops here"
+            code, reason = CloseReason.GOING_AWAY, "nova0 is shutting down"
         reason = reason.encode()[:REASON_MOST_BYTES].decode(errors="ignore")
         try:
             with gevent.Timeout(GOODBYE_S, False):
@@ -111,11 +111,11 @@ class WebSocket:
                 return event
             data = self._receive(PIECE)
             if not data:
-                raise ConnectionResetError("the connection was cut")
+                raise ConnectionResetError("the connection was lost")
             try:
                 self._protocol.receive_data(data)
             except ProtocolError as error:
-                raise ConnectionResetError(f"no WebSocket: {error}") from error
+                raise ConnectionResetError(f"WebSocket protocol error: {error}") from error
 
     def _say(self, event: Event) -> None:
         with self._in_turn:
@@ -140,10 +140,10 @@ class ConsoleSocket(WebSocket):
             if isinstance(event, Ping):
                 self._say(event.response())
             elif isinstance(event, CloseConnection):
-                raise Closed("its viewer has left")
+                raise Closed("the viewer disconnected")
 
     def send(self, data: bytes) -> None:
-        with gevent.Timeout(STALLED_S, TimeoutError(f"its viewer has read nothing for {STALLED_S:g} s")):
+        with gevent.Timeout(STALLED_S, TimeoutError(f"the viewer has read nothing for {STALLED_S:g} s")):
             super().send(data)
 
     def end(self) -> None:

@@ -57,7 +57,7 @@ class MethodCodec:
                 raise TypeError(f"{self.row.name}() got an unexpected argument {name!r}")
         for name in self.row.required:
             if name not in bound:
-                raise TypeError(f"{self.row.name}() misses argument {name!r}")
+                raise TypeError(f"{self.row.name}() is missing argument {name!r}")
         return encode(bound)
 
     def unpack_arguments(self, body: bytes | msgspec.Raw, *, lax: bool = False) -> dict[str, Any]:
@@ -79,7 +79,7 @@ class MethodCodec:
         try:
             return self._result.decode(body)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-            raise RemoteError(f"{self.row.name}: the answer is not what its signature says: {error}") from None
+            raise RemoteError(f"{self.row.name}: the result does not match the declared return type: {error}") from None
 
 
 _codecs: dict[type[Surface], dict[str, MethodCodec]] = {}
@@ -115,7 +115,7 @@ def fits(body: bytes | msgspec.Raw, what: str, most: int = MOST_BYTES) -> None:
     """Raises BadArguments where `body` is more than one message may carry."""
     size = len(body) if type(body) is bytes else len(memoryview(body))
     if size > most:
-        raise BadArguments(f"{what}: {size} bytes, and {most} travel at most: larger things are streams")
+        raise BadArguments(f"{what}: {size} bytes exceed the message limit of {most}: use streams for larger data")
 
 
 def _field(message: str) -> str:

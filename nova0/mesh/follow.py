@@ -37,7 +37,7 @@ class Snapshot(msgspec.Struct, Generic[T], kw_only=True, frozen=True):
     def check(self, answered_by: str) -> None:
         """Raises RemoteError where node `answered_by` answered with a snapshot in another's name."""
         if self.publisher != answered_by:
-            raise RemoteError(f"{answered_by} answers with a snapshot of {self.publisher!r:.80}: not taken")
+            raise RemoteError(f"rejected a snapshot from {answered_by}, because it belongs to {self.publisher!r:.80}")
 
 
 class Update(NamedTuple):
@@ -175,7 +175,7 @@ class Follower:
                 LOG.info("%s: no snapshot yet: %s", self.topic, error)
                 order.behind = True
             except Exception:  # the follower's own function: what it made of it is not known
-                LOG.exception("%s: an update or a snapshot could not be taken; a new snapshot is", self.topic)
+                LOG.exception("%s: an update or a snapshot could not be applied; requesting a new snapshot", self.topic)
                 order.behind = True
             if order.behind:
                 gevent.sleep(random.uniform(pause / 2, pause))  # noqa: S311  (spread, not secrecy)

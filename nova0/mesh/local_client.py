@@ -125,7 +125,7 @@ class LocalClient(LocalClientAliases):
         try:
             self._socket.sendall(_encode({"method": method, "arguments": arguments}))
         except OSError as error:
-            raise Unreachable(f"the local node went away: {error}") from None
+            raise Unreachable(f"the connection to the local node was lost: {error}") from None
 
     def _receive(self) -> Any:
         """The next result or event."""
@@ -137,12 +137,13 @@ class LocalClient(LocalClientAliases):
                 self._answers.feed(data)
         except ConnectionResetError:
             raise Unreachable(
-                "the local node closed the connection: if it runs since before an upgrade, `nova0 down` and `nova0 up`"
+                "the local node closed the connection: if nova0 was upgraded while running, restart it with `nova0 "
+                "down` and `nova0 up`"
             ) from None
         except OSError as error:
             raise Unreachable(f"the local node does not answer: {error}") from None
         except (ValueError, msgpack.UnpackException) as error:
-            raise Unreachable(f"the local node answers garbage: {error!r}") from None
+            raise Unreachable(f"the local node sent an invalid reply: {error!r}") from None
         if "error" in answer:
             raise from_wire(answer["error"])
         return answer["progress"] if "progress" in answer else answer["result"]
@@ -158,7 +159,10 @@ def _who_may(path: str) -> str:
         owner = pwd.getpwuid(facts.st_uid).pw_name
         group = grp.getgrgid(facts.st_gid).gr_name if facts.st_mode & 0o060 else ""
     except (OSError, KeyError):
-        return "not allowed: use sudo"
+        return "permission denied: use sudo"
     if group:
-        return f"for {owner} and the group {group}: use sudo, or `sudo adduser $USER {group}` and log in anew"
-    return f"for {owner} alone: use sudo"
+        return (
+            f"access is restricted to {owner} and the group {group}: use sudo, or run `sudo adduser $USER {group}` "
+            "and log in again"
+        )
+    return f"access is restricted to {owner}: use sudo"

@@ -99,7 +99,7 @@ class Node(NodeParts, Bus):
             self.metrics_server.start()
         self.dispatcher.start_timers()
         LOG.info(
-            "%s: up at %s, start %d, rpc %d, door %d",
+            "%s: up at %s, start counter %d, RPC port %d, join port %d",
             self.node,
             this.address,
             this.boot,
@@ -186,7 +186,7 @@ class Node(NodeParts, Bus):
         topic = f"{surface.topic}@{host}" if host else surface.topic
         if not entitlement.may_hear(self.identity.certificate, topic):
             says = entitlement.says(self.identity.certificate)
-            raise NotAllowed(f"{self.node}: its certificate ({says}) does not let it hear casts on {topic!r}")
+            raise NotAllowed(f"{self.node}: its certificate ({says}) does not allow it to receive casts on {topic!r}")
 
         def fetched() -> Snapshot[Any]:
             snapshot = fetch()

@@ -171,9 +171,9 @@ def _declare(cls: type[Surface]) -> None:
     heard_by = frozenset(map(str, _roles(cls.heard_by)))
     if known is not None and (known.served_by, known.heard_by) != (served_by, heard_by):
         raise TypeError(
-            f"{cls.__name__}: another surface says of topic {cls.topic!r} that it is served by "
-            f"{' or '.join(sorted(known.served_by))}, heard besides by {', '.join(sorted(known.heard_by)) or 'none'}: "
-            "say the same, or choose another topic"
+            f"{cls.__name__}: another surface declares topic {cls.topic!r} as served by "
+            f"{' or '.join(sorted(known.served_by))} and also received by "
+            f"{', '.join(sorted(known.heard_by)) or 'none'}: declare the same roles, or choose another topic"
         )
     if known is not None:
         casters |= known.casters

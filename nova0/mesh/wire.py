@@ -248,7 +248,10 @@ def apart(me: str, mine: tuple[int, int], other: str, theirs: tuple[int, int]) -
     if mine[0] <= theirs[1] and theirs[0] <= mine[1]:
         return ""
     older = other if theirs[1] < mine[0] else me
-    return f"{me} speaks protocol {mine[0]} to {mine[1]}, {other} {theirs[0]} to {theirs[1]}: upgrade nova0 on {older}"
+    return (
+        f"{me} speaks protocol {mine[0]} to {mine[1]}, but {other} speaks {theirs[0]} to {theirs[1]}: upgrade nova0 "
+        f"on {older}"
+    )
 
 
 class Open(Struct, array_like=True, tag=60):

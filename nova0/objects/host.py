@@ -124,7 +124,7 @@ KERNEL = {  # what a kernel may lack: what that is, and the way to it
     "vxlan": ("VXLAN", "modprobe vxlan"),
     "vlan": ("VLAN devices (802.1Q)", "modprobe 8021q"),
     "ipv6": ("IPv6", "boot it without ipv6.disable=1"),
-    "qos": ("limits of bandwidth", "modprobe -a sch_tbf sch_ingress cls_u32 act_mirred ifb"),
+    "qos": ("support for bandwidth limits", "modprobe -a sch_tbf sch_ingress cls_u32 act_mirred ifb"),
 }
 
 
@@ -132,7 +132,8 @@ def lacking(host: str, what: str) -> str:
     """For people, with the remedy."""
     name, remedy = KERNEL.get(what, (what, "load its module"))
     return (
-        f"the kernel of {host} has no {name}: {remedy} (or install a kernel that has it), and start nova0 there again"
+        f"the kernel of {host} has no {name}: {remedy} (or install a kernel that has it), and restart nova0 on that "
+        "host"
     )
 
 
@@ -195,7 +196,7 @@ class HostState(msgspec.Struct, kw_only=True):
 
     def __post_init__(self) -> None:
         if self.tunnel_address and not one_machines(self.tunnel_address):
-            raise ValueError(f"tunnel_address: {self.tunnel_address!r} is not the address of one machine")
+            raise ValueError(f"tunnel_address: {self.tunnel_address!r} is not a unicast IP address")
 
 
 class GuestInfo(msgspec.Struct, frozen=True, kw_only=True, gc=False):

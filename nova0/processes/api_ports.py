@@ -64,7 +64,7 @@ def configured() -> list[Place]:
     for name in known_apis("own_ports", numbers, CUSTOMARY):
         port = whole(numbers[name], most=65535) if numbers.get(name) else CUSTOMARY[name]
         if not port:
-            raise ValueError(f"own_ports: {name}:{numbers[name]} names no port")
+            raise ValueError(f"own_ports: {name}:{numbers[name]} does not specify a valid port")
         places.append(Place(name, port, tls if name in with_tls else None))
     return places
 

@@ -150,5 +150,5 @@ def passwords(state_dir: Path) -> dict[str, str]:
             write_secret(path, secrets.token_urlsafe(18).encode())
         found[user] = path.read_text().strip()
         if not found[user]:
-            raise RuntimeError(f"{path} is empty: put it back from a backup, or write {user}'s password into it")
+            raise RuntimeError(f"{path} is empty: restore it from a backup, or write {user}'s password into it")
     return found

@@ -34,7 +34,7 @@ class HostProcess:
         self.machine: ComputeHost | None = None
         if "host" not in self.node.identity.certificate.roles:
             self.notes.append(
-                "joined as a member: no servers run here, only agents of users (docs/tutorial/custom-agent.md)"
+                "joined as a member: no servers run here, only custom agents (docs/tutorial/custom-agent.md)"
             )
             return
         address = self.node.settings.advertise

@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 def run(name: str) -> int:
     """Run one of them in the foreground until SIGTERM or SIGINT. 0 on a clean end, 1 when it could not start."""
     if name not in ("controller", "host"):
-        print(f"nova0: there is no process {name!r}: controller or host", file=sys.stderr)
+        print(f"nova0: unknown process {name!r}: must be controller or host", file=sys.stderr)
         return 2
     make = _load(name)
     log.setup(
@@ -91,7 +91,7 @@ def only_one(name: str) -> Iterator[None]:
     with atomic_file.locked(folder / f"{name}.held") as held:
         if not held or legacy_lock.holder(folder, name):
             pid = named.read_text().strip() if named.exists() else "?"
-            raise RuntimeError(f"a {name} already runs here (pid {pid}): `nova0 down` stops it")
+            raise RuntimeError(f"a {name} is already running (pid {pid}): stop it with `nova0 down`")
         (folder / f"{name}.json").unlink(missing_ok=True)  # of one that was killed, and maybe had this pid
         atomic_file.write(named, str(os.getpid()), 0o644, sync=False)
         yield

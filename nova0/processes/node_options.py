@@ -91,8 +91,8 @@ def alone_note(address: str) -> str:
     if CONF.mesh.advertise or CONF.my_ip or not (address.startswith("127.") or address == "::1"):
         return ""
     return (
-        "this machine has no address but loopback: no other machine can join or be reached. Give it one, or set my_ip, "
-        "then `nova0 down` and `nova0 up`"
+        "this machine has only a loopback address: no other machine can join or be reached. Add an address or set "
+        "my_ip, then run `nova0 down` and `nova0 up`"
     )
 
 

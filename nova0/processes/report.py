@@ -34,9 +34,9 @@ def _write(name: str) -> None:
     try:
         atomic_file.write(path, text(name))
     except Exception:  # what a signal's handler raises would end the process
-        LOG.exception("the report is not written")
+        LOG.exception("cannot write the diagnostic report")
     else:
-        LOG.warning("a report is in %s", path)
+        LOG.warning("wrote a diagnostic report to %s", path)
 
 
 def text(name: str) -> str:

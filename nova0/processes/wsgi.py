@@ -36,7 +36,7 @@ ANSWER_S = 10.0
 _AWAY = {
     "code": 503,
     "title": "Service Unavailable",
-    "message": "The controller does not answer; this server's log says why.",
+    "message": "The controller is unreachable. See the WSGI server's log for details.",
 }
 
 
@@ -54,7 +54,11 @@ class ExternalWorker:
                 app = self._app or self._connect()
         except (OSError, RuntimeError, ValueError) as error:
             if str(error) != self._failure:
-                LOG.error("no controller with external_workers at %s: %s", Path(CONF.state_path, SOCKET), error)
+                LOG.error(
+                    "cannot connect to a controller with external_workers at %s: %s",
+                    Path(CONF.state_path, SOCKET),
+                    error,
+                )
             self._failure = str(error)
             start_response("503 Service Unavailable", [("Content-Type", "application/json"), ("Retry-After", "1")])
             return [json.dumps({"error": _AWAY}).encode()]
@@ -68,10 +72,10 @@ class ExternalWorker:
     def _connect(self) -> WsgiApp:
         transport, self._settings = socket.socket(socket.AF_UNIX), AsyncResult()
         try:
-            with gevent.Timeout(ANSWER_S, TimeoutError("it does not answer")):
+            with gevent.Timeout(ANSWER_S, TimeoutError("the controller does not answer")):
                 transport.connect(str(Path(CONF.state_path, SOCKET)))
                 if not is_own_user(transport):
-                    raise PermissionError("it runs as another user")
+                    raise PermissionError("the controller runs as another user")
                 [descriptor] = socket.recv_fds(transport, 1, 1)[1]
                 generation, channel = mmap.mmap(descriptor, GENERATION_BYTES), Channel(transport)
                 os.close(descriptor)

@@ -167,7 +167,7 @@ class CallClient:
                 request_id = wire.made_id(self._start, number)
             elif request_id.startswith("~") or len(request_id) > wire.MAX_REQUEST_ID:
                 raise BadArguments(
-                    f"a request id has at most {wire.MAX_REQUEST_ID} characters and does not begin with ~"
+                    f"a request id must have at most {wire.MAX_REQUEST_ID} characters and must not begin with ~"
                 )
             message = wire.Call(
                 0, request_id, topic, method, msgspec.Raw(arguments), 0, context, plain, delegated_roles, proof
@@ -272,7 +272,7 @@ class CallClient:
         """As `Bus.cancel`. Who waits here is told at once, who works there as soon as the link allows."""
         loop = gevent.get_hub().loop
         for request_id in request_ids:
-            why = Cancelled(f"request {request_id} was taken back")
+            why = Cancelled(f"request {request_id} was cancelled")
             for local in self._local.get(request_id, ()):
                 local.done.set((False, encode(wire_form(why))))
             for node in self._targets.get(request_id, ()):
@@ -414,8 +414,8 @@ class CallClient:
 
 def _nobody_knows(node: str, topic: str, method: str, why: MeshError) -> CallTimeout:
     return CallTimeout(
-        f"{node} may have begun {topic}.{method} when it was asked before, and cannot be asked now: {why.message}. "
-        "Ask again when it is back, or look at the thing itself"
+        f"{node} may have begun {topic}.{method} on an earlier attempt, and is unavailable now: {why.message}. Retry "
+        "when the node is back, or check the resource's state"
     )
 
 

@@ -100,7 +100,7 @@ class DelegatedCalls:
         try:
             held = read_certificate(_read_signed(shown))
         except BROKEN as error:
-            raise JoinRefused(f"that is no certificate: {error}") from None
+            raise JoinRefused(f"the certificate is invalid: {error}") from None
         if self._roster.tombstones.is_out(held.key):
             raise JoinRefused(f"operator {held.host} was evicted")
         if held.signer != mine.signers.signers[-1]:
@@ -123,8 +123,8 @@ class DelegatedCalls:
         topics = sorted({row["agent"] for row in rows if row["method"] == method and row["kind"] == "call"})
         if len(topics) != 1:
             raise BadArguments(
-                f"{agent} has {len(topics)} agents with a method {method!r}: {', '.join(topics) or 'none'}; "
-                "name the agent as topic@host",
+                f"{agent} has {len(topics)} agents with a method {method!r}: {', '.join(topics) or 'none'}; specify "
+                "the agent as topic@host",
                 field="agent",
             )
         return topics[0], None, agent
@@ -148,7 +148,9 @@ class DelegatedCalls:
     def everyone(self, method: str, timeout_s: float) -> list[dict[str, Any]]:
         """[{"node", "answer", "error"}]: every known node is asked at once; who does not answer is there with why."""
         if method not in ASKED_OF_ALL:
-            raise BadArguments(f"{method!r} is not asked of everyone: {', '.join(ASKED_OF_ALL)}", field="method")
+            raise BadArguments(
+                f"{method!r} cannot be called on all nodes: use one of {', '.join(ASKED_OF_ALL)}", field="method"
+            )
 
         def ask(node: str) -> dict[str, Any]:
             try:
@@ -170,7 +172,9 @@ class DelegatedCalls:
         try:
             msgspec.convert(rows, list[Described])
         except msgspec.ValidationError as error:
-            raise BadArguments(f"{node}: what it says of its agents cannot be read: {error}", field="agent") from None
+            raise BadArguments(
+                f"{node}: the description of its agents cannot be read: {error}", field="agent"
+            ) from None
         peer = self._roster.peers.get(node)
         if peer is None:
             return rows

@@ -130,7 +130,7 @@ def time_for(total_s: float, topic: str, method: str) -> float:
     if inherited is None or inherited >= total_s:
         return total_s
     if inherited <= 0:
-        raise CallTimeout(f"{topic}.{method}: not started, the call it is made for has no time left")
+        raise CallTimeout(f"{topic}.{method}: not started, because the parent call has no time left")
     return inherited
 
 
@@ -166,7 +166,7 @@ class Dispatcher:
         if not cls.topic or "@" in cls.topic or "\0" in cls.topic:
             raise ValueError(f"{cls.__name__}: topic {cls.topic!r} must be a non-empty name without '@' and NUL")
         if cls.topic in self.agents:
-            raise ValueError(f"{self.node}: topic {cls.topic!r} is already answered by {self.agents[cls.topic]!r}")
+            raise ValueError(f"{self.node}: topic {cls.topic!r} is already served by {self.agents[cls.topic]!r}")
         codecs = codecs_of(cls)
         for name, row in cls.methods().items():
             self._methods[cls.topic, name] = Handler(row, getattr(agent, name), codecs[name])
@@ -180,9 +180,8 @@ class Dispatcher:
         topic = type(agent).topic
         if not entitlement.may_answer(certificate, topic):
             raise NotAllowed(
-                f"{self.node}: {type(agent).__name__} is not offered: this machine's certificate "
-                f"({entitlement.says(certificate)}) does not let it answer {topic!r}, so nobody would ask it. "
-                f"{entitlement.remedy(topic)}"
+                f"{self.node}: cannot register {type(agent).__name__}: this machine's certificate "
+                f"({entitlement.says(certificate)}) does not allow it to serve {topic!r}. {entitlement.remedy(topic)}"
             )
 
     @property
@@ -198,7 +197,7 @@ class Dispatcher:
         handler = self._methods.get((topic, method))
         if handler is None or handler.row.kind != kind:
             if topic not in self.agents:
-                raise UnknownMethod(f"{self.node}: no agent answers to {topic!r} here")
+                raise UnknownMethod(f"{self.node}: no agent serves {topic!r} on this node")
             raise UnknownMethod(f"{self.node}: {topic} has no {kind} {method!r}; see `nova0 agents describe`")
         return handler
 
@@ -310,11 +309,11 @@ def _run(handler: Handler, running: RunningCall, body: bytes | msgspec.Raw, lax:
             fits(answer, f"the result of {handler.row.name}")
             return answer
         except (TypeError, ValueError, OverflowError) as error:
-            raise BadArguments(f"{handler.row.name}: its result cannot travel: {error}") from error
+            raise BadArguments(f"{handler.row.name}: the result cannot be encoded: {error}") from error
     except NOT_OURS as error:
         if running.cancelled and isinstance(error, Cancelled):
             if running.expired:
-                raise CallTimeout(f"{handler.row.name} was ended: {running.cancelled}") from error
+                raise CallTimeout(f"{handler.row.name} was cancelled: {running.cancelled}") from error
             raise
         # The method's own call to someone else failed so: to its caller this method did answer.
         raise RemoteError(f"{handler.row.name}: {error.message}", remote_kind=error.kind) from error

@@ -102,7 +102,9 @@ class Journal:
                 raise BadArguments(f"{self._node}: request id {request_id} was used with other arguments", used=True)
             return known, False
         if self._below_mark(caller, request_id):
-            raise Cancelled(f"{self._node}: {caller} has done with request {request_id}: a late copy is not run")
+            raise Cancelled(
+                f"{self._node}: ignoring a late duplicate of request {request_id}, which {caller} has already finished"
+            )
         self._make_room()
         record = Record(Intent(request_id, hash_, method, time.time(), caller, clock.moment()))
         self._records[record.key] = record
@@ -111,7 +113,9 @@ class Journal:
         except BaseException as error:
             del self._records[record.key]
             self._later.append(Dropped([request_id], caller))
-            why = Busy(f"{self._node}: {method} was not started: its journal takes nothing: {error}: free space there")
+            why = Busy(
+                f"{self._node}: {method} was not started: the journal is not writable: {error}: free space there"
+            )
             record.done.set((False, _encode(wire_form(why))))
             if isinstance(error, OSError):
                 raise why from error
@@ -127,7 +131,7 @@ class Journal:
             if not record.unwanted:
                 self._commit(record.outcome)
         except OSError as error:  # the answer is true all the same; it is written once the disk takes it
-            LOG.error("%s: the answer of %s is not on disk: %s", self._node, record.intent.method, error)
+            LOG.error("%s: cannot write the result of %s to disk: %s", self._node, record.intent.method, error)
             self._later.append(record.outcome)
         record.done.set((good, body))
         if record.unwanted:
@@ -197,8 +201,8 @@ class Journal:
             self._forget([r for r in self._records.values() if r.done.ready() and self._done_with(r)])
         if len(self._records) >= MOST or self._bytes >= MOST_BYTES:
             raise Busy(
-                f"{self._node}: {len(self._records)} answers ({self._bytes >> 20} MiB) wait for their callers to "
-                "acknowledge them: nothing new is started before; ask again later"
+                f"{self._node}: the journal is full: {len(self._records)} results ({self._bytes >> 20} MiB) are "
+                "waiting for their callers to acknowledge them; try again later"
             )
 
     def _commit(self, entry: Any) -> None:
@@ -209,7 +213,7 @@ class Journal:
 
     def _write(self, body: bytes) -> None:
         if os.write(self._file.fileno(), body) != len(body):
-            raise OSError(errno.ENOSPC, f"{self._path}: no space left; free some, nothing new is started before")
+            raise OSError(errno.ENOSPC, f"{self._path}: no space left; new calls are refused until space is freed")
 
     def _write_batch(self, jobs: list[Job]) -> None:
         """All that wait by one write, then one fsync for them; none of them if the disk refuses it. (Each system
@@ -242,7 +246,9 @@ class Journal:
             size, check = int.from_bytes(raw[at : at + 4], "big"), int.from_bytes(raw[at + 4 : at + 8], "big")
             body = raw[at + 8 : at + 8 + size]
             if len(body) < size or crc32(body) != check:
-                LOG.warning("%s: journal %s ends torn at byte %d, as after a power cut", self._node, self._path, at)
+                LOG.warning(
+                    "%s: journal %s is truncated at byte %d, possibly by a power failure", self._node, self._path, at
+                )
                 break
             try:
                 entry = _decode(body)
@@ -257,8 +263,8 @@ class Journal:
                 continue
             if record.outcome is None:
                 why = OutcomeUnknown(
-                    f"{self._node}: {record.intent.method} was begun and this node restarted before it was recorded "
-                    "as done: look at the thing itself and decide"
+                    f"{self._node}: the outcome of {record.intent.method} is unknown, because this node restarted "
+                    "during the call: check the resource's state"
                 )
                 record.outcome = Done(key[1], False, _encode(wire_form(why)), key[0])
             record.done.set((record.outcome.good, record.outcome.body))

@@ -211,7 +211,7 @@ class CallServer:
         except wire.BadFrame as error:
             hello = None if route in self._routes else legacy.read_hello(frame.buffer)
             if hello is None:
-                self._refusals.note(peer_address(frame), f"garbage in a frame: {error}")
+                self._refusals.note(peer_address(frame), f"malformed frame: {error}")
                 return
             messages = [hello]
         peer, pool = self._speaker(route, user), self._pool
@@ -224,7 +224,7 @@ class CallServer:
                 pool.run(self._accept_hello, route, user, peer_address(frame), message, source(frame))
                 peer = self._speaker(route, user)
             elif peer is None:
-                self._put(wire.Refused(wire_form(Unreachable(f"{self._here}: say hello first"))), route)
+                self._put(wire.Refused(wire_form(Unreachable(f"{self._here}: a handshake is required first"))), route)
                 return
             else:
                 self._take(route, peer, message)
@@ -257,7 +257,7 @@ class CallServer:
         try:
             key = hello.info.key
             if key_text(key) != user:
-                raise JoinRefused(f"{hello.info.node}: says hello with another key than it speaks with")
+                raise JoinRefused(f"{hello.info.node}: the key in the handshake does not match the connection's key")
             peer, welcome = self._signals.accept_hello(key, address, hello)
         except MeshError as error:
             self._refusals.note(address, error.message)
@@ -279,7 +279,7 @@ class CallServer:
         try:
             self._loop_socket.put(message, route)
         except Busy as full:
-            LOG.warning("%s: an answer is dropped, its caller will ask again: %s", self._here, full)
+            LOG.warning("%s: dropped a reply; the caller will retry: %s", self._here, full)
 
     def _answer(self, message: Any, route: bytes) -> None:
         if route in self._routes:  # else it began a new session and asks again, or was evicted
@@ -294,7 +294,7 @@ class CallServer:
                 if self.leaving:
                     self._fail(route, call.id, Unreachable(f"{self._here} is stopping: not started"))
                 else:
-                    busy = f"{self._here}: {self.running} calls are at work; ask again later"
+                    busy = f"{self._here}: {self.running} calls are in progress; try again later"
                     self._fail(route, call.id, Busy(busy))
                 return
         if route not in self._routes:  # evicted meanwhile
@@ -330,7 +330,7 @@ class CallServer:
                 caller = self._operators.admit(caller, call)
             dispatch.authorise(handler, caller, self._here)
             if len(call.request_id) > wire.MAX_REQUEST_ID:
-                raise BadArguments(f"{self._here}: a request id has at most {wire.MAX_REQUEST_ID} characters")
+                raise BadArguments(f"{self._here}: a request id must have at most {wire.MAX_REQUEST_ID} characters")
             doubt = self._stores.doubt(caller.node) if handler.row.destructive else ""
             if doubt:
                 raise StoreMismatch(f"{self._here}: {call.method} refused: {doubt}")
@@ -343,7 +343,7 @@ class CallServer:
                 job.join(reply, call)
                 return
             if call.ms_left <= 0:
-                raise CallTimeout(f"{self._here}: {call.method} came without time left: not started")
+                raise CallTimeout(f"{self._here}: {call.method} arrived after its deadline: not started")
         except MeshError as error:
             self._counts.refuse(error)
             reply.answer(False, encode(wire_form(error)))
@@ -375,7 +375,7 @@ class CallServer:
         for request_id in request_ids:
             job = self._jobs.get((caller, request_id))
             if job is not None:
-                job.running.cancel(f"{caller} waits for it no more")
+                job.running.cancel(f"{caller} cancelled the call")
 
     def _run(self, handler: Handler, job: Job) -> tuple[bool, bytes]:
         try:
@@ -412,7 +412,7 @@ class CallServer:
                         if isinstance(reply, RemoteReply):
                             waiting.setdefault(reply.route, []).append(reply.number)
                 if job.running.overdue(now):
-                    job.running.cancel("its time is up", expired=True)
+                    job.running.cancel("the deadline passed", expired=True)
             for route, numbers in waiting.items():
                 self._put(wire.Working(numbers), route)
 

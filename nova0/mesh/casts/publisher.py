@@ -73,7 +73,7 @@ class Publisher:
         outgoing = self._outgoing.get(topic)
         if outgoing is None:
             if len(self._outgoing) >= MOST_TOPICS:
-                raise Busy(f"{self._node}: it casts on {MOST_TOPICS} topics already, none is added")
+                raise Busy(f"{self._node}: cannot cast on more than {MOST_TOPICS} topics")
             name, _, only = topic.partition("@")
             outgoing = self._outgoing[topic] = OutgoingTopic(topic, name, only in ("", self._this.host))
         self._sent_in_turn += 1

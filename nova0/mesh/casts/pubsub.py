@@ -175,7 +175,7 @@ class PubSub:
         user = user_id(frame)
         self._live_connections.note(user, frame)
         if body[:1] not in (b"\x00", b"\x01"):
-            self._this.refusals.note(peer_address(frame), "sends a publisher something else than subscriptions")
+            self._this.refusals.note(peer_address(frame), "sent the publisher a message that is not a subscription")
             self._live_connections.cut(user)
             self._cut_waiting()
             return

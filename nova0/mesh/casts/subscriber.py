@@ -161,7 +161,7 @@ class Subscriber:
         if room < len(casts):
             if time.monotonic() - self._lost_logged_at > 10:
                 self._lost_logged_at = time.monotonic()
-                LOG.warning("%s: %d casts are at work; some on %s are lost", self._node, self.running, topic)
+                LOG.warning("%s: %d casts are in progress; dropping some on %s", self._node, self.running, topic)
             self._this.counts.casts_dropped += len(casts) - room
             audience.lost(topic, node)
             casts = casts[:room]

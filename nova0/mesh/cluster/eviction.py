@@ -121,7 +121,7 @@ class Eviction:
         if wrong:
             self._quiet = {node: until for node, until in self._quiet.items() if until > now}
             self._quiet[peer.node] = now + QUIET_S
-            self._this.refusals.note(peer.info.address, f"{peer.node} shows a tombstone: {wrong}")
+            self._this.refusals.note(peer.info.address, f"{peer.node} sent an invalid tombstone: {wrong}")
         self._act(new)
 
     def _act(self, new: list[Tombstone]) -> None:

@@ -132,7 +132,8 @@ class SessionHandshake:
         mine = this.settings.store_id
         if mine and store_id and mine != store_id:
             self.conflict = (
-                f"{this.node} and {info.node} are controllers of one cluster with different stores ({mine[:8]} here, "
-                f"{store_id[:8]} there): stop one, point both at one database, or `nova0 store accept` the right store"
+                f"{this.node} and {info.node} are controllers of one cluster with different databases ({mine[:8]} "
+                f"here, {store_id[:8]} there): stop one, point both at one database, or run `nova0 store accept` on "
+                "the one with the correct database"
             )
             raise Incompatible(self.conflict)

@@ -37,7 +37,7 @@ def let_go(this: ThisNode, eviction: Eviction, theirs: Certificate) -> None:
     tombstone = sign_eviction(
         *(this.identity.signer(), theirs.cluster, theirs.key, theirs.host, LEFT, theirs.host), node_id=theirs.node_id
     )
-    LOG.warning("%s: %s leaves the cluster", this.node, theirs.host)
+    LOG.warning("%s: %s is leaving the cluster", this.node, theirs.host)
     gevent.spawn_later(LAST_WORD_S, eviction.evict, [tombstone])
 
 

@@ -74,10 +74,12 @@ class MachineKeyRotation:
     def order(self) -> dict[str, Any]:
         """Change this machine's key. {"key", "before", "serial", "retired": bool}. Raises Unreachable where
         no controller can certify the new key, Busy while a change is under way."""
-        lock = keys.only_one(self._folder, "rekey", f"{self._this.host}: a change of key is under way; ask again later")
+        lock = keys.only_one(
+            self._folder, "rekey", f"{self._this.host}: a key rotation is in progress; try again later"
+        )
         try:
             if (self._folder / RETIRING).exists():
-                raise Busy(f"{self._this.host}: the key before is not evicted yet: no controller is up?")
+                raise Busy(f"{self._this.host}: the previous key is not revoked yet: check that a controller is up")
             return self._change()
         finally:
             lock.close()
@@ -89,7 +91,7 @@ class MachineKeyRotation:
         pair = keys.new_pair(self._folder / identity.NEXT_KEY)
         chain = self._certified(pair.public)
         if this.identity.check_own(chain, pair.public).serial <= old.serial:
-            raise JoinRefused(f"{this.host}: the certificate handed out is no newer than the one it has")
+            raise JoinRefused(f"{this.host}: the issued certificate is no newer than the current one")
         keys.write_public(self._folder / RETIRING, msgspec.msgpack.encode(before))
         identity.switch(self._folder, chain)
         self.follow()
@@ -99,7 +101,7 @@ class MachineKeyRotation:
         retired = self._put_old_out()
         if not retired:
             self._loop = gevent.spawn(self._finish)
-        LOG.warning("%s: key %s is now %s", this.node, keys.key_name(old.key), keys.key_name(pair.public))
+        LOG.warning("%s: key %s was replaced by %s", this.node, keys.key_name(old.key), keys.key_name(pair.public))
         return {
             "key": pair.public.hex(),
             "before": old.key.hex(),
@@ -124,7 +126,7 @@ class MachineKeyRotation:
             try:
                 self.follow()
             except (OSError, MeshError) as error:
-                LOG.warning("%s: what is on disk is not taken up: %s", self._this.node, error)
+                LOG.warning("%s: cannot reload the identity from disk: %s", self._this.node, error)
 
     def noticed(self) -> None:
         """What is on disk now, this process wrote."""
@@ -200,7 +202,7 @@ class MachineKeyRotation:
             else:
                 self._call_client.ask_a_controller("retire", old=old)
         except (MeshError, OSError) as error:
-            LOG.info("%s: the old key is not evicted yet: %s", self._this.node, error)
+            LOG.info("%s: the previous key is not revoked yet: %s", self._this.node, error)
             return False
         path.unlink(missing_ok=True)
         return True
@@ -215,7 +217,7 @@ class MachineKeyRotation:
                 if self._put_old_out() and not wanted.exists():
                     return
             except (OSError, MeshError) as error:
-                LOG.info("%s: change of key: %s; tried again", self._this.node, error)
+                LOG.info("%s: key rotation is incomplete: %s; retrying", self._this.node, error)
             gevent.sleep(AGAIN_S)
 
     def _look(self) -> int:
@@ -230,12 +232,12 @@ class MachineKeyRotation:
         """On a controller: a certificate of the same machine for another key. Raises JoinRefused."""
         this = self._this
         if len(key) != 32 or self._roster.admits(key) or self._roster.tombstones.is_out(key):
-            raise JoinRefused(f"{old.host}: that key is in use, or was evicted: make a new one")
+            raise JoinRefused(f"{old.host}: that key is in use, or was evicted: generate a new one")
         signed = issue(
             this.identity.signer(), old.cluster, old.host, old.roles, key, topics=renewed_topics(old),
             serial=old.serial + 1, node_id=old.node_id, agent_signer=old.agent_signer,
         )  # fmt: skip
-        LOG.info("%s: %s gets a certificate for key %s", this.node, old.host, keys.key_name(key))
+        LOG.info("%s: issuing %s a certificate for key %s", this.node, old.host, keys.key_name(key))
         return this.identity.chain_for(signed)
 
     def retire(self, now: Certificate, old: Signed) -> None:
@@ -255,7 +257,7 @@ class MachineKeyRotation:
         if before is None or info.node != peer.node or certificate.node_id != before.node_id:
             raise JoinRefused(f"{peer.node}: that certificate is not for this machine")
         if certificate.serial < before.serial:
-            raise JoinRefused(f"{peer.node}: certificate {certificate.serial} after {before.serial}")
+            raise JoinRefused(f"{peer.node}: certificate serial {certificate.serial} is not newer than {before.serial}")
         self._roster.prove(chain, info, info.key, peer.info.address)
         if peer.link is not None and certificate.key != before.key:
             peer.link.renew()

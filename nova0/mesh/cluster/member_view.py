@@ -30,7 +30,7 @@ class MemberView:
         doubt = self._stores.doubt(member.node)
         if not doubt:
             return member
-        detail = f"{member.detail} {self._this.node} destroys nothing for it: {doubt}".strip()
+        detail = f"{member.detail} {self._this.node} refuses destructive calls from this controller: {doubt}".strip()
         return msgspec.structs.replace(member, detail=detail)
 
     def _me(self) -> Member:

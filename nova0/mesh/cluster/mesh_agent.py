@@ -105,11 +105,11 @@ class MeshAgent(MeshAPI):
     def _caller(self) -> Peer:
         peer = self._roster.peers.get(dispatch.current_call().caller.node)
         if peer is None:
-            raise BadArguments("asked by this very node")
+            raise BadArguments("a node cannot call this method on itself")
         return peer
 
     def _certificate(self) -> Certificate:
         certificate = self._caller().certificate
         if certificate is None or certificate.process:
-            raise NotAllowed("only a machine's own node may ask this")
+            raise NotAllowed("only a machine's own node may call this method")
         return certificate

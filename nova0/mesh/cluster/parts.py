@@ -64,8 +64,8 @@ class NodeParts:
         self.identity = identity.load(state_dir)
         if self.identity.certificate.host != settings.host:
             raise Incompatible(
-                f"{state_dir}: this machine joined as {self.identity.certificate.host}, not {settings.host}: "
-                "use that name, or empty the folder and join again"
+                f"{state_dir}: this machine joined as {self.identity.certificate.host}, not {settings.host}: use that "
+                "name, or empty the directory and join again"
             )
         self.dispatcher = dispatch.Dispatcher(self.node)
         this = self.this = ThisNode(settings, self.identity, lambda: self.dispatcher.topics)

@@ -89,7 +89,7 @@ def rotate_root(folder: Path, root_key: Path, new_root_key: Path, give: Give) ->
     if changed:
         root = _root(root_key, me)
         if new is not None and keys.public_of(new) in me.roots.keys:
-            raise JoinRefused(f"{new_root_key} was the root's key before, and cannot be again: name a file that is not")
+            raise JoinRefused(f"{new_root_key} was already used as a root key and cannot be reused: specify a new file")
         new = new or _make_root(new_root_key)
         mine = {own, *_in_change(folder)}
         signers = [signer for signer in me.signers.signers if signer in mine]
@@ -125,7 +125,7 @@ def _key_in(path: Path) -> Any:
     except FileNotFoundError:
         return None
     except ValueError:
-        raise JoinRefused(f"{path} is no signing key") from None
+        raise JoinRefused(f"{path} is not a signing key") from None
     except OSError as error:
         raise JoinRefused(f"{path}: {error.strerror}") from None
 
@@ -134,20 +134,20 @@ def _make_root(path: Path) -> Any:
     try:
         return keys.new_signing_key(path)
     except OSError as error:
-        raise JoinRefused(f"{path}: the new root's key cannot be written there: {error.strerror}") from None
+        raise JoinRefused(f"{path}: the new root key cannot be written: {error.strerror}") from None
 
 
 def _root(path: Path, me: identity.Identity) -> Any:
     root = _key_in(path)
     if root is None:
         raise JoinRefused(
-            f"{path}: the root's key is not here (as it should be): bring it for this command with --root-key FILE"
+            f"{path}: the root key is not on this machine (as recommended): provide it with --root-key FILE"
         )
     public = keys.public_of(root)
     if public in me.roots.keys[:-1]:
-        raise JoinRefused(f"{path} is the key of an earlier root: version {me.roots.version} counts now")
+        raise JoinRefused(f"{path} is the key of an earlier root: the current version is {me.roots.version}")
     if public != me.roots.key:
-        raise JoinRefused(f"{path} is not the root's key of this cluster")
+        raise JoinRefused(f"{path} is not the root key of this cluster")
     return root
 
 
@@ -195,7 +195,12 @@ class SignerRotation:
         self.take(msgspec.msgpack.decode(trust, type=Trust))
         reached, missing = self._tell_trust()
         self._by_our_word()
-        LOG.warning("%s: root %d counts, %d nodes were told", this.node, this.identity.roots.version, len(reached))
+        LOG.warning(
+            "%s: root version %d is now active; %d nodes were notified",
+            this.node,
+            this.identity.roots.version,
+            len(reached),
+        )
         return {"told": reached, "missing": missing}
 
     def compare(self, peer: Peer) -> None:
@@ -204,7 +209,7 @@ class SignerRotation:
         try:
             self.take(self._call_client.ask_node(peer, "trust", known=this.identity.trust))
         except (MeshError, OSError) as error:
-            LOG.warning("%s: which root counts is not agreed with %s: %s", this.node, peer.node, error)
+            LOG.warning("%s: cannot agree on the current root with %s: %s", this.node, peer.node, error)
 
     def _by_our_word(self) -> None:
         """What a dropped signer had said besides certificates."""
@@ -226,7 +231,9 @@ class SignerRotation:
         this = self._this
         dropped = {key_text(key) for key in self._roster.doubt_signers()}
         if dropped:
-            LOG.warning("%s: %d members' signer was dropped; they prove themselves anew", this.node, len(dropped))
+            LOG.warning(
+                "%s: the signer of %d members was revoked; they must authenticate again", this.node, len(dropped)
+            )
             self._eviction.cut([], dropped)
             for peer in list(self._roster.peers.values()):
                 if peer.link is not None and key_text(peer.info.key) in dropped:
@@ -239,7 +246,7 @@ class SignerRotation:
         made = this.identity.check_own(chain, now.key)
         lost = set(now.topics) - set(made.topics) - {"*"}  # which earlier certificates say
         if (made.serial, made.roles) != (now.serial, now.roles) or lost:
-            raise JoinRefused(f"{now.host}: that certificate says something else than the one it replaces")
+            raise JoinRefused(f"{now.host}: the reissued certificate does not match the one it replaces")
         if chain.certificate != this.chain().certificate:
             identity.switch(this.identity.state_dir, chain)
             self._key_rotation.follow()
@@ -298,6 +305,6 @@ class SignerRotation:
         peers = list(self._roster.peers.values())
         up = [p for p in peers if p.status is Status.UP]
         answers = self._call_client.ask_each(up, "trust", known=self._this.identity.trust)
-        missing = {p.node: f"it is {p.status}" for p in peers if p.listed and p.status is not Status.UP}
+        missing = {p.node: f"the node's status is {p.status}" for p in peers if p.listed and p.status is not Status.UP}
         missing |= {node: answer.message for node, answer in answers.items() if isinstance(answer, MeshError)}
         return sorted(answers.keys() - missing.keys()), dict(sorted(missing.items()))

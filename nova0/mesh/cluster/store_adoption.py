@@ -26,7 +26,7 @@ class StoreAdoption:
         "missing": {node: why}}. Raises BadArguments on a node without a store, JoinRefused without a signer."""
         this = self._this
         if not this.settings.store_id:
-            raise BadArguments(f"{this.node} has no store to adopt: run this on the controller")
+            raise BadArguments(f"{this.node} has no database to accept: run this on the controller")
         signed = self._stores.adopt(this.settings.store_id)
         answers = self._tell_adoption()
         highest = max((epoch for epoch in answers.values() if isinstance(epoch, int)), default=0)
@@ -34,7 +34,7 @@ class StoreAdoption:
             signed = self._stores.adopt(this.settings.store_id, at_least=highest)
             answers = self._tell_adoption()
         epoch = self._stores.epoch_of(signed)
-        LOG.warning("%s: store %s is adopted (epoch %d)", this.node, this.settings.store_id[:8], epoch)
+        LOG.warning("%s: accepted database %s (epoch %d)", this.node, this.settings.store_id[:8], epoch)
         return {
             "store_id": this.settings.store_id,
             "epoch": epoch,

@@ -52,7 +52,7 @@ class Chores:
                 loop()
                 return
             except Exception:
-                LOG.exception("%s: a turn of %s failed", self._node, loop.__qualname__)
+                LOG.exception("%s: periodic task %s failed", self._node, loop.__qualname__)
                 gevent.sleep(1)
 
     def _chores(self) -> None:

@@ -58,7 +58,7 @@ class FailureDetector:
             return
         if pong.age_s < FRESH_S:
             suspect.suspect_at = time.monotonic()
-            suspect.detail = f"heard by {peer.node}, not from here"
+            suspect.detail = f"reachable from {peer.node}, but not from this node"
 
     def run(self) -> None:
         """A look at who is silent, several times a second, until its greenlet is ended."""

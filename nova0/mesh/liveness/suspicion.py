@@ -66,7 +66,7 @@ class Suspicion:
                 elif peer.cut_at is not None and now - peer.cut_at >= CUT_S:
                     peer.cut_at = None
                     if peer.link is None or not peer.link.up:
-                        verdicts.append(self.suspect(peer, now, "its connection is cut"))
+                        verdicts.append(self.suspect(peer, now, "connection lost"))
                 elif peer.cut_at is not None:
                     self.look_at(peer)
             elif peer.status is Status.SUSPECT:
@@ -100,10 +100,13 @@ def why(peer: Peer) -> str:
     """What is known of the reason, for a person."""
     link = peer.link
     if link is not None and link.up:
-        return "its link is up but no heartbeats come: its event loop is blocked"
+        return "the link is up but no heartbeats arrive: the node's event loop is blocked"
     if peer.connected:
-        return "its connection stands but no heartbeats come: its event loop is blocked, or it was stopped just now"
+        return (
+            "the connection is open but no heartbeats arrive: the node's event loop is blocked, or its process was "
+            "just stopped"
+        )
     if link is not None and link.reached:
-        return "its machine takes connections, its process does not answer: it is stopped"
+        return "the host accepts connections, but the process does not answer: it is stopped"
     trouble = link.trouble if link is not None else ""
     return f"no heartbeats, no answer to probes; {trouble}" if trouble else "no heartbeats, no answer to probes"

@@ -104,7 +104,7 @@ class LocalAgent(Surface):
     ) -> Any:
         """A call with an operator's proof; `body`: the arguments, encoded as they were signed."""
         if not proof:
-            raise BadArguments("proof: it is empty", field="proof")
+            raise BadArguments("proof must not be empty", field="proof")
         self._log("calls %s.%s on %s as an operator", topic, method, node)
         return self._node.delegated_calls.call_proven(node, topic, method, body, request_id, proof, timeout_s)
 
@@ -118,12 +118,12 @@ class LocalAgent(Surface):
         """host, process, cluster, chain and peers for an agent of the caller's that holds `key` (CURVE, 32 bytes)."""
         node = self._node
         if not name or len(key) != 32:
-            raise BadArguments("name: any text; key: 32 bytes", field="key" if name else "name")
+            raise BadArguments("name must be a string, and key must be 32 bytes", field="key" if name else "name")
         if node.roster.tombstones.is_out(key):
             raise Evicted(f"{name}: this agent's key was evicted")
         # other users have their number in the name, so that nobody takes another's
         chain, process = node.identity.certify_agent(name if self._uid == os.getuid() else f"{self._uid}-{name}", key)
-        self._log("has %s/%s certified", node.host, process)
+        self._log("requests a certificate for %s/%s", node.host, process)
         peers = [p for p in node.roster.peers.values() if p.chain is not None and p.is_controller]
         known = [(node.chain(), node.info()), *((p.chain, p.info) for p in peers[:8])]
         return {
@@ -146,7 +146,7 @@ class LocalAgent(Surface):
         last_controller: nobody else could sign newcomers in. Raises Unreachable."""
         found = self._node.roster.key_of(name)
         if found is None:
-            raise Unreachable(f"there is no host {name} here: `nova0 agents` shows who is there")
+            raise Unreachable(f"there is no host {name}: run `nova0 agents` to list the hosts")
         key, node_id, machine = found
         alone = [m for m in self._node.view.members() if "controller" in m.roles and m.status is Status.UP]
         return {
@@ -159,31 +159,31 @@ class LocalAgent(Surface):
     @surface.call(allow=MEMBER)
     def evict(self, tombstone: bytes) -> list[dict[str, Any]]:
         """Bring a signed tombstone, whoever does: the signature is the authority."""
-        self._log("brings a tombstone")
+        self._log("submits an eviction")
         return as_rows(self._node.eviction.evict([tombstone]))
 
     @surface.call(allow=SELF)
     def adopt(self) -> dict[str, Any]:
         """See mesh.cluster.store_adoption."""
-        self._log("has the store adopted")
+        self._log("accepts the database")
         return self._node.store_adoption.adopt()
 
     @surface.call(allow=SELF)
     def rekey(self) -> dict[str, Any]:
         """See mesh.cluster.machine_key_rotation."""
-        self._log("has this machine's key changed")
+        self._log("rotates this machine's key")
         return self._node.key_rotation.order()
 
     @surface.call(allow=SELF)
     def signers(self, signed: bytes) -> dict[str, Any]:
         """See mesh.cluster.signer_rotation."""
-        self._log("has the signers changed")
+        self._log("rotates the signers")
         return self._node.signer_rotation.order(signed)
 
     @surface.call(allow=SELF)
     def root(self, trust: bytes) -> dict[str, Any]:
         """See mesh.cluster.signer_rotation."""
-        self._log("has the root changed")
+        self._log("rotates the root key")
         return self._node.signer_rotation.order_root(trust)
 
     def _log(self, what: str, *about: str) -> None:

@@ -56,8 +56,8 @@ class LocalSocket:
         """Raises Busy when another process answers there, OSError when the kernel takes no name so long."""
         if (size := len(os.fsencode(self._path))) > LONGEST_NAME:
             raise OSError(
-                f"the socket for this machine's commands, {self._path}, would have a name of {size} bytes,"
-                f" and the kernel takes {LONGEST_NAME}: choose a shorter state_path"
+                f"the local socket path {self._path} is {size} bytes long, but the kernel allows {LONGEST_NAME}: "
+                "choose a shorter state_path"
             )
         self._path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         self._clear()
@@ -93,7 +93,9 @@ class LocalSocket:
                 if error.errno == errno.ECONNREFUSED:
                     self._path.unlink()
                     return
-        raise Busy(f"{self._path}: another nova0 node answers there; stop it, or give this one another socket_path")
+        raise Busy(
+            f"{self._path}: another nova0 node is listening on this socket; stop it, or set a different socket_path"
+        )
 
     def _serve(self, connection: Any, _: Any) -> None:
         pid, uid, _gid = struct.unpack("3i", connection.getsockopt(sockets.SOL_SOCKET, sockets.SO_PEERCRED, 12))
@@ -115,7 +117,7 @@ class LocalSocket:
         except (OSError, _HungUp) as error:
             LOG.debug("a local client went away: %s", error)
         except (ValueError, TypeError, msgpack.UnpackException) as error:
-            LOG.info("uid %d (pid %d) sends what is no question: %r", uid, pid, error)
+            LOG.info("uid %d (pid %d) sent an invalid request: %r", uid, pid, error)
         finally:
             connection.close()
 
@@ -184,13 +186,13 @@ class Client:
         except MeshError as error:
             answer = {"error": wire_form(error)}
         except Exception as error:  # what the called method raised
-            LOG.exception("a local question failed")
+            LOG.exception("a local request failed")
             answer = {"error": wire_form(error)}
         self._write(answer)
 
     def _run(self, question: Any) -> bytes:
         if not isinstance(question, dict) or not isinstance(question.get("method"), str):
-            raise BadArguments('a question is a map {"method": NAME, "arguments": {...}}', field="method")
+            raise BadArguments('a request must be a map {"method": NAME, "arguments": {...}}', field="method")
         method = question["method"]
         if self._node.out and method != "tombstones":
             raise Evicted(self._node.out)
@@ -199,7 +201,9 @@ class Client:
         try:
             dispatch.authorise(handler, self._caller, self._node.node)
         except NotAllowed:
-            raise NotAllowed(f"{self._node.node}: {method} is for root and the user nova0 runs as: use sudo") from None
+            raise NotAllowed(
+                f"{self._node.node}: {method} is restricted to root and the user nova0 runs as: use sudo"
+            ) from None
         running = dispatch.RunningCall(self._caller, lambda value: self._write({"progress": value}))
         try:
             return dispatch.run(handler, running, encode(question.get("arguments") or {}))

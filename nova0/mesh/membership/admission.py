@@ -39,20 +39,20 @@ class Admission:
         roster = self._roster
         chain = self._this.identity.chain if key == self._this.identity.pair.public else roster.chain_of(key)
         if chain is None:
-            raise JoinRefused(f"{info.node}: its certificate is not known here; knock at the door first")
+            raise JoinRefused(f"{info.node}: its certificate is not known here; authenticate on the join port first")
         return roster.prove(chain, info, key, address)
 
     def sign_in(self, user_id: str, address: str, ask: AskJoin) -> DoorReply:
         """A newcomer with a token; its roles and, where given, its name come from the token."""
         this, roster = self._this, self._roster
         if not this.is_controller:
-            raise JoinRefused(f"{this.node} is no controller: join at one that is")
+            raise JoinRefused(f"{this.node} is not a controller: join through a controller")
         if why := names.fault(ask.host):
             raise JoinRefused(why)
         key = key_bytes(user_id)
         if roster.tombstones.is_out(key):
             raise Evicted(
-                f"{ask.host}: its key was evicted: join with a new one (move node.key out of its mesh folder)"
+                f"{ask.host}: its key was evicted: join with a new one (move node.key out of its mesh directory)"
             )
         known = {h for h in roster.hosts() if not roster.is_of(h, key)} | {this.identity.certificate.host}
         out = {tombstone.key.hex() for tombstone in roster.tombstones}
@@ -62,7 +62,7 @@ class Admission:
             check_grant(grant.roles, grant.topics)
         except BadArguments as error:  # minted by an earlier nova0, or the topic is declared since
             raise JoinRefused(
-                f"this token is good for nothing now: {error.message}: `nova0 token` makes another"
+                f"this token is no longer valid: {error.message}: create a new one with `nova0 token`"
             ) from None
         certificate = this.identity.sign_in(
             ask.host, grant.roles, role_topics(grant.roles, grant.topics), key, agent_signer

@@ -104,7 +104,7 @@ class Discovery:
         elif what == "failed":
             self._closed = True
             LOG.warning(
-                "%s: mDNS does not work here (%s): others are found by `--join HOST` and from memory only",
+                "%s: mDNS does not work here (%s): nodes are found only through `--join HOST` and saved addresses",
                 self._this.node,
                 about[0],
             )

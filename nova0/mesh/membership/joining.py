@@ -41,7 +41,7 @@ def mint_token(
     me.signer()
     port = settings.door_port or remembered_ports(Path(settings.state_dir), settings.process)[3]
     if not port:
-        raise JoinRefused(f"{settings.node} has no door yet: start it first, then mint the token")
+        raise JoinRefused(f"{settings.node} has no join port yet: start it first, then create the token")
     seeds = [Seed(own_address(settings), port, me.pair.public)]
     return tokens.mint(
         TokenStore(settings.state_dir),
@@ -67,7 +67,9 @@ def join(settings: MeshSettings, token: str) -> None:
     parsed = tokens.parse(token)
     _set_aside_if_evicted(state_dir)
     if identity.is_member(state_dir):
-        raise JoinRefused(f"{settings.host} is in a cluster already: `nova0 up` starts it, `nova0 leave` takes it out")
+        raise JoinRefused(
+            f"{settings.host} is in a cluster already: start it with `nova0 up`, or remove it with `nova0 leave`"
+        )
     pair = keys.node_key(state_dir)
     places = [(*parse_seed(text), seed.key) for text in settings.join for seed in parsed.seeds]
     places += [(seed.address, seed.door_port, seed.key) for seed in parsed.seeds]
@@ -81,13 +83,16 @@ def join(settings: MeshSettings, token: str) -> None:
             except (Unreachable, OSError) as error:
                 problems.append(f"{address}: {error}")
         else:
-            raise Unreachable(f"no controller of the token answers: {'; '.join(problems)}. Is it up, is the port open?")
+            raise Unreachable(
+                f"no controller in the token is reachable: {'; '.join(problems)}. Check that the controller is up and "
+                "its join port is open"
+            )
     finally:
         context.destroy(0)
     assert shown.yours is not None
     mine = _believed(shown.yours, parsed)
     if mine.key != pair.public or mine.host != settings.host:
-        raise JoinRefused(f"{settings.host}: the certificate handed out is not for this machine; join again")
+        raise JoinRefused(f"{settings.host}: the issued certificate is not for this machine; join again")
     for seen in [MemberReport(shown.info, "unknown"), *shown.members][:MAX_MEMBERS]:
         if seen.info.node == shown.info.node:
             write_public(state_dir / "peers" / seen.info.node.replace("/", "~"), encode((shown.chain, seen.info)))
@@ -106,7 +111,7 @@ def _set_aside_if_evicted(state_dir: Path) -> None:
     for name in ("node.cert", "node.key", "vouch.key", "signer.key", "root.key", "root.pub", "peers", "tombstones"):
         if (state_dir / name).exists():
             (state_dir / name).rename(aside / name)
-    LOG.warning("%s: the key that was evicted lies in %s now; joining with a new one", me.certificate.host, aside)
+    LOG.warning("%s: moved the evicted key to %s; joining with a new one", me.certificate.host, aside)
 
 
 def _ask(
@@ -123,7 +128,7 @@ def _ask(
         shown = door.ask(AskCert())
         theirs = _believed(shown.chain, parsed)
         if theirs.key != key or "controller" not in theirs.roles:
-            raise JoinRefused(f"{address}:{port} is no controller of this cluster; nothing secret was sent to it")
+            raise JoinRefused(f"{address}:{port} is not a controller of this cluster; nothing secret was sent to it")
         if why := apart(settings.node, settings.speaks, shown.info.node, shown.info.speaks):
             raise Incompatible(why)
         try:
@@ -140,8 +145,12 @@ def _believed(chain: Chain, parsed: tokens.Token) -> Certificate:
         certificate, _ = verify(chain, Roots((parsed.cluster,)))
         roots = Roots((parsed.cluster,)).follow(chain.roots)
     except JoinRefused as error:
-        copied = "was the whole line of `nova0 token` copied, letter by letter?"
-        raise JoinRefused(f"the controller is not of the token's cluster ({error.message}): {copied}") from error
+        copied = "check that you copied the whole line from `nova0 token` exactly"
+        raise JoinRefused(
+            f"the controller does not belong to the token's cluster ({error.message}): {copied}"
+        ) from error
     if parsed.root and parsed.root != dict(enumerate(roots.keys, 1)).get(parsed.root_version):
-        raise JoinRefused("the controller shows another root than the token names: it may be of somebody else")
+        raise JoinRefused(
+            "the controller's root key does not match the token: the controller may belong to someone else"
+        )
     return certificate

@@ -89,14 +89,14 @@ def member_of(peer: Peer) -> Member:
         detail = peer.link.trouble
     if peer.flaps is not None and peer.flaps.damped:
         held = peer.flaps.held_s(time.monotonic())
-        often = f"flapping: went {peer.flaps.times} times"
-        detail = f"{often}; its changes are held back for {held:.0f} s. {detail}".strip()
+        often = f"flapping: went down {peer.flaps.times} times"
+        detail = f"{often}; status changes are suppressed for {held:.0f} s. {detail}".strip()
     if not peer.watched and peer.claimed_by and peer.status is not Status.UNKNOWN:
-        detail = f"{detail} (says {peer.claimed_by})".strip()
+        detail = f"{detail} (reported by {peer.claimed_by})".strip()
     if peer.wrong:
         detail = f"{wrong_text(peer)}. {detail}".strip()
     if peer.doubt:
-        detail = f"{detail} destroys nothing for us: {peer.doubt}".strip()
+        detail = f"{detail} refuses destructive calls from this node: {peer.doubt}".strip()
     return Member(
         node=peer.node,
         host=peer.info.host,
@@ -120,10 +120,14 @@ def wrong_text(peer: Peer) -> str:
         return ""
     name = peer.node if peer.is_users else peer.info.host
     unknown = not peer.is_users and not any(declared(topic) for topic in peer.wrong)
-    other = "upgrade nova0 here if it is of a newer one, join with `nova0 token --topic` if it is yours, else "
+    other = (
+        "upgrade nova0 here if the topic is from a newer version, join with `nova0 token --topic` if it is a custom "
+        "topic, or else "
+    )
     return (
-        f"offers {entitlement.named(peer.wrong)}, which its certificate ({entitlement.says(peer.certificate)}) "
-        f"does not let it answer: it is not asked; {other if unknown else ''}evict it with `nova0 evict {name}`"
+        f"offers {entitlement.named(peer.wrong)}, which its certificate ({entitlement.says(peer.certificate)}) does "
+        f"not allow it to serve, so it receives no such calls; {other if unknown else ''}evict it with `nova0 evict "
+        f"{name}`"
     )
 
 

@@ -30,7 +30,7 @@ def hosts_let_in(folder: Path, tombstones: Tombstones) -> set[str]:
         try:
             chain, info = _read(path)
         except (*BROKEN, OSError) as error:
-            LOG.warning("%s is left out: %s", path, error)
+            LOG.warning("skipping %s: %s", path, error)
             continue
         if tombstones.of(chain) is None:
             found.add(info.host)
@@ -58,7 +58,7 @@ class PeerFiles:
                 if info.node != self._node:
                     self._recall(path, chain, info)
             except (*BROKEN, MeshError, OSError) as error:
-                LOG.warning("%s: %s is left out: %s", self._node, path, error)
+                LOG.warning("%s: skipping %s: %s", self._node, path, error)
         self._unsaved.clear()
 
     def _recall(self, path: Path, chain: Chain, info: NodeInfo) -> None:
@@ -96,4 +96,4 @@ class PeerFiles:
             offload(self.save)
         except OSError as error:
             self._save_from = time.monotonic() + SAVE_AGAIN_S
-            LOG.warning("%s: what is known of others is not on disk: %s", self._node, error)
+            LOG.warning("%s: cannot save the list of peers: %s", self._node, error)

@@ -77,7 +77,7 @@ class PeerLink(Link):
         self._loop_socket.put(self._signals.hello(None))
         with gevent.Timeout(
             settings.handshake_s + 1,
-            Unreachable(f"{peer.node}: no answer to hello from {info.address}:{info.rpc_port}"),
+            Unreachable(f"{peer.node}: no answer to the handshake from {info.address}:{info.rpc_port}"),
         ):
             while isinstance(welcome := self._state.get(), wire.SignedTombstones):  # our sets of tombstones differ
                 self._state = AsyncResult()
@@ -133,7 +133,7 @@ class PeerLink(Link):
         try:
             messages = wire.read_frame(body)
         except wire.BadFrame as error:
-            LOG.warning("%s: not a frame: %s", self.peer.node, error)
+            LOG.warning("%s: malformed frame: %s", self.peer.node, error)
             return
         if self.up:
             self._roster.mark_alive(self.peer, self.peer.boot)
@@ -157,4 +157,4 @@ class PeerLink(Link):
             if not self._state.ready():
                 self._state.set_exception(error if isinstance(error, MeshError) else Unreachable(str(error)))
             else:  # it has forgotten us: say hello again
-                self._broken("asks for a new handshake", False)
+                self._broken("the peer requested a new handshake", False)

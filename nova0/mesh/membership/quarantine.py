@@ -26,11 +26,11 @@ class Quarantine(dict[bytes, str]):
         if key in self or len(self) >= MOST:
             return False
         self[key] = why
-        LOG.error("%s: in quarantine, it is given no new work: %s", self._node, why)
+        LOG.error("%s: a node is in quarantine and receives no new work: %s", self._node, why)
         try:
             keys.write_public(self._folder / key.hex(), why.encode())
         except OSError as error:  # it counts, and is noticed again after a restart
-            LOG.warning("%s: the quarantine is not on disk: %s", self._node, error)
+            LOG.warning("%s: cannot save the quarantine to disk: %s", self._node, error)
         return True
 
     def load(self, tombstones: Tombstones) -> None:
@@ -46,12 +46,12 @@ class Quarantine(dict[bytes, str]):
 def twin_text(info: NodeInfo, peer: Peer) -> str:
     """Why this info shows that two machines use one key; "": it does not."""
     if info.boot < peer.boot:
-        found = f"start {info.boot} after start {peer.boot} was seen"
+        found = f"the start counter went back from {peer.boot} to {info.boot}"
     elif info.boot == peer.boot and info.birth and peer.info.birth and info.birth != peer.info.birth:
-        found = f"start {info.boot} was seen of two machines"
+        found = f"two machines reported start counter {info.boot}"
     else:
         return ""
     return (
-        f"{info.node}: {found}: a copy of this machine runs (a clone, a restored disk). Stop the copy and "
-        "empty it; or, to keep this one, `nova0 node rekey`"
+        f"{info.node}: {found}: a copy of this machine is running (a clone or a restored disk). Stop the copy and "
+        "erase its state; or, to keep this one, run `nova0 node rekey`"
     )

@@ -157,18 +157,18 @@ class Roster:
         `address`: where its connection came from, believed over what it says of itself."""
         certificate = self._identity.verify(chain)
         if certificate.key != key or info.key != key:
-            raise JoinRefused(f"{info.node}: its certificate is for another key than the one it speaks with")
+            raise JoinRefused(f"{info.node}: its certificate does not match the connection's key")
         if certificate.host != info.host:
             raise JoinRefused(f"{info.node}: its certificate is for host {certificate.host}")
         if not is_name(info.node):  # it becomes a file's name here
-            raise JoinRefused(f"{info.host}: calls its process {info.process!r}, which is no name")
+            raise JoinRefused(f"{info.host}: {info.process!r} is not a valid process name")
         if certificate.process and certificate.process != info.process:
             raise JoinRefused(f"{info.node}: its certificate is for {certificate.host}/{certificate.process}")
         if address and not addresses.is_one(info.address):  # it advertises a name: where it came from, then
             info = msgspec.structs.replace(info, address=address)
         left_here = not address and info.host == self._identity.certificate.host  # by a process of this machine
         if not left_here and (why := unsound(info)):
-            raise JoinRefused(f"{info.host}: its info cannot be used: {why}")
+            raise JoinRefused(f"{info.host}: the node's metadata is invalid: {why}")
         self.refuse_evicted(chain)
         self._holds_its_name(certificate)
         if certificate.process:
@@ -178,17 +178,17 @@ class Roster:
         peer = self.peers.get(info.node)
         if peer is None:
             if len(self.peers) >= self._most:
-                raise Busy(f"{self._node}: {self._most} nodes are known here, no more are taken")
+                raise Busy(f"{self._node}: the limit of {self._most} nodes has been reached")
             alike = [p for p in self.peers.of_host(info.host) if p.is_users == bool(certificate.process)]
             if len(alike) >= MAX_PROCESSES:
-                raise Busy(f"{self._node}: {info.host} has {MAX_PROCESSES} processes here already")
+                raise Busy(f"{self._node}: {info.host} has reached the limit of {MAX_PROCESSES} processes")
             peer = self.peers[info.node] = Peer(info)
         elif peer.chain is not None and peer.info.key == key:
             twin = twin_text(info, peer)
             if twin and address:  # it speaks now, this is no old record of it
                 self.quarantine(key, twin)
             if twin:
-                raise JoinRefused(f"{twin}, with nova0 stopped there, and start it again")
+                raise JoinRefused(f"{twin} while nova0 is stopped there, then start nova0 again")
         known = peer.chain == chain
         if known and not peer.hearsay and info.boot == peer.info.boot and info.serial < peer.info.serial:
             # A heartbeat has overtaken this handshake. The stored info lacks the topics that the peer must not offer.
@@ -247,7 +247,9 @@ class Roster:
         for other in (other for other in held if other is not None):
             same = (other.host, other.process) == name and other.key != certificate.key
             if same and other.serial >= certificate.serial:
-                raise JoinRefused(f"{certificate.host}: another key holds that name; put the old one out first")
+                raise JoinRefused(
+                    f"{certificate.host}: this name is registered with another key; evict the old host first"
+                )
 
     def doubt_signers(self) -> list[bytes]:
         """Forget the proofs that a dropped signer made. The keys that must be proved anew."""
@@ -332,7 +334,7 @@ class Roster:
         """The start `boot` of it ends."""
         if boot == peer.boot:
             peer.left_boot = boot
-            self.become(peer, Status.LEFT, "said goodbye")
+            self.become(peer, Status.LEFT, "shut down cleanly")
 
     def ping_age(self, node: str) -> float | None:
         """What a ping that asks for `node` is answered: seconds since it was heard here; None where it is not listened
@@ -370,7 +372,7 @@ class Roster:
         flaps.went(peer.status, time.monotonic())
         if flaps.damped and not before:
             self._flapping.add(peer.node)
-            LOG.warning("%s: %s is flapping: its changes are held back until it is steady", self._node, peer.node)
+            LOG.warning("%s: %s is flapping: status changes are suppressed until it is stable", self._node, peer.node)
         return before
 
     def _report(self, peer: Peer) -> None:
@@ -446,8 +448,9 @@ class Roster:
             return ""
         name = peer.node if peer.is_users else peer.info.host
         return (
-            f"{peer.node}: its certificate ({entitlement.says(certificate)}) does not let it answer "
-            f"{entitlement.named([topic])}: not asked; if it says it does, evict it with `nova0 evict {name}`"
+            f"{peer.node}: its certificate ({entitlement.says(certificate)}) does not allow it to serve "
+            f"{entitlement.named([topic])}, so the call was not sent; if the node advertises that topic, evict it "
+            f"with `nova0 evict {name}`"
         )
 
     def hears(self, peer: Peer, topic: str) -> bool:

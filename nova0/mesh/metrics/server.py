@@ -75,6 +75,6 @@ def address(text: str) -> tuple[str, int]:
     host, _, port = text.strip().rpartition(":")
     if not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise BadArguments(
-            f"metrics_listen = {text!r}: wanted is HOST:PORT, or PORT on 127.0.0.1", field="metrics_listen"
+            f"metrics_listen = {text!r}: must be HOST:PORT, or PORT to listen on 127.0.0.1", field="metrics_listen"
         )
     return host.removeprefix("[").removesuffix("]") or "127.0.0.1", int(port)

@@ -76,7 +76,7 @@ def read_block(descriptor: int, start: int, into: memoryview) -> None:
     while done < len(into):
         got = os.preadv(descriptor, [into[done:]], start + done)
         if not got:
-            raise OSError(errno.EIO, "the file is shorter than it was")
+            raise OSError(errno.EIO, "the file was truncated")
         done += got
 
 

@@ -100,7 +100,7 @@ class Files:
         its trouble), OSError (a full disk: ENOSPC), Busy (another fetch of it goes on), or what `on_progress` and
         `check` raise. The .part stays in every case."""
         if not sources or size < 0:
-            raise BadArguments("a file to fetch has a size and somebody to fetch it from")
+            raise BadArguments("fetching a file requires a valid size and at least one source")
         part = path.with_name(path.name + ".part")
         descriptor = _open_alone(part)
         try:
@@ -169,7 +169,9 @@ def _serve(stream: Stream, path: Path, known: Contents) -> None:
                 index = int.from_bytes(number[:8], "big")
                 del number[:8]
                 if index >= known.blocks:
-                    raise BadArguments(f"{stream.here}: {path.name} has {known.blocks} blocks, asked for {index}")
+                    raise BadArguments(
+                        f"{stream.here}: {path.name} has {known.blocks} blocks, but block {index} was requested"
+                    )
                 body = buffer[: known.length(index)]
                 try:
                     offload(blocks.read_block, descriptor, index * known.block, body)
@@ -250,7 +252,8 @@ class _Fetch:
     def _incomplete(self) -> FileIncomplete:
         listed = "; ".join(f"{name}: {why}" for name, why in self._troubles.items()) or "no source answers"
         return FileIncomplete(
-            f"{self._path.name}: {self._done_bytes} of {self._size} bytes are here and kept: {listed}: ask again later",
+            f"{self._path.name}: only {self._done_bytes} of {self._size} bytes were downloaded: {listed}: try again "
+            "later to resume",
             done=self._done_bytes,
         )
 
@@ -263,7 +266,7 @@ class _Fetch:
                     self._take_from(name, stream)
                     return
             except _Liar as lie:
-                self._troubles[name] = f"{lie}; nothing more is taken from it"
+                self._troubles[name] = f"{lie}; this source is no longer used"
                 LOG.warning("%s: %s: %s", self._path.name, name, self._troubles[name])
                 return
             except MeshError as error:
@@ -310,7 +313,7 @@ class _Fetch:
             if not share.is_out(index):
                 continue  # another was quicker
             if not self._in_thread(blocks.keep, self._descriptor, contents, index, body):
-                raise _Liar(f"block {index} is not what its hash says")
+                raise _Liar(f"block {index} does not match its hash")
             if share.came(index):
                 self._arrived(contents.length(index))
 
@@ -324,7 +327,7 @@ class _Fetch:
             except BaseException as error:
                 failed = self._ready
                 self._ready = None
-                failed.set_exception(StreamBroken(f"{self._part}: not looked through: {error}"))
+                failed.set_exception(StreamBroken(f"{self._part}: cannot verify the partial download: {error}"))
                 raise
         else:
             self._ready.get()
@@ -344,7 +347,7 @@ class _Fetch:
         needed = self._size - self._done_bytes
         free = shutil.disk_usage(self._part.parent).free
         if free < needed:
-            raise OSError(errno.ENOSPC, f"needs {needed} bytes more, {free} are free", str(self._part))
+            raise OSError(errno.ENOSPC, f"{needed} more bytes are needed, but only {free} are free", str(self._part))
         self.contents, self._share = contents, Share(left)
         self._tell()
 
@@ -375,17 +378,17 @@ class _Source:
         length = bytearray(4)
         self.fill(memoryview(length))
         if int.from_bytes(length, "big") > MOST_HEAD_BYTES:
-            raise _Liar("its list of hashes is larger than any")
+            raise _Liar("the source's list of hashes is too large")
         head = bytearray(int.from_bytes(length, "big"))
         self.fill(memoryview(head))
         try:
             listed = msgspec.msgpack.decode(head, type=Contents)
         except msgspec.MsgspecError as error:
-            raise _Liar(f"its list of hashes is none: {error}") from None
+            raise _Liar(f"the source's list of hashes is invalid: {error}") from None
         if listed.size != size:
-            raise _Liar(f"its file has {listed.size} bytes, not {size}")
+            raise _Liar(f"the source's file has {listed.size} bytes, not {size}")
         if not listed.is_sound() or listed.digest != digest:
-            raise _Liar("its file is another one")
+            raise _Liar("the source's file has a different digest")
         return listed
 
     def fill(self, into: memoryview) -> None:
@@ -393,7 +396,7 @@ class _Source:
             if not self._rest:
                 self._rest = memoryview(self._stream.recv_view())
                 if not self._rest:
-                    raise StreamBroken(f"{self._stream}: ended in the middle")
+                    raise StreamBroken(f"{self._stream}: ended unexpectedly")
             size = min(len(into), len(self._rest))
             into[:size] = self._rest[:size]
             into, self._rest = into[size:], self._rest[size:]
@@ -423,7 +426,7 @@ def _open_alone(part: Path) -> int:
             raise
         os.close(descriptor)
         if time.monotonic() > until:
-            raise Busy(f"{part}: it is being fetched already")
+            raise Busy(f"{part} is being fetched already")
         gevent.sleep(0.05)
 
 

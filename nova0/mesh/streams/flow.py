@@ -36,7 +36,7 @@ class Flow:
     def opened(self, window: int) -> None:
         """The other end reads, with this much credit to begin with."""
         if not SMALLEST <= window <= LARGEST:
-            raise BrokenRules(f"a window of {window} bytes")
+            raise BrokenRules(f"invalid window of {window} bytes")
         self.credit = self._theirs = window
         self._chunk = min(CHUNK, window // 2 - OVERHEAD)
 
@@ -50,7 +50,7 @@ class Flow:
 
     def granted(self, size: int) -> None:
         if size <= 0 or self.credit + size > self._theirs:
-            raise BrokenRules(f"a grant of {size} bytes")
+            raise BrokenRules(f"invalid grant of {size} bytes")
         self.credit += size
 
     def end(self) -> None:
@@ -59,15 +59,15 @@ class Flow:
     def arrived(self, body: Body) -> None:
         cost = len(body) + OVERHEAD
         if self.heard_end:
-            raise BrokenRules("bytes after its end")
+            raise BrokenRules("data after the end of the stream")
         if cost > self._allowed or not len(body):
-            raise BrokenRules(f"{len(body)} bytes, its credit is {self._allowed - OVERHEAD}")
+            raise BrokenRules(f"{len(body)} bytes exceed the credit of {self._allowed - OVERHEAD}")
         self._allowed -= cost
         self.waiting.append(body)
 
     def received(self) -> None:
         if self.heard_end:
-            raise BrokenRules("a second end")
+            raise BrokenRules("duplicate end of stream")
         self.heard_end = True
 
     def take(self) -> tuple[Body, int]:

@@ -25,4 +25,4 @@ def fetch_offered(files: Files, offer: FileOffer, path: Path, on_progress: Progr
     try:
         files.fetch(path, offer.size, offer.digest, {offer.ticket.node: ticket}, on_progress=on_progress)
     except _Used:
-        raise FileIncomplete(f"the stream from {offer.ticket.node} was cut: see `nova0 agents`") from None
+        raise FileIncomplete(f"the stream from {offer.ticket.node} was interrupted: see `nova0 agents`") from None

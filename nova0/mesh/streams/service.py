@@ -37,7 +37,7 @@ class Service:
         free = self._most - len(self.open)
         theirs = sum(stream.peer.partition("/")[0] == host for stream in self.open) if host else 0
         if free <= 0 or theirs >= free:
-            raise Busy(f"{self.node}: {len(self.open)} streams are open; ask again later")
+            raise Busy(f"{self.node}: {len(self.open)} streams are open; try again later")
 
     def add(self, stream: Stream) -> None:
         self.open.add(stream)

@@ -109,7 +109,7 @@ class StreamSockets:
                         gevent.sleep(PAUSE_S)
         except gevent.Timeout:
             why = peer.detail or (peer.link.trouble if peer.link is not None else "") or "no answer"
-            raise Unreachable(f"{ticket.node}: no stream within {timeout_s:g} s: {why}") from None
+            raise Unreachable(f"{ticket.node}: cannot open a stream within {timeout_s:g} s: {why}") from None
 
     def _dial(self, peer: Peer, ticket: Ticket) -> Stream:
         this = self._this
@@ -140,16 +140,16 @@ class StreamSockets:
         try:
             message = wire.read_streamed(frame.buffer)
         except wire.BadFrame as error:
-            self._this.refusals.note(peer_address(frame), f"garbage in a stream: {error}")
+            self._this.refusals.note(peer_address(frame), f"malformed stream message: {error}")
             if accepted is not None:
-                accepted.stream.broken(StreamBroken(f"{accepted.stream}: not a message of this protocol"))
+                accepted.stream.broken(StreamBroken(f"{accepted.stream}: received a malformed message"))
             return
         if accepted is None:
             if isinstance(message, wire.Open):
                 self._open(route, user, frame, message)
             return  # a late word on a stream that is over
         if accepted.user != user or not self._roster.admits(accepted.key):
-            accepted.stream.broken(StreamBroken(f"{accepted.stream}: its key is no member's any more"))
+            accepted.stream.broken(StreamBroken(f"{accepted.stream}: the peer's key no longer belongs to a member"))
         else:
             accepted.stream.received(message)
 
@@ -176,9 +176,9 @@ class StreamSockets:
     def _admit(self, user: str, ask: wire.Open) -> tuple[Peer, StreamHandler]:
         here, peer = self._this.node, self._roster.peers.get(ask.node)
         if peer is None or peer.chain is None or key_text(peer.info.key) != user or peer.boot != ask.boot:
-            raise StreamRefused(f"{here}: {ask.node} opens a stream before its handshake")
+            raise StreamRefused(f"{here}: {ask.node} opened a stream before its handshake")
         if not self._roster.admits(peer.info.key):
-            raise StreamRefused(f"{here}: {ask.node} is no member any more")
+            raise StreamRefused(f"{here}: {ask.node} is no longer a member")
         self.service.check_room("" if peer.is_certified_controller else peer.info.host)
         return peer, self.service.tickets.redeem(ask.secret, ask.purpose, ask.node)
 
@@ -189,12 +189,12 @@ class StreamSockets:
         accepted = self._descriptors.pop(descriptor, None)
         if accepted is not None and not accepted.stream.closed:
             self._loop_socket.drain()  # its last words may lie here unread
-            accepted.stream.broken(StreamBroken(f"{accepted.stream}: link cut"))
+            accepted.stream.broken(StreamBroken(f"{accepted.stream}: connection lost"))
 
 
 def _alive(peer: Peer) -> None:
     if peer.status in (Status.DOWN, Status.LEFT):
-        raise Unreachable(f"{peer.node} is {peer.status}: {peer.detail or 'said goodbye'}: no stream")
+        raise Unreachable(f"{peer.node} is {peer.status}: {peer.detail or 'shut down cleanly'}: cannot open a stream")
 
 
 class _Accepted:
@@ -243,7 +243,7 @@ class _Opening:
         try:
             message = wire.read_streamed(frame.buffer)
         except wire.BadFrame as error:
-            LOG.warning("%s: not a message of a stream: %s", self._peer.node, error)
+            LOG.warning("%s: malformed stream message: %s", self._peer.node, error)
             return
         if self.answered.ready():
             self.stream.received(message)

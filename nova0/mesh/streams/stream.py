@@ -119,7 +119,7 @@ class Stream(StreamAliases):
                         pass
                     return
                 if steps == self._steps:
-                    raise StreamBroken(f"{self}: the other side has not ended within {timeout_s:g} s")
+                    raise StreamBroken(f"{self}: the peer did not end the stream within {timeout_s:g} s")
         except BaseException as error:
             self.close(error)
             raise
@@ -131,7 +131,7 @@ class Stream(StreamAliases):
             return
         told = error if isinstance(error, Exception) else StreamBroken(f"{self.here} closed the stream {self.purpose}")
         self._carrier.put(wire.Broken(wire_form(told)))
-        self._break(StreamBroken(f"{self}: closed here"), True)
+        self._break(StreamBroken(f"{self}: closed locally"), True)
 
     def __enter__(self) -> Self:
         return self
@@ -175,8 +175,8 @@ class Stream(StreamAliases):
                 told = from_wire(message.error)
                 self.broken(told if isinstance(told, MeshError) else StreamBroken(f"{self}: {told}"))
         except BrokenRules as error:
-            self._carrier.put(wire.Broken(wire_form(StreamBroken(f"{self.here}: broke the rules: {error}"))))
-            self._break(StreamBroken(f"{self}: the other side broke the rules: {error}"), True)
+            self._carrier.put(wire.Broken(wire_form(StreamBroken(f"{self.here}: protocol violation: {error}"))))
+            self._break(StreamBroken(f"{self}: protocol violation by the peer: {error}"), True)
         self._step()
 
     def broken(self, error: MeshError) -> None:

@@ -30,7 +30,7 @@ class Ticket(msgspec.Struct, frozen=True, kw_only=True):
     def check_of(self, who: str) -> None:
         """Raises NotAllowed where `who`, a node or a host, is not who offers it; "" is anybody."""
         if who not in ("", self.node, self.node.partition("/")[0]):
-            raise NotAllowed(f"a ticket of {self.node!r:.80} where one of {who} was asked for: not used")
+            raise NotAllowed(f"expected a ticket from {who}, but received one from {self.node!r:.80}")
 
     def __repr__(self) -> str:
         return f"Ticket(node={self.node!r}, purpose={self.purpose!r})"
@@ -62,11 +62,11 @@ class TicketStore:
         """`peer` is a node ("lab1/host"), or a host ("lab1") for any process of it; one host holds no more than it
         leaves to others. Raises Busy."""
         if not peer or not purpose or expires_s <= 0 or uses < 1:
-            raise ValueError("a ticket names a peer and a purpose, lasts some time and is good for one use or more")
+            raise ValueError("a ticket requires a peer, a purpose, a positive lifetime and at least one use")
         self._sweep()
         host, free = peer.partition("/")[0], self._most - len(self._open)
         if sum(terms.peer.partition("/")[0] == host for terms in self._open.values()) >= free:
-            raise Busy(f"{self._node}: {len(self._open)} tickets wait to be used here; ask again later")
+            raise Busy(f"{self._node}: too many unused tickets ({len(self._open)}); try again later")
         ticket = Ticket(node=self._node, purpose=purpose, secret=secrets.token_bytes(24))
         terms = _Terms(peer, purpose, handler, expires_s, self._clock() + expires_s, uses)
         self._open[_name(ticket.secret)] = terms
@@ -85,11 +85,11 @@ class TicketStore:
         name = _name(secret)
         terms = self._open.get(name) or self._ended.get(name)
         if terms is None:
-            raise self._refused(node, "it is not known here (forged, or from before a restart)", "")
+            raise self._refused(node, "unknown ticket (forged, or issued before a restart)", "")
         if not terms.is_for(node):
-            raise self._refused(node, f"it is {terms.peer}'s, for {terms.purpose}", "")
+            raise self._refused(node, f"it was issued to {terms.peer} for {terms.purpose}", "")
         if terms.why_ended:
-            raise self._refused(node, f"for {terms.purpose}, {terms.why_ended}", terms.why_ended)
+            raise self._refused(node, f"the ticket for {terms.purpose} {terms.why_ended}", terms.why_ended)
         if purpose != terms.purpose:
             why = f"is for {terms.purpose}, not for {purpose[:64]}"
             raise self._refused(node, why, why)
@@ -99,7 +99,7 @@ class TicketStore:
         return terms.handler
 
     def _refused(self, node: str, why: str, told: str) -> StreamRefused:
-        LOG.warning("%s: %s shows a ticket that is refused: %s", self._node, node, why)
+        LOG.warning("%s: refused a ticket from %s: %s", self._node, node, why)
         if told:
             return StreamRefused(f"{self._node}: {node}'s ticket {told}: ask for a new one")
         return StreamRefused(f"{self._node}: no such ticket for {node}: ask for a new one")
@@ -123,7 +123,7 @@ def check_roles(node: str, certified: tuple[str, ...], wanted: tuple[Role, ...])
     """Raises NotAllowed where a node has none of the roles wanted of it; none wanted: any member."""
     if wanted and Role.MEMBER not in wanted and not any(role in wanted for role in certified):
         has, needs = ", ".join(certified) or "none", " or ".join(wanted)
-        raise NotAllowed(f"{node} (roles: {has}) is no {needs} by its certificate: no stream of it is taken")
+        raise NotAllowed(f"refusing a stream from {node} (roles: {has}): its certificate lacks the role {needs}")
 
 
 def _name(secret: bytes) -> bytes:

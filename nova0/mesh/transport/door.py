@@ -124,10 +124,10 @@ class Door:
         try:
             asks = _read_ask(frame.buffer)
         except wire.BROKEN:
-            self._refusals.note(address, "garbage at the door")
+            self._refusals.note(address, "malformed message on the join port")
             return
         if self._open >= PENDING or len(asks) != 1:
-            self._loop_socket.put(DoorRefusal(wire_form(Busy("the door is busy: knock again later"))), to)
+            self._loop_socket.put(DoorRefusal(wire_form(Busy("the join port is busy: try again later"))), to)
             return
         self._open += 1
         self._pool.run(to, key_text, address, asks[0])
@@ -177,7 +177,7 @@ class DoorClient:
         try:
             answer = self._answer.get(timeout=2 * self._timeout_s)
         except gevent.Timeout:
-            raise Unreachable(f"door {self.where}: no answer within {2 * self._timeout_s} s") from None
+            raise Unreachable(f"join port {self.where}: no answer within {2 * self._timeout_s} s") from None
         self._answer = AsyncResult()
         if isinstance(answer, DoorRefusal):
             raise from_wire(answer.error)
@@ -197,11 +197,11 @@ class DoorClient:
         try:
             self._answer.set(_read_reply(body)[0])
         except (*wire.BROKEN, IndexError):
-            self._answer.set_exception(JoinRefused(f"door {self.where} answers garbage"))
+            self._answer.set_exception(JoinRefused(f"join port {self.where} sent an invalid reply"))
 
     def _cut(self, why: str, locked_out: bool) -> None:
         if not self._answer.ready():
-            self._answer.set_exception(Unreachable(f"door {self.where}: {why}"))
+            self._answer.set_exception(Unreachable(f"join port {self.where}: {why}"))
 
 
 def bind(socket: zmq.Socket[bytes], listen: str, port: int, what: str) -> int:

@@ -63,7 +63,7 @@ class Link(ABC):
         self._to, self._settings = to, settings
         self.pending: dict[int, Pending] = {}
         self.up = self.closed = False
-        self.trouble = "not dialled yet"
+        self.trouble = "not connected yet"
         self.fatal: MeshError | None = None  # a refusal that dialling again will not change
         self._been_up = self._reached = False
         self._number = 0
@@ -134,7 +134,9 @@ class Link(ABC):
         for pending in list(self.pending.values()):
             error: MeshError
             if pending.sent:
-                error = OutcomeUnknown(f"{why}, while it worked on {pending.message.method}: look at the thing itself")
+                error = OutcomeUnknown(
+                    f"{why}, while it was running {pending.message.method}: check the resource's state"
+                )
             else:
                 error = Unreachable(f"{why}; not started")
             loop.run_callback(pending.end, False, error)
@@ -170,7 +172,7 @@ class Link(ABC):
     def call(self, pending: Pending) -> None:
         """Send now or when up. Raises Busy over the bound."""
         if len(self.pending) >= self._settings.calls_waiting:
-            raise Busy(f"{self._to}: {len(self.pending)} calls wait for it already; ask again later")
+            raise Busy(f"{self._to}: {len(self.pending)} calls are already pending; try again later")
         self._number += 1
         pending.message.id = self._number
         self.pending[self._number] = pending
@@ -194,7 +196,7 @@ class Link(ABC):
 
     def _not_sent(self, pending: Pending, why: str) -> None:
         self.forget(pending)
-        error = OutcomeUnknown(f"{why}, after it was asked") if pending.sent else Unreachable(why)
+        error = OutcomeUnknown(f"{why}, after the call was sent") if pending.sent else Unreachable(why)
         gevent.get_hub().loop.run_callback(pending.end, False, error)
 
     # what the kind of link decides
@@ -232,20 +234,20 @@ class Link(ABC):
                 # A ProtocolMismatch is this node's own finding, which the roster has logged already.
                 is_refusal = isinstance(error, Incompatible) and not isinstance(error, ProtocolMismatch)
                 if is_refusal and (self.fatal is None or str(self.fatal) != str(error)):
-                    LOG.error("%s refuses us: %s", self._to, error.message)
+                    LOG.error("%s refused this node: %s", self._to, error.message)
                 self.fatal = error if isinstance(error, Incompatible) else None
                 if isinstance(error, JoinRefused) and error.message != self._logged:
                     self._logged = error.message
-                    LOG.error("%s refuses us: %s", self._to, error.message)
+                    LOG.error("%s refused this node: %s", self._to, error.message)
                 if isinstance(error, JoinRefused):  # a proof does not hold any more: show and see the present ones
                     self._locked_out = True
                 if isinstance(error, Evicted):
                     self._evicted(error)
             except zmq.ZMQError as error:
-                self.trouble = f"{self._to}: cannot be dialled: {error} (is the limit on open files too low?)"
+                self.trouble = f"{self._to}: cannot connect: {error} (is the limit on open files too low?)"
                 LOG.warning("%s", self.trouble)
             except Exception:  # a link goes on, whatever one dial met
-                LOG.exception("dialling %s failed", self._to)
+                LOG.exception("connecting to %s failed", self._to)
             attempt += 1
             self._drop(self.trouble)
             if not self._hurried:

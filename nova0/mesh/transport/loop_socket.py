@@ -72,7 +72,7 @@ class LoopSocket:
         if self.closed:
             return
         if self._blocked and len(self._blocked.get(to, ())) >= self._queue:
-            raise Busy(f"{self._queue} messages wait for a peer that does not read them: ask again later")
+            raise Busy(f"{self._queue} messages are queued for a peer that does not read them: try again later")
         waiting = self._turn.get(to)
         if waiting is not None:
             waiting.append(message)
@@ -205,7 +205,7 @@ class LoopSocket:
         except zmq.ContextTerminated:
             self.close()
         except Exception:  # what leaves here stops the watcher, and the socket would be deaf for good
-            LOG.exception("a socket met an error and goes on")
+            LOG.exception("unexpected socket error; continuing")
             gevent.spawn_later(AFTER_ERROR_S, self._arm)
         finally:
             self._reading = False

@@ -76,7 +76,7 @@ class LoopWatchdog:
         besides = f" ({more} more since the last line)" if more else ""
         if stopped:
             LOG.warning(
-                "%s: nothing of this process was run for %d ms: it was stopped, or its machine too busy%s",
+                "%s: this process was not scheduled for %d ms: it was stopped, or the host is overloaded%s",
                 self._node, blocked_s * 1000, besides,
             )  # fmt: skip
         elif stack:

@@ -49,7 +49,7 @@ class _MonitorSocket(LoopSocket):
         try:
             self._event(event & 0xFFFF, value)
         except Exception:  # a monitor that is read no more fills up, and then libzmq's own thread waits for it
-            LOG.exception("an event of a connection could not be handled")
+            LOG.exception("a connection event could not be handled")
 
 
 class ListenerMonitor:
@@ -118,7 +118,7 @@ class ListenerMonitor:
             connection.close()
         self._open[descriptor] = (address, time.monotonic(), inode)
         if self._most is not None and sum(a == address for a, _, _ in self._open.values()) > self._most:
-            self._refusals.note(address, f"more than {self._most} connections at the door")
+            self._refusals.note(address, f"more than {self._most} connections on the join port")
             self._cut(descriptor)
 
     def _cut(self, descriptor: int) -> None:
@@ -220,15 +220,15 @@ class DialMonitor:
         elif not self._said:
             self._said = True
             if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
-                self._cut("does not know our key", value == UNKNOWN_KEY)
+                self._cut("the peer does not know this node's key", value == UNKNOWN_KEY)
             elif event & FAILED and time.monotonic() - self._since > SLOW_S:
-                self._cut("does not complete the handshake in time: it is busy, or stopped", False)
+                self._cut("the handshake timed out: the peer is busy or stopped", False)
             elif event & FAILED:
-                self._cut("does not complete the handshake: another key, or not nova0", True)
+                self._cut("the handshake failed: the peer has a different key, or is not nova0", True)
             elif event == zmq.EVENT_CLOSED:
                 self._cut(self._why_closed(), False)
             else:
-                self._cut("link cut" if self.up else "closed during the handshake", False)
+                self._cut("connection lost" if self.up else "closed during the handshake", False)
 
     def _why_closed(self) -> str:
         """No connection was made: libzmq does not say why, but the kernel knows its routes, and a port that is closed
@@ -240,9 +240,9 @@ class DialMonitor:
             try:
                 probe.connect((found[1] or found[2], int(found[3])))  # nothing is sent
             except OSError as error:
-                return f"it cannot be reached from here: {os.strerror(error.errno or 0)}"
+                return f"the peer cannot be reached from here: {os.strerror(error.errno or 0)}"
             finally:
                 probe.close()
         if time.monotonic() - self._since > GIVEN_UP_S:
-            return "it cannot be reached: its machine is off, or the way there is cut"
-        return "nothing listens there: its process ended"
+            return "the peer cannot be reached: its host or the network is down"
+        return "nothing listens on the port: the process is not running"

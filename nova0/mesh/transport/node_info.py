@@ -22,20 +22,20 @@ def unsound(info: NodeInfo) -> str:
     """Why nothing is done with a info, whoever showed it; "" for one that is used. An address that is a name would be
     looked up by the thread that serves all sockets."""
     if len(info.key) != 32:
-        return "its key is none"
+        return "its key is invalid"
     if info.address and not addresses.is_one(info.address):
-        return f"its address {info.address[:MOST_ADDRESS]!r} is none"
+        return f"its address {info.address[:MOST_ADDRESS]!r} is invalid"
     ports = (info.rpc_port, info.door_port, info.pub_port, info.inbox_port, info.stream_port)
     if not all(0 <= port <= 65535 for port in ports):
-        return f"its ports {ports} are none"
+        return f"its ports {ports} are invalid"
     if not 0 <= info.boot <= MOST_NUMBER or not -1 <= info.serial <= MOST_NUMBER:
-        return f"start {info.boot}, change {info.serial}: numbers no node comes to"
+        return f"its start counter {info.boot} or serial {info.serial} is out of range"
     if not 0 <= info.speaks[0] <= info.speaks[1] <= MOST_NUMBER:
         return f"{info.speaks} is not a range of protocols"
     if len(info.version) > MOST_VERSION or len(info.roles) > MOST_ROLES:
-        return "its version or roles are longer than any"
+        return "its version or list of roles is too long"
     if len(info.topics) > MOST_TOPICS or sum(map(len, (*info.roles, *info.topics))) > MOST_TOPICS_TEXT:
-        return "its topics are more than any node offers"
+        return "its list of topics is too long"
     return ""
 
 

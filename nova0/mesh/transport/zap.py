@@ -95,12 +95,12 @@ class ZapHandler:
         key = credentials[0]
         if domain == DOOR:
             if not self._within(address):
-                self._refusals.note(address, "knocks too often")
+                self._refusals.note(address, "too many connection attempts")
                 return b"300", b"too often", b""
         elif domain != RPC:
             return b"500", b"no such domain", b""
         elif not self._admits(key):
-            self._refusals.note(address, f"key {key_name(key)} is not a member's (wrong token, or evicted)")
+            self._refusals.note(address, f"key {key_name(key)} does not belong to a member (wrong token, or evicted)")
             return b"400", b"unknown key", b""
         return b"200", b"OK", key_text(key).encode()
 

@@ -132,7 +132,7 @@ def _prefix(kind: str) -> bytes:
 def sign(key: Ed25519PrivateKey, kind: str, record: Struct) -> Signed:
     body = _encode(record)
     if len(body) > MAX_SIGNED_BYTES:
-        raise ValueError(f"a signed {kind} is at most {MAX_SIGNED_BYTES} bytes, this has {len(body)}")
+        raise ValueError(f"a signed {kind} must be at most {MAX_SIGNED_BYTES} bytes, not {len(body)}")
     return Signed(body, key.sign(_prefix(kind) + body))
 
 
@@ -143,7 +143,7 @@ def check(public: bytes, kind: str, signed: Signed) -> None:
     try:
         _verify(public, kind, signed)
     except (InvalidSignature, ValueError):
-        raise JoinRefused(f"the signature of the {kind} does not hold: it was not made by this cluster") from None
+        raise JoinRefused(f"the signature of the {kind} is invalid: it was not made by this cluster") from None
 
 
 @lru_cache(maxsize=16384)  # the same bytes come with every handshake, the signers' with every certificate
@@ -176,22 +176,22 @@ class Roots:
         keys, taken = list(self.keys), list(self.records)
         for record in records:
             if len(record.root.body) > MAX_SIGNED_BYTES:
-                raise JoinRefused("a change of root is too long")
+                raise JoinRefused("a root rotation record is too long")
             try:
                 root = _read_root(record.root.body)
             except BROKEN as error:
-                raise JoinRefused(f"a change of root cannot be read: {error}") from None
+                raise JoinRefused(f"a root rotation record cannot be read: {error}") from None
             if root.cluster != self.cluster or root.version < 2:
-                raise JoinRefused("a change of root is malformed, or of another cluster")
+                raise JoinRefused("a root rotation record is malformed, or belongs to another cluster")
             if root.version <= len(keys):
                 if keys[root.version - 1] != root.key:
                     raise JoinRefused(
-                        f"shows another root (version {root.version}) than the one known here: somebody else may hold "
-                        "an earlier root's key; see docs/how-to/keys.md"
+                        f"the presented root (version {root.version}) differs from the one known here: an earlier "
+                        "root key may be compromised; see docs/how-to/keys.md"
                     )
                 continue
             if root.version > len(keys) + 1 or root.version > MOST_ROOTS or root.key in keys:
-                raise JoinRefused(f"a change of root to version {root.version} does not follow on {len(keys)}")
+                raise JoinRefused(f"the root rotation to version {root.version} does not follow version {len(keys)}")
             check(keys[-1], "root", record.root)
             check(root.key, "root", Signed(record.root.body, record.accepted))
             keys.append(root.key)
@@ -202,7 +202,7 @@ class Roots:
 def hand_over(old: Ed25519PrivateKey, new: Ed25519PrivateKey, roots: Roots) -> Handover:
     """`old` is the root that counts; from this record on it is `new`. Raises JoinRefused."""
     if roots.version >= MOST_ROOTS:
-        raise JoinRefused(f"the root was changed {roots.version - 1} times, and no more are taken: make a new cluster")
+        raise JoinRefused(f"the root was rotated {roots.version - 1} times, which is the limit: create a new cluster")
     signed = sign(old, "root", Root(FORMAT, roots.cluster, roots.version + 1, public_of(new)))
     return Handover(signed, new.sign(_prefix("root") + signed.body))
 
@@ -217,9 +217,9 @@ def verify(chain: Chain, roots: Roots, known: SignerSet | None = None) -> tuple[
     cluster, followed = roots.cluster, roots.follow(chain.roots)
     signers = read_signers(chain.signers, followed)
     if signers.cluster != cluster:
-        raise JoinRefused("certificate of another cluster")
+        raise JoinRefused("the certificate belongs to another cluster")
     if signers.root != followed.version and (known is None or followed.version > roots.version):
-        raise JoinRefused("its signers are by the word of an earlier root, which counts no more")
+        raise JoinRefused("the certificate's signers were authorised by an earlier root, which is no longer trusted")
     newest = signers if known is None or signers.age > known.age else known
     certificate = verify_kind("node", chain.certificate, cluster, newest)
     if not certificate.host or "/" in certificate.host or certificate.process:
@@ -233,10 +233,12 @@ def verify_kind(kind: str, signed: Signed, cluster: bytes, signers: SignerSet) -
     """A certificate that a signer of the cluster made as `kind`. Raises JoinRefused."""
     certificate = read_certificate(signed)
     if certificate.cluster != cluster:
-        raise JoinRefused("certificate of another cluster")
+        raise JoinRefused("the certificate belongs to another cluster")
     if certificate.signer not in signers.signers:
-        remedy = "join it again with a token" if kind == "node" else "`nova0 operator renew` while a controller is up"
-        raise JoinRefused(f"{certificate.host}: its certificate's signer was dropped; {remedy}")
+        remedy = (
+            "join it again with a token" if kind == "node" else "run `nova0 operator renew` while a controller is up"
+        )
+        raise JoinRefused(f"{certificate.host}: its certificate's signer was revoked; {remedy}")
     check(certificate.signer, kind, signed)
     if len(certificate.key) != 32:
         raise JoinRefused("certificate is malformed")
@@ -260,9 +262,11 @@ def _verify_user(signed: Signed, machine: Certificate) -> Certificate:
         raise JoinRefused(f"{user.host}/{user.process}: not certified by the machine {machine.host}")
     check(machine.agent_signer, "user", signed)
     if (user.cluster, user.host, user.node_id) != (machine.cluster, machine.host, machine.node_id):
-        raise JoinRefused(f"{user.host}/{user.process}: {machine.host} certifies agents of its own only")
+        raise JoinRefused(f"{user.host}/{user.process}: {machine.host} may certify only its own agents")
     if user.roles != ("member",) or user.agent_signer or not all(topic.startswith(USERS) for topic in user.topics):
-        raise JoinRefused(f"{user.host}/{user.process}: a user's agent is a member with topics {USERS}*, no more")
+        raise JoinRefused(
+            f"{user.host}/{user.process}: a custom agent may have only the member role and the topics {USERS}*"
+        )
     if not user.process.startswith("user-") or "/" in user.process or len(user.key) != 32 or user.key == machine.key:
         raise JoinRefused("certificate is malformed")
     return user
@@ -336,13 +340,13 @@ def verify_tombstone(
     """A tombstone after every check; `out` tells of keys evicted already. Raises JoinRefused."""
     tombstone = tombstone_of(signed)
     if tombstone.cluster != cluster or len(tombstone.key) != 32 or len(tombstone.reason) > 300:
-        raise JoinRefused("tombstone is malformed, or of another cluster")
+        raise JoinRefused("tombstone is malformed, or belongs to another cluster")
     if signed.operator is not None:
         operator = verify_kind("operator", signed.operator, cluster, signers)
         if operator.key != tombstone.signer or out(operator.key):
-            raise JoinRefused(f"tombstone for {tombstone.name}: operator {operator.host} may not say so")
+            raise JoinRefused(f"tombstone for {tombstone.name}: operator {operator.host} is not authorised to sign it")
     elif tombstone.signer not in signers.signers:
-        raise JoinRefused(f"tombstone for {tombstone.name}: its signer was dropped")
+        raise JoinRefused(f"tombstone for {tombstone.name}: its signer was revoked")
     check(tombstone.signer, "tombstone", signed.tombstone)
     return tombstone
 
@@ -361,12 +365,15 @@ def read_signers(signed: Signed, roots: Roots) -> SignerSet:
     """Raises JoinRefused unless the root it names signed it and it can be read. An earlier root's is read as
     well: a member that was away shows it; `SignerSet.age` says which counts."""
     if len(signed.body) > MAX_SIGNED_BYTES:
-        raise JoinRefused("signed signers are too long")
+        raise JoinRefused("the list of signers is too long")
     try:
         signers = _read_signers(signed.body)
     except BROKEN as error:
-        raise JoinRefused(f"signers cannot be read: {error}") from None
+        raise JoinRefused(f"the list of signers cannot be read: {error}") from None
     if not 1 <= signers.root <= roots.version:
-        raise JoinRefused(f"signers by the word of root {signers.root}; known here are those up to {roots.version}")
+        raise JoinRefused(
+            f"the signers were authorised by root version {signers.root}, but the latest known version is "
+            f"{roots.version}"
+        )
     check(roots.keys[signers.root - 1], "signers", signed)
     return signers

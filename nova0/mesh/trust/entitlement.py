@@ -91,24 +91,29 @@ def remedy(topic: str) -> str:
     """What a person does who wants it answered by a machine that may not."""
     known = declared(topic)
     if known is None:
-        return f"Begin the topic with {USERS}, or join this machine with a token of `nova0 token --topic {topic}`"
+        return f"Begin the topic with {USERS}, or join this machine with a token from `nova0 token --topic {topic}`"
     roles = " or ".join(sorted(known.served_by))
-    return f"It takes role {roles}: `nova0 leave`, then join with a token for that (`nova0 token --role`)"
+    return (
+        f"The topic requires role {roles}: run `nova0 leave`, then join with a token for that role (`nova0 token "
+        "--role`)"
+    )
 
 
 def check_grant(roles: Iterable[str], topics: Iterable[str]) -> None:
     """May a token give a machine of these roles these topics besides those of its roles? Raises BadArguments."""
     wanted, has = list(topics), set(map(str, roles)) | {str(Role.MEMBER)}
     if len(wanted) > MOST_TOPICS:
-        raise BadArguments(f"a token gives at most {MOST_TOPICS} topics, not {len(wanted)}", field="topic")
+        raise BadArguments(f"a token can grant at most {MOST_TOPICS} topics, not {len(wanted)}", field="topic")
     for topic in wanted:
         known = declared(topic)
         if topic.startswith(USERS):
-            raise BadArguments(f"topic {topic!r}: any member's already, as it begins with {USERS}", field="topic")
+            raise BadArguments(
+                f"topic {topic!r} needs no grant: any member may serve a topic that begins with {USERS}", field="topic"
+            )
         if not topic or not topic.isascii() or not topic.isprintable() or set(topic) & set("@* ,"):
-            raise BadArguments(f"topic {topic!r}: a name without '@', '*', ',' and spaces, in ASCII", field="topic")
+            raise BadArguments(f"topic {topic!r} must be an ASCII name without '@', '*', ',' and spaces", field="topic")
         if len(topic) > LONGEST_TOPIC:
-            raise BadArguments(f"topic {topic[:20]!r}...: at most {LONGEST_TOPIC} characters", field="topic")
+            raise BadArguments(f"topic {topic[:20]!r}... must be at most {LONGEST_TOPIC} characters", field="topic")
         if known is not None and known.served_by.isdisjoint(has):
             needed = " or ".join(sorted(known.served_by))
-            raise BadArguments(f"topic {topic!r} is answered by a {needed}, not by a {', '.join(roles)}", field="topic")
+            raise BadArguments(f"topic {topic!r} is served by a {needed}, not by a {', '.join(roles)}", field="topic")

@@ -47,8 +47,8 @@ class Identity:
         self.certificate, self.signers = verify(chain, Roots((cluster,)))
         if self.certificate.key != pair.public:
             raise JoinRefused(
-                f"{state_dir}: node.cert is for another key than node.key (a copied or restored folder?): "
-                "empty it and join again with a token"
+                f"{state_dir}: node.cert does not match node.key (was the directory copied or restored?): empty it "
+                "and join again with a token"
             )
 
     def verify(self, chain: Chain) -> Certificate:
@@ -59,7 +59,7 @@ class Identity:
             try:
                 self._keep(chain.signers, roots.records)
             except OSError as error:  # it counts, and is shown again after a restart
-                LOG.warning("%s: which signers count is not on disk: %s", self.state_dir, error)
+                LOG.warning("%s: cannot save the list of trusted signers: %s", self.state_dir, error)
             self._renew(newest, chain.signers, roots)
         return certificate
 
@@ -80,7 +80,7 @@ class Identity:
         roots = self.roots.follow(trust.roots)
         newest = read_signers(trust.signers, roots)
         if newest.root != roots.version and roots.version > self.roots.version:
-            raise JoinRefused("those signers are by the word of an earlier root, which counts no more")
+            raise JoinRefused("the signers were authorised by an earlier root, which is no longer trusted")
         if newest.cluster != self.cluster or newest.age <= self.signers.age:
             return False
         self._keep(trust.signers, roots.records)
@@ -111,14 +111,14 @@ class Identity:
         """A certificate handed out to this machine for its key `key`. Raises JoinRefused."""
         made, now = self.verify(chain), self.certificate
         if (made.key, made.host, made.node_id, made.agent_signer) != (key, now.host, now.node_id, now.agent_signer):
-            raise JoinRefused(f"{now.host}: the certificate handed out is not for this machine")
+            raise JoinRefused(f"{now.host}: the issued certificate is not for this machine")
         return made
 
     def earlier(self, old: Signed, now: Certificate) -> Certificate:
         """An earlier certificate of the machine whose present one is `now`. Raises JoinRefused."""
         before = verify_kind("node", old, self.cluster, self.signers)
         if before.node_id != now.node_id or before.host != now.host or before.serial >= now.serial:
-            raise JoinRefused(f"{now.host}: that is no earlier certificate of this machine")
+            raise JoinRefused(f"{now.host}: the certificate is not an earlier certificate of this machine")
         return before
 
     @property
@@ -131,7 +131,7 @@ class Identity:
             return keys.signing_key(self.state_dir / "signer.key")
         except FileNotFoundError:
             raise JoinRefused(
-                f"{self.certificate.host} holds no signer key: ask a controller that does (`nova0 agents`)"
+                f"{self.certificate.host} has no signer key: use a controller that has one (see `nova0 agents`)"
             ) from None
 
     def sign_in(
@@ -144,11 +144,11 @@ class Identity:
     def certify_agent(self, name: str, key: bytes) -> tuple[Chain, str]:
         """For a user's agent on this machine: what it shows others, and its process name. Raises JoinRefused."""
         if not 1 <= len(name) <= 48 or not all(c.isascii() and (c.isalnum() or c in "-._") for c in name):
-            raise JoinRefused(f"agent name {name!r}: letters, digits, '-', '.' and '_' only, at most 48")
+            raise JoinRefused(f"agent name {name!r} must consist of at most 48 letters, digits, '-', '.' and '_'")
         signer = keys.agent_signing_key(self.state_dir)
         if self.certificate.process or keys.public_of(signer) != self.certificate.agent_signer:
             raise JoinRefused(
-                f"{self.certificate.host}: the certificate of this machine does not let it certify users' agents: "
+                f"{self.certificate.host}: this machine's certificate does not allow it to certify custom agents: "
                 "evict it (`nova0 evict`) and join it again"
             )
         process, serial = f"user-{name}", keys.next_boot(self.state_dir, "vouched")
@@ -174,7 +174,9 @@ def load(state_dir: str | Path) -> Identity:
     """Raises JoinRefused, with the remedy, on a machine that is not a member."""
     folder = Path(state_dir)
     if not is_member(folder):
-        raise JoinRefused(f"{folder}: this machine is in no cluster: `nova0 up` starts one, `nova0 join -` joins one")
+        raise JoinRefused(
+            f"{folder}: this machine is not in a cluster: `nova0 up` starts one, `nova0 join -` joins one"
+        )
     _finish_switch(folder)
     return Identity(folder, (folder / "root.pub").read_bytes(), keys.node_key(folder), _chain(folder))
 
@@ -231,7 +233,7 @@ def create_cluster(state_dir: str | Path, host: str) -> None:
     if why := names.fault(host):
         raise JoinRefused(why)
     if is_member(folder):
-        raise JoinRefused(f"{folder}: {host} is already in a cluster; `nova0 leave` takes it out")
+        raise JoinRefused(f"{folder}: {host} is already in a cluster; remove it with `nova0 leave`")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     pair = keys.node_key(folder)
     root = keys.new_signing_key(folder / "root.key")

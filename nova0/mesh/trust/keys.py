@@ -108,7 +108,7 @@ def only_one(state_dir: Path, process: str, taken: str = "") -> IO[str]:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:
         lock.close()
-        raise Busy(taken or f"{state_dir}: a {process} process runs here already; `nova0 down` ends it") from None
+        raise Busy(taken or f"{state_dir}: a {process} process is already running; stop it with `nova0 down`") from None
     return lock
 
 

@@ -40,10 +40,10 @@ def check(settings: MeshSettings, *, moved: bool = False) -> None:
     differs = "" if moved else changed(settings)
     if differs:
         raise JoinRefused(
-            f"{settings.state_dir}: made on another machine ({differs}). Is this a copy of {settings.host}, which goes "
-            "on elsewhere? `nova0 leave --without-controller` (a controller's: `nova0 destroy --purge`), then join "
-            "with a token. Has its disk moved here for good? "
-            "`nova0 node rekey`, then start again"
+            f"{settings.state_dir} was created on another machine ({differs}). If this is a copy of {settings.host}, "
+            "which still runs elsewhere, run `nova0 leave --without-controller` (on a controller: `nova0 destroy "
+            "--purge`), then join with a token. If the disk has moved here permanently, run `nova0 node rekey`, then "
+            "start nova0 again"
         )
     kept, now = _kept(settings), present(settings)
     both = MachineIdentity(now.dmi_uuid or kept.dmi_uuid, now.machine_id or kept.machine_id)

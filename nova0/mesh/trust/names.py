@@ -14,7 +14,8 @@ def fault(host: str) -> str:
         return ""
     shown = host if len(host) <= MOST_LETTERS else host[:MOST_LETTERS] + "..."
     return (
-        f"host name {shown!r}: letters, digits, '-', '.' and '_' only, a letter or digit first, at most {MOST_LETTERS}"
+        f"host name {shown!r} must consist of at most {MOST_LETTERS} letters, digits, '-', '.' and '_', and start "
+        "with a letter or digit"
     )
 
 

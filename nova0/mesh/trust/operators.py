@@ -89,7 +89,10 @@ def create(identity: Identity, name: str, path: Path) -> OperatorKey:
         or name[0] == "."
         or not all(c.isascii() and (c.isalnum() or c in "-._@") for c in name)
     ):
-        raise JoinRefused(f"operator {name!r}: letters, digits, '-', '.', '_' and '@' only, at most 64, no '.' first")
+        raise JoinRefused(
+            f"operator name {name!r} must consist of at most 64 letters, digits, '-', '.', '_' and '@', and must not "
+            "start with '.'"
+        )
     kept = identity.state_dir / FOLDER / name
     for taken in (path, kept):
         if taken.exists():
@@ -119,7 +122,9 @@ def load(path: Path) -> OperatorKey:
     try:
         return msgspec.msgpack.decode(base64.b64decode(path.read_bytes(), validate=False), type=OperatorKey)
     except wire.BROKEN:
-        raise JoinRefused(f"{path} is no operator's key: `nova0 operator create` on a controller makes one") from None
+        raise JoinRefused(
+            f"{path} is not an operator key: create one with `nova0 operator create` on a controller"
+        ) from None
 
 
 def renewed(client: LocalClient, held: OperatorKey) -> OperatorKey:
@@ -156,7 +161,7 @@ def certificate_of(identity: Identity, key: bytes) -> Signed:
     for certificate, signed in _kept(identity):
         if certificate.key == key:
             return signed
-    raise JoinRefused(f"{identity.certificate.host}: no operator with that key was made here")
+    raise JoinRefused(f"{identity.certificate.host}: no operator with that key was created on this controller")
 
 
 def reissue(identity: Identity, tombstones: Tombstones) -> list[str]:
@@ -223,11 +228,11 @@ class Operators:
             proof = _read_proof(call.proof)
             order = _read_order(proof.order.body)
         except wire.BROKEN:
-            raise NotAllowed(f"{self._node}: that is no operator's proof") from None
+            raise NotAllowed(f"{self._node}: the operator proof is invalid") from None
         now = time.monotonic()
         until, used = self._given.get(caller.node, {}).get(order.challenge, (0.0, b""))
         if until < now or (used and used != call.proof):  # asked again over a new link it is the same proof
-            raise NotAllowed(f"{self._node}: the operator's order is not fresh: call again")
+            raise NotAllowed(f"{self._node}: the operator's challenge has expired or was already used: call again")
         try:
             operator = verify_kind("operator", proof.certificate, self._identity.cluster, self._identity.signers)
             check(operator.key, "order", proof.order)
@@ -240,9 +245,9 @@ class Operators:
         if (order.cluster, order.node, order.request_id, order.topic, order.method) != about or (
             order.arguments_sha256 != digest
         ):
-            raise NotAllowed(f"{self._node}: operator {operator.host} ordered something else")
+            raise NotAllowed(f"{self._node}: operator {operator.host} signed a different request")
         self._given[caller.node][order.challenge] = until, call.proof
-        LOG.info("operator %s, by way of %s, calls %s.%s", operator.host, caller.node, call.topic, call.method)
+        LOG.info("operator %s, via %s, calls %s.%s", operator.host, caller.node, call.topic, call.method)
         return msgspec.structs.replace(caller, roles=(*caller.roles, str(Role.OPERATOR)), operator=operator.host)
 
 

@@ -85,7 +85,11 @@ class Stores:
         except FileNotFoundError:
             return None
         except BROKEN as error:
-            LOG.error("%s cannot be read (%s): once the store is known to be right, `nova0 store accept`", path, error)
+            LOG.error(
+                "%s cannot be read (%s): verify that the database is the correct one, then run `nova0 store accept`",
+                path,
+                error,
+            )
             return None
 
     @property
@@ -106,25 +110,28 @@ class Stores:
         adopted = self._epoch_of(claim)
         if memory is None or adopted > memory.epoch:
             if memory is not None:
-                LOG.warning("store %s behind %s is adopted (epoch %d)", claim.store_id[:8], claim.node, adopted)
+                LOG.warning("accepted database %s of %s (epoch %d)", claim.store_id[:8], claim.node, adopted)
             self._memory = Memory(claim.store_id, claim.mark, claim.node, claim.boot, adopted)
             self._doubts.pop(claim.node, None)
             self.save(now=True)
             return ""
         why = ""
         if claim.store_id != memory.store_id:
-            why = f"it is not the store {memory.store_id[:8]} this host worked for"
+            why = f"this host previously used a different database ({memory.store_id[:8]})."
         elif memory.doubted or self._went_back(memory, claim):
-            why = f"this host has seen its commit {memory.mark}, it showed {claim.mark}: a restored older copy?"
+            why = (
+                f"this host has seen commit {memory.mark}, but the database reported {claim.mark}, so it may be a "
+                "restored older copy."
+            )
             if not memory.doubted:
                 memory.doubted = True
                 self.save(now=True)
         if why:
             if claim.node not in self._doubts:
-                LOG.error("nothing destructive is done for %s: store %s: %s", claim.node, claim.store_id[:8], why)
+                LOG.error("refusing destructive calls from %s: database %s: %s", claim.node, claim.store_id[:8], why)
             self._doubts[claim.node] = (
-                f"store {claim.store_id[:8]} behind {claim.node}: {why} Compare `nova0 ps --all` with what runs, "
-                f"then `nova0 store accept` on {claim.node.partition('/')[0]}"
+                f"database {claim.store_id[:8]} of {claim.node}: {why} Compare `nova0 ps --all` with the running "
+                f"guests, then run `nova0 store accept` on {claim.node.partition('/')[0]}"
             )
             return self._doubts[claim.node]
         self._doubts.pop(claim.node, None)
@@ -170,7 +177,7 @@ class Stores:
             keys.write_public(self._path, msgspec.msgpack.encode(self._memory))
         except OSError as error:  # of use after a restart only: this node goes on, and tries again
             self._dirty = True
-            LOG.warning("which store this node works for is not on disk: %s", error)
+            LOG.warning("cannot save the identity of the trusted database: %s", error)
 
     def save_if_due(self) -> None:
         """The same on a real thread, once a second."""
@@ -190,9 +197,9 @@ class Stores:
             if record.store_id != claim.store_id or record.cluster != self._identity.cluster:
                 return 0
             if record.signer not in self._identity.signers.signers:
-                raise JoinRefused("its signer does not count (any more)")
+                raise JoinRefused("the signer is not trusted")
             check(record.signer, KIND, claim.adoption)
         except (JoinRefused, msgspec.MsgspecError) as error:
-            LOG.warning("the adoption shown by %s does not hold: %s", claim.node, error)
+            LOG.warning("the database acceptance record from %s is invalid: %s", claim.node, error)
             return 0
         return record.epoch

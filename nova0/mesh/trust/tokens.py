@@ -59,7 +59,7 @@ def parse(text: str) -> Token:
     except BROKEN:
         raise JoinRefused("that is not a join token: copy the whole line printed by `nova0 token`") from None
     if token.format != 1 or len(token.cluster) != 32 or not token.seeds:
-        raise JoinRefused("this join token is of a newer format: upgrade nova0 on this machine")
+        raise JoinRefused("this join token has a newer format: upgrade nova0 on this machine")
     return token
 
 
@@ -106,7 +106,7 @@ class TokenStore:
             for old in [g.token_id for g in store.values() if g.left_s() < -FORGET_S]:
                 del store[old]
             if len(store) >= MAX_TOKENS:
-                raise JoinRefused(f"{MAX_TOKENS} tokens exist: wait until some expire")
+                raise JoinRefused(f"the limit of {MAX_TOKENS} tokens has been reached: wait until some expire")
             store[grant.token_id] = grant
 
     def redeem(
@@ -114,7 +114,9 @@ class TokenStore:
     ) -> Grant:
         """Take one use for (host, key), or find it taken by the same. `known`: hosts that exist; `out`: keys (hex) that
         were evicted, whose names are free again. Raises JoinRefused with one message for wrong, used up and expired."""
-        refused = JoinRefused("token is wrong, used up or expired: `nova0 token` on the controller makes a new one")
+        refused = JoinRefused(
+            "the token is wrong, used up or expired: create a new one with `nova0 token` on the controller"
+        )
         with self._open() as store:
             grant = store.get(token_id)
             expected = grant.secret_sha256 if grant else "0" * 64
@@ -130,7 +132,7 @@ class TokenStore:
             if there:
                 raise JoinRefused(
                     f"there is a host named {there} already: choose another name (--host NAME), or if that machine is "
-                    f"gone for good, `nova0 evict {there}` on the controller frees it"
+                    f"permanently gone, free the name with `nova0 evict {there}` on the controller"
                 )
             grant.uses_left -= 1
             grant.taken[host] = key.hex()
@@ -147,7 +149,7 @@ class TokenStore:
                 store = _decode_grants(before)
             except msgspec.DecodeError as error:
                 raise JoinRefused(
-                    f"{self._path}: the store of join tokens cannot be read ({error}): remove it, then mint new tokens"
+                    f"{self._path}: the join token file cannot be read ({error}): remove it, then create new tokens"
                 ) from None
             yield store
             after = msgspec.json.encode(store)

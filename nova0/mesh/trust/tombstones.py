@@ -39,7 +39,9 @@ MOST = 4096  # tombstones kept; more are refused, and `nova0 evict` says so
 MOST_BAD = 4  # that do not hold in one message; the rest of it is not looked at
 LEFT = "left the cluster"  # reason of a tombstone that a machine asked for itself
 MOST_BYTES = 2 * MAX_SIGNED_BYTES + 200
-COME_BACK = "Back in with a new key only: `nova0 token` on a controller, then here `nova0 down` and `nova0 join -`"
+COME_BACK = (
+    "To rejoin with a new key, run `nova0 token` on a controller, then `nova0 down` and `nova0 join -` on this machine"
+)
 
 _read = msgspec.msgpack.Decoder(SignedTombstone).decode
 
@@ -105,7 +107,7 @@ class Tombstones:
                 if held is not None and held[0].serial >= tombstone.serial:
                     continue
                 if held is None and len(self._held) + len(new) >= MOST:
-                    raise Busy(f"{MOST} tombstones are held, no more are taken")
+                    raise Busy(f"the limit of {MOST} tombstones has been reached")
                 verify_tombstone(signed, self._identity.cluster, self._identity.signers, self.is_out)
                 new.append((tombstone, body))
             except (JoinRefused, Busy) as error:
@@ -117,7 +119,7 @@ class Tombstones:
         try:
             offload(self._write, new)
         except OSError as error:  # a full disk must not keep anybody in: tried again by `save`
-            LOG.error("%s: tombstones not written: %s", self._folder, error)
+            LOG.error("%s: cannot save tombstones: %s", self._folder, error)
             self._unsaved += new
         return self._add(new), wrong
 
@@ -185,7 +187,7 @@ class Tombstones:
                 if tombstone.cluster == self._identity.cluster:
                     found.append((tombstone, body))
             except (OSError, JoinRefused) as error:
-                LOG.error("%s: a tombstone cannot be read (it comes again from others): %s", path, error)
+                LOG.error("%s: a tombstone cannot be read (other nodes will resend it): %s", path, error)
         return found
 
 

@@ -403,7 +403,7 @@ def whole(pieces: list[NetworkPiece]) -> NetworkView:
     for piece in pieces:
         for port, number in zip(piece.view.ports, piece.of_ports, strict=True):
             if not 0 <= number < len(piece.rules):
-                raise ValueError(f"network {piece.view.id}: port {port.id} has no such rules")
+                raise ValueError(f"network {piece.view.id}: port {port.id} refers to an unknown rule set")
             ports.append(msgspec.structs.replace(port, rules=piece.rules[number]))
     neighbours = tuple(neighbour for view in views for neighbour in view.neighbours)
     revision = min(view.revision for view in views)

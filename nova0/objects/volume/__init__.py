@@ -169,7 +169,7 @@ class IoLimits(msgspec.Struct, frozen=True, kw_only=True):
         if (self.total_bytes_sec and (self.read_bytes_sec or self.write_bytes_sec)) or (
             self.total_iops_sec and (self.read_iops_sec or self.write_iops_sec)
         ):
-            raise ValueError("a total limit does not go with a read or write limit of the same unit")
+            raise ValueError("a total limit cannot be combined with a read or write limit of the same unit")
 
 
 class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):

@@ -43,7 +43,7 @@ class Channel:
     def call(self, method: str, *args: Any, **options: Any) -> Any:
         """What the other end's method returns or raises; ConnectionError when that end is gone."""
         if self._closed:
-            raise ConnectionError("the other process has ended")
+            raise ConnectionError("the other process has exited")
         number = next(self._numbers)
         result = self._waiting[number] = AsyncResult()
         try:
@@ -71,7 +71,7 @@ class Channel:
         finally:
             self._closed = True
             for result in self._waiting.values():
-                result.set_exception(ConnectionError("the other process has ended"))
+                result.set_exception(ConnectionError("the other process has exited"))
             at_work.kill()
             self._transport.close()
 

@@ -133,11 +133,11 @@ class Pool:
         try:
             pid = channel.call("pid")
             channel.call("start", dataclasses.replace(self._settings, number=number))
-            log.info("API worker %d serves, pid %d", number, pid)
+            log.info("API worker %d is ready, pid %d", number, pid)
             ready.set()
             why = _watch(channel, serving)
             if not self._stopping:
-                log.error("API worker %d (pid %d) %s: another takes its place", number, pid, why)
+                log.error("API worker %d (pid %d) %s: starting a replacement", number, pid, why)
         finally:
             if pid and not serving.dead:
                 with contextlib.suppress(ProcessLookupError):
@@ -186,5 +186,5 @@ def _watch(channel: Channel, serving: gevent.Greenlet) -> str:
             missed = 0
             serving.join()
         if serving.dead:
-            return "has ended"
+            return "has exited"
     return f"has not answered for {CONF.watchdog_s:g} s"

@@ -119,11 +119,11 @@ class ForWorker:
         for topic in Topic:
             self._services.store.publish(topic)
         for handle in list(self._tunnels):
-            self.close_tunnel(handle, "the API worker has ended")
+            self.close_tunnel(handle, "the API worker has exited")
         for handle in list(self._attempts):
             self.end_attempt(handle, None)
         for request_id in list(self._answering):
-            self.end_trace(request_id, "its API worker has ended", time.monotonic())
+            self.end_trace(request_id, "the API worker has exited", time.monotonic())
         for project_id, size in list(self._uploading.items()):
             self.upload(project_id, -size)
         if self._uploading:

@@ -48,7 +48,7 @@ def main(files: list[str]) -> None:
                 os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
                 Worker(*descriptors).run()
             except Exception:
-                logging.getLogger(__name__).exception("this API worker ends")
+                logging.getLogger(__name__).exception("this API worker failed and is exiting")
             finally:
                 os._exit(0)
         for descriptor in descriptors:
