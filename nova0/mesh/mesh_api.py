@@ -67,20 +67,20 @@ class MeshAPI(Surface):
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def ping(self) -> Annotated[float, "seconds"]:  # type: ignore[empty-body]
-        """Wall clock there: a round trip that went through the node's loop."""
+        """Return the node's wall clock. A reply shows that its event loop is running."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def describe(self) -> list[dict[str, Any]]:  # type: ignore[empty-body]
-        """Every method offered there: its signature, arguments with types and units, time-outs in seconds, who may
-        call it (nova0.mesh.calls.describing)."""
+        """Describe every method of the node: signature, argument types and units, timeouts in seconds, and allowed
+        callers (nova0.mesh.calls.describing)."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def tasks(self) -> list[TaskReport]:  # type: ignore[empty-body]
-        """The periodic tasks of the agents there."""
+        """List the periodic tasks of the node's agents."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def cards(self) -> list[MemberReport]:  # type: ignore[empty-body]
-        """The members as that node sees them, itself included."""
+        """Return the members as that node sees them, itself included."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def members(self) -> list[Member]:  # type: ignore[empty-body]
@@ -88,51 +88,52 @@ class MeshAPI(Surface):
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def challenge(self) -> bytes:  # type: ignore[empty-body]
-        """For one call with an operator's authority that the caller brings to this node within a minute."""
+        """Return a challenge for one operator call from the caller to this node. It is valid for one minute."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def operator(self, key: bytes) -> Signed:  # type: ignore[empty-body]
-        """Of the controller that made the operator with this key (Ed25519, 32 bytes): the newest certificate."""
+        """Return the newest certificate of the operator with this key (Ed25519, 32 bytes). Call this on the controller
+        that created the operator."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def totals(self) -> Totals:  # type: ignore[empty-body]
-        """What the node has done since its start, in sums: calls, casts, bytes, latencies."""
+        """Return the node's totals since it started: calls, casts, bytes and latencies."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def metrics(self) -> list[Family]:  # type: ignore[empty-body]
-        """Every counter, gauge and histogram of the node, as Prometheus would be told."""
+        """Return every counter, gauge and histogram that the node exports to Prometheus."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def links(self) -> list[LinkReport]:  # type: ignore[empty-body]
-        """The links that this node has dialled, or tries to."""
+        """List the node's outgoing links, including those that are still connecting."""
 
     @call(allow=CONTROLLER, timeout=SHORT, repeatable=True)
     def adopt(self, claim: StoreClaim) -> int:  # type: ignore[empty-body]
-        """The operator says that the caller's store is the right one. Returns the epoch of the newest
-        adoption taken there: higher than the one claimed where another was taken before."""
+        """Accept the caller's database at the operator's request. Return the epoch of the node's latest acceptance,
+        which exceeds the claimed epoch if the node already has a newer one."""
 
     @call(allow=(CONTROLLER, HOST), timeout=SHORT, repeatable=True)
     def recertify(self, key: bytes) -> Chain:  # type: ignore[empty-body]
-        """Of a controller: a certificate for another key (CURVE, 32 bytes) of the caller's machine."""
+        """Issue a certificate for a new key (CURVE, 32 bytes) of the caller's machine. Only controllers serve this."""
 
     @call(allow=(CONTROLLER, HOST), timeout=SHORT, repeatable=True)
     def moved(self, chain: Chain, card: NodeInfo) -> None:
-        """The caller goes on under this certificate, at the ports of this info."""
+        """Record the caller's new certificate and ports."""
 
     @call(allow=(CONTROLLER, HOST), timeout=SHORT, repeatable=True)
     def retire(self, old: Signed) -> None:
-        """Of a controller: revoke the key of an earlier certificate of the caller's machine."""
+        """Revoke the key of an earlier certificate of the caller's machine. Only controllers serve this."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def leave(self) -> None:
-        """Of a controller: the caller's machine leaves the cluster. Its key is evicted for good, which frees its
-        name. Raises NotAllowed for a controller's machine, JoinRefused where it cannot sign."""
+        """Remove the caller's machine from the cluster, revoke its key permanently and free its name. Only controllers
+        serve this. Raises NotAllowed for a controller's machine, and JoinRefused if this node cannot sign."""
 
     @call(allow=CONTROLLER, timeout=SHORT, repeatable=True)
     def reissued(self, chain: Chain) -> None:
-        """The callee's own certificate, made anew by another signer."""
+        """Install this node's certificate after another signer has reissued it."""
 
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def trust(self, known: Trust) -> Trust:  # type: ignore[empty-body]
-        """Which root counts, by the records of each change of it, and which signers by its word: the caller's
-        knowledge, taken if it is newer and its signatures hold; the answer is what is known there then."""
+        """Exchange the root rotation records and the list of signers. The node accepts the caller's version if it is
+        newer and correctly signed, then returns its current version."""

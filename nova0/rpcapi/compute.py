@@ -41,69 +41,73 @@ class ComputeAPI(Surface):
 
     @call(timeout=LONG, allow=CONTROLLER)
     def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:  # type: ignore[empty-body]
-        """Fetch the image, make disks, taps and the guest's definition; start nothing. Idempotent.
+        """Fetch the image and create the guest's disks, taps and definition, without starting it. Idempotent.
 
-        `networks`: each whole in one piece; the host asks for those that are left out.
-        Progress: {"stage": "image"|"disk"|"network"|"define", "percent": 0..100}.
-        Raises Stale, NoSpace, ImageUnusable, NetworkError, DriverError."""
+        Each entry in `networks` must be a complete view. The host requests any missing networks. Progress: {"stage":
+        "image"|"disk"|"network"|"define", "percent": 0..100}. Raises Stale, NoSpace, ImageUnusable, NetworkError,
+        DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def start(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
-        """Start a prepared, stopped or suspended guest, with the conductor's permission (`ConductorAPI.may_start`),
-        and only within the lease granted. A running guest is left as it is.
-        Raises Stale, InstanceNotFound, StartRefused, NetworkError, DriverError."""
+        """Start a prepared, stopped or suspended guest within the lease granted by `ConductorAPI.may_start`. Do nothing
+        if the guest is running. Raises Stale, InstanceNotFound, StartRefused, NetworkError, DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def stop(self, uuid: Uuid, generation: Generation, shutdown_timeout_s: Seconds) -> GuestInfo:  # type: ignore[empty-body]
-        """Ask the guest to shut down (again every 10 s); after `shutdown_timeout_s` cut its power.
-        0 cuts at once. A stopped guest is left as it is. Raises Stale, InstanceNotFound, DriverError."""
+        """Request a guest shutdown every 10 s, and power the guest off after `shutdown_timeout_s` (immediately if 0).
+        Do nothing if the guest is stopped. Raises Stale, InstanceNotFound, DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def reboot(self, uuid: Uuid, generation: Generation, hard: bool) -> GuestInfo:  # type: ignore[empty-body]
-        """Soft: through the guest's own shutdown, falling back to hard when it does not answer.
-        Hard: power cycle from the present definition; also starts a stopped guest, and ends what a call of a
-        lower generation still waits for.
-        Raises Stale, InstanceNotFound, DriverError, and for a guest that was off what `start` does."""
+        """Reboot the guest. A soft reboot shuts it down cleanly, and falls back to a hard reboot if it does not
+        respond.
+
+        A hard reboot power-cycles the guest with its current definition, starts it if it is stopped, and interrupts
+        waiting calls of older generations. Raises Stale, InstanceNotFound, DriverError, and the errors of `start` if
+        the guest was off."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def pause(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
-        """Freeze its processors. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
+        """Pause the guest's vCPUs. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def unpause(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
-        """Let them run on. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
+        """Resume the guest's vCPUs. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def suspend(self, uuid: Uuid, generation: Generation) -> GuestInfo:  # type: ignore[empty-body]
-        """Save its memory on the host and stop it; `start` resumes. Raises as `pause`."""
+        """Save the guest's memory on the host and stop the guest. `start` resumes it. Raises the same errors as
+        `pause`."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def hand_over(self, uuid: Uuid, generation: Generation, shutdown_timeout_s: Seconds) -> None:
-        """As `stop`, where there is a guest. From then on only the controller starts it, no person at the host: it may
-        run elsewhere. Raises Stale, DriverError."""
+        """Stop the guest, if it exists, like `stop`. Afterwards only the controller can start it, not a local operator,
+        because it may be running on another host. Raises Stale, DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def cache_image(self, image: ImageRef) -> None:
-        """Fetch an image with its kernel and ramdisk. Progress as `prepare`. Raises NoSpace, ImageUnusable."""
+        """Fetch an image with its kernel and ramdisk, reporting progress like `prepare`. Raises NoSpace,
+        ImageUnusable."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def redefine(self, instance: Instance, networks: list[NetworkPiece]) -> None:
-        """As `prepare`, around a root disk that must be here. A guest that runs loses its power."""
+        """Prepare the guest like `prepare`, using a root disk that must already be on this host. A running guest is
+        powered off."""
 
     @call(timeout=LONG, allow=CONTROLLER)
     def export_disk(self, uuid: Uuid, generation: Generation, disk: DiskId, copy: DiskId) -> Word:  # type: ignore[empty-body]
-        """Make a copy of the root disk that needs no base image; returns its format. A running guest runs on, and is
-        quiesced where its agent answers. Raises Stale, InstanceNotFound, NoSpace, DriverError, NotSupported."""
+        """Create a standalone copy of the root disk and return its format. A running guest keeps running, and is
+        quiesced if its guest agent responds. Raises Stale, InstanceNotFound, NoSpace, DriverError, NotSupported."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_disk(self, uuid: Uuid, copy: DiskId, peer: Name) -> FileOffer:  # type: ignore[empty-body]
-        """Let that host fetch such a copy, once. Raises DriverError."""
+        """Allow `peer` to fetch a copy from `export_disk` once. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER)
     def receive_disk(self, instance: Instance, disk_format: Word, offer: FileOffer | None, device: Word = "") -> None:
-        """Make a copy the root disk `instance.disk`, grown to its flavor, or the ephemeral disk `device` beside it.
-        Without an offer it is one that was exported here.
-        Raises FileIncomplete (a new offer goes on from there), Stale, NoSpace, ImageUnusable, DriverError."""
+        """Install a copy as the root disk `instance.disk`, grown to the flavor's size, or as the ephemeral disk
+        `device`. Without an offer, use a copy exported on this host. Raises FileIncomplete (a new offer resumes the
+        transfer), Stale, NoSpace, ImageUnusable, DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def read_firmware_state(self, uuid: Uuid, generation: Generation, disk: DiskId) -> FirmwareState:  # type: ignore[empty-body]
@@ -112,34 +116,35 @@ class ComputeAPI(Surface):
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def write_firmware_state(self, uuid: Uuid, generation: Generation, disk: DiskId, state: FirmwareState) -> None:
-        """Give that state to the guest that is defined with `disk`, unless it has already started here.
-        Raises Stale, InstanceNotFound, NoSpace, DriverError, NotSupported."""
+        """Set the UEFI variables and TPM state of the guest defined with `disk`, unless it has already started on this
+        host. Raises Stale, InstanceNotFound, NoSpace, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def link_disk(self, instance: Instance, host: HostName, disk: DiskId) -> None:
-        """Make the `disk` that `host` has on shared storage the root disk `instance.disk` here, too (decision 39).
-        Raises Stale, ImageUnusable, DriverError."""
+        """Link `host`'s `disk` on shared storage as the root disk `instance.disk` on this host (decision 39). Raises
+        Stale, ImageUnusable, DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def unlink_disk(self, uuid: Uuid, host: HostName, disk: DiskId) -> None:
-        """Take that disk from a host that was evacuated, so that it can start no guest on it. Raises DriverError."""
+        """Remove an evacuated host's link to a shared disk, so that it cannot start a guest from the disk. Raises
+        DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def drop_disk(self, uuid: Uuid, generation: Generation, disk: DiskId) -> None:
-        """Remove that disk or copy with the blank ones beside it, and end what calls of lower generations still do.
-        Never Stale: ids of disks are not used again. Raises DriverError."""
+        """Remove a disk or copy and its associated blank disks, and cancel calls of older generations. Never raises
+        Stale, because disk IDs are not reused. Raises DriverError."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def prepare_incoming(self, instance: Instance, networks: list[NetworkPiece], mode: MigrationMode) -> None:
-        """As `prepare`, with a root disk that is empty or was linked: for a guest that is to come by live migration
-        (decision 38). Raises also NotSupported."""
+        """Prepare for an incoming live migration like `prepare`, with an empty or linked root disk (decision 38). Also
+        raises NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def offer_incoming(  # type: ignore[empty-body]
         self, uuid: Uuid, generation: Generation, source: HostName, mode: MigrationMode
     ) -> dict[Word, Ticket]:
-        """Let that host send the guest, once: a ticket for each stream. It is held paused until the source or
-        `end_incoming` says that it is off there. Raises Stale, InstanceNotFound."""
+        """Allow `source` to send the guest once, and return a ticket for each stream. The guest stays paused until the
+        source or `end_incoming` confirms that it is off on the source. Raises Stale, InstanceNotFound."""
 
     @call(timeout=SHORT, allow=HOST)
     def take_connections(self, uuid: Uuid, port_id: Uuid, connections: TrackedConnections) -> None:
@@ -148,8 +153,9 @@ class ComputeAPI(Surface):
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def end_incoming(self, uuid: Uuid, generation: Generation, order: TargetOrder, run: bool) -> TargetState:  # type: ignore[empty-body]
-        """Take nothing more. A guest that has not come whole is discarded; `order` is for one that has, and has not run
-        yet. Raises Stale; DriverError, also while memory still comes by post-copy."""
+        """Stop receiving a migration and discard an incomplete guest. `order` applies to a guest that has arrived
+        completely but has not run yet. Raises Stale, DriverError (also while post-copy is still transferring
+        memory)."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def begin_outgoing(
@@ -161,173 +167,178 @@ class ComputeAPI(Surface):
         tickets: dict[Word, Ticket],
         mode: MigrationMode,
     ) -> None:
-        """Begin to send a running or paused guest to that host, which takes its frames at `tunnel_address`. It goes on
-        without the controller. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
+        """Start migrating a running or paused guest to `target`, which receives its traffic at `tunnel_address`. The
+        migration continues without the controller. Raises Stale, InstanceNotFound, DriverError, NotSupported."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def watch_outgoing(self, uuid: Uuid, generation: Generation, wish: MigrationWish) -> MigrationProgress:  # type: ignore[empty-body]
-        """How far that is, at its end or after half a second."""
+        """Wait up to half a second for the outgoing migration to end, and return its progress."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def end_outgoing(self, uuid: Uuid, generation: Generation, run: bool) -> SourceState:  # type: ignore[empty-body]
-        """Send nothing more of a lower generation. A guest that is still here is this host's again, and with `run` is
-        unpaused. Raises Stale, DriverError."""
+        """Stop any outgoing migration of an older generation. If the guest is still here, this host owns it again, and
+        unpauses it if `run` is set. Raises Stale, DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def attach_interface(self, uuid: Uuid, generation: Generation, port_id: Uuid) -> None:
-        """Give the guest that port, if the store says that it is the server's (`ConductorAPI.instance`).
-        Raises Stale, InstanceNotFound, NetworkError, DriverError, NotSupported."""
+        """Attach a port to the guest, if the database assigns it to the server (`ConductorAPI.instance`). Raises Stale,
+        InstanceNotFound, NetworkError, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def detach_interface(self, uuid: Uuid, generation: Generation, port: Port) -> None:
-        """Take it away; its tap is gone also where the guest does not let go. Raises as `attach_interface`."""
+        """Detach a port, and remove its tap even if the guest does not release the device. Raises the same errors as
+        `attach_interface`."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def change_cdrom(self, uuid: Uuid, generation: Generation) -> None:
-        """Make its CD drive what the store says (`ConductorAPI.instance`). Of a guest that runs only the CD changes.
-        Raises Stale, InstanceNotFound, NoSpace, ImageUnusable, DriverError, NotSupported."""
+        """Update the guest's CD drive to match the database (`ConductorAPI.instance`). In a running guest, only the
+        medium changes. Raises Stale, InstanceNotFound, NoSpace, ImageUnusable, DriverError, NotSupported."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def change_volumes(self, uuid: Uuid, generation: Generation) -> None:
-        """Give the guest the volumes that the store says (`ConductorAPI.instance`), and no others. One that runs is
-        seen to let go of each. Raises Stale, InstanceNotFound, VolumeError, DriverError, NotSupported."""
+        """Attach and detach volumes to match the database (`ConductorAPI.instance`), and verify that a running guest
+        releases each detached volume. Raises Stale, InstanceNotFound, VolumeError, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def mirror_volume(self, uuid: Uuid, generation: Generation, mirror: Mirror) -> Percent:  # type: ignore[empty-body]
-        """Begin it, or say how far it is: 100 only once it is whole. It lasts until `change_volumes` at a later
-        generation. Raises as that does; DriverError for one that has failed."""
+        """Start mirroring a volume, or return the progress, which is 100 only when the mirror is complete. Mirroring
+        continues until `change_volumes` is called with a later generation. Raises the same errors as `change_volumes`,
+        and DriverError if the mirror has failed."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def pivot_volume(self, uuid: Uuid, generation: Generation, attachment_id: Uuid) -> None:
-        """Pause the guest, and give it the whole mirror on that attachment for its disk. `change_volumes` lets it go
-        on if the store agrees, and else cuts its power. Raises as `mirror_volume`."""
+        """Pause the guest and switch its disk to the completed mirror on this attachment. `change_volumes` then resumes
+        the guest if the database agrees, and otherwise powers it off. Raises the same errors as `mirror_volume`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def extend_volume(self, uuid: Uuid, attachment_id: Uuid, size_gb: Count) -> None:
-        """Tell a guest that runs with that attachment of the size to which its pool has grown the volume. Any other
-        finds it at its start. Raises DriverError, NotSupported."""
+        """Notify a running guest that the attached volume has grown. Other guests see the new size when they start.
+        Raises DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def freeze(self, uuid: Uuid, generation: Generation) -> bool:  # type: ignore[empty-body]
-        """Whether its guest agent holds its file systems still: until `thaw`, and for a minute at most. Raises as
-        `pause`."""
+        """Freeze the guest's file systems through its guest agent, and return whether that succeeded. The freeze lasts
+        until `thaw`, or for at most one minute. Raises the same errors as `pause`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def thaw(self, uuid: Uuid) -> bool:  # type: ignore[empty-body]
-        """Whether the freeze is known to have lasted until now. Raises DriverError."""
+        """Thaw the guest's file systems, and return whether they are known to have stayed frozen until now. Raises
+        DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def set_admin_password(self, uuid: Uuid, generation: Generation, password: Name) -> None:
-        """By the guest agent, for the image's os_admin_user or root. Raises as `pause`."""
+        """Set the password of the image's os_admin_user, or root, through the guest agent. Raises the same errors as
+        `pause`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, destructive=True)
     def trigger_crash_dump(self, uuid: Uuid, generation: Generation) -> None:
-        """Send the guest a non-maskable interrupt. Raises as `pause`."""
+        """Send the guest a non-maskable interrupt. Raises the same errors as `pause`."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def spans(self, request_id: Word) -> HostSpans:  # type: ignore[empty-body]
-        """What this process did for that request of the API, as far as it still knows."""
+        """Return the trace spans that this process still has for an API request."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def diagnostics(self, uuid: Uuid) -> Diagnostics:  # type: ignore[empty-body]
-        """The guest's counters. Raises InstanceNotFound, DriverError, NotSupported."""
+        """Return the guest's diagnostic counters. Raises InstanceNotFound, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def counters(self) -> CountersOfGuests:  # type: ignore[empty-body]
-        """Of all guests that are not off. Raises DriverError, NotSupported."""
+        """Return the counters of all guests that are not powered off. Raises DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def doctor(self) -> Checks:  # type: ignore[empty-body]
-        """What `nova0 doctor` finds on this machine now."""
+        """Run the checks of `nova0 doctor` on this host and return the results."""
 
     @call(timeout=LONG, allow=CONTROLLER, destructive=True)
     def delete(self, uuid: Uuid, generation: Generation) -> None:
-        """Remove guest, disks, taps, leases and metadata, and leave a tombstone at `generation`, even
-        for an instance this host never met. Idempotent. Raises Stale, DriverError."""
+        """Remove the guest and its disks, taps, leases and metadata. Leave a tombstone at `generation`, even if the
+        instance is unknown on this host. Idempotent. Raises Stale, DriverError."""
 
     @call(timeout=SHORT, allow=(CONTROLLER, SELF), repeatable=True)
     def inspect(self, uuid: Uuid) -> GuestInfo | None:
-        """The guest as the hypervisor has it now; None when there is none. Raises DriverError."""
+        """Return the guest's current state from the hypervisor, or None if the guest does not exist. Raises
+        DriverError."""
 
     @call(timeout=NORMAL, allow=(CONTROLLER, SELF), repeatable=True)
     def guests(self) -> list[GuestInfo]:  # type: ignore[empty-body]
-        """All guests of this cluster on this host. Raises DriverError."""
+        """List this cluster's guests on this host. Raises DriverError."""
 
     @call(timeout=NORMAL, allow=SELF, repeatable=True)
     def held(self) -> list[HeldGuest]:  # type: ignore[empty-body]
-        """All guests and unfinished instances here, for people; `kept` names those that the store does not place here
-        and that this host keeps in doubt."""
+        """List all guests and partly created instances on this host, for display. `kept` identifies orphaned guests,
+        which the database does not assign to this host and which are not deleted automatically."""
 
     @call(timeout=LONG, allow=SELF)
     def release(self, uuids: list[Uuid]) -> list[Uuid]:  # type: ignore[empty-body]
-        """Remove these of the guests that are kept in doubt, on the word of a person at this machine. Returns
-        what is gone. Raises StoreMismatch where the store itself is in doubt, DriverError."""
+        """Remove the given orphaned guests at a local operator's request, and return those that were removed. Raises
+        StoreMismatch if the database is not trusted, DriverError."""
 
     @call(timeout=NORMAL, allow=SELF)
     def start_here(self, uuid: Uuid) -> GuestInfo:  # type: ignore[empty-body]
-        """Start a stopped guest that ran here before, on the word of a person at this machine; it is reported to the
-        controller when that answers. A running guest is left as it is. Raises InstanceNotFound, StartRefused for a
-        guest that the cloud does not place here or that never ran here or is being moved,
-        NetworkError, DriverError."""
+        """Start a stopped guest at a local operator's request, and report that when the controller is reachable. Do
+        nothing if the guest is running. Raises InstanceNotFound, NetworkError, DriverError, and StartRefused if the
+        guest is not assigned to this host, never ran here or is being migrated."""
 
     @call(timeout=LONG, allow=SELF)
     def stop_here(self, uuid: Uuid, shutdown_timeout_s: Seconds) -> GuestInfo:  # type: ignore[empty-body]
-        """As `stop`, on the word of a person at this machine; it is reported to the controller when that
-        answers. Raises InstanceNotFound, DriverError."""
+        """Stop a guest like `stop` at a local operator's request, and report that when the controller is reachable.
+        Raises InstanceNotFound, DriverError."""
 
     @call(timeout=LONG, allow=SELF)
     def reboot_here(self, uuid: Uuid, shutdown_timeout_s: Seconds) -> GuestInfo:  # type: ignore[empty-body]
-        """`stop_here` and `start_here` as one; with 0 a power cycle. What `start_here` refuses is not stopped."""
+        """Run `stop_here` and then `start_here`. A timeout of 0 power-cycles the guest. A guest that `start_here` would
+        refuse is not stopped."""
 
     @call(timeout=NORMAL, allow=(CONTROLLER, SELF), repeatable=True)
     def inventory(self) -> dict[Word, list[Line]]:  # type: ignore[empty-body]
-        """Everything of this cluster found on the machine, for leak checks:
-        {"guests": [uuid], "disks": [uuid], "taps": [name], "bridges": [name], "leases": [mac],
-        "rules": [port id], "metadata": [uuid]}."""
+        """List this cluster's resources on the host, for leak checks: {"guests": [uuid], "disks": [uuid], "taps":
+        [name], "bridges": [name], "leases": [mac], "rules": [port id], "metadata": [uuid]}."""
 
     @call(timeout=SHORT, allow=(CONTROLLER, SELF), repeatable=True)
     def host_state(self) -> HostState:  # type: ignore[empty-body]
-        """Capacity and nature, measured now."""
+        """Measure and return the host's capacity and capabilities."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def vote(self) -> None:
-        """The calling host gets no answer from the controller, and counts this one for its majority (decision 39)."""
+        """Vote for the calling host, which cannot reach the controller and counts this host towards its majority
+        (decision 39)."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def since_vote(self, host: HostName) -> Seconds:  # type: ignore[empty-body]
-        """For how long it is certain that this one has not voted for that host."""
+        """Return the number of seconds for which this host has definitely not voted for `host`."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_image(self, image_id: PathPart, digest: bytes, peer: Name) -> Ticket:  # type: ignore[empty-body]
-        """A ticket for that node to fetch an image from this host, where it lies verified and with that digest.
-        Raises ImageUnusable where it does not."""
+        """Return a ticket that lets `peer` fetch a cached image. Raises ImageUnusable unless this host has a verified
+        copy with that digest."""
 
     @call(timeout=SHORT, allow=(CONTROLLER, SELF), repeatable=True)
     def console_log(self, uuid: Uuid, most_bytes: Count) -> bytes:  # type: ignore[empty-body]
-        """The last `most_bytes` of the guest's serial log. Raises InstanceNotFound, NotSupported."""
+        """Return the last `most_bytes` bytes of the guest's serial log. Raises InstanceNotFound, NotSupported."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def console_kinds(self, uuid: Uuid) -> list[ConsoleKind]:  # type: ignore[empty-body]
-        """The consoles that the guest has. Raises InstanceNotFound, DriverError, NotSupported."""
+        """List the guest's console types. Raises InstanceNotFound, DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def open_console(self, uuid: Uuid, kind: ConsoleKind, project_id: Name) -> Ticket:  # type: ignore[empty-body]
-        """A ticket for a stream with the bytes of its screen (RFB) or its serial port, counted for that project.
-        Raises as `console_kinds`, and NotRunning, TooManyConsoles."""
+        """Return a stream ticket for the guest's VNC (RFB) or serial console. The session counts towards the project's
+        limit. Raises NotRunning, TooManyConsoles and the errors of `console_kinds`."""
 
     @call(timeout=NORMAL, allow=SELF)
     def open_console_here(self, uuid: Uuid, kind: ConsoleKind) -> Line:  # type: ignore[empty-body]
-        """The same for a person at this machine: the path of a UNIX socket that takes one connection of the host
-        process's own user."""
+        """Open a console for a local operator. Return the path of a UNIX socket that accepts one connection from the
+        user that runs the host process."""
 
     @call(timeout=NORMAL, allow=(CONTROLLER, SELF), repeatable=True)
     def screenshot(self, uuid: Uuid, project_id: Name) -> bytes:  # type: ignore[empty-body]
-        """Its screen as a PNG. Raises as `open_console`."""
+        """Return a PNG screenshot of the guest. Raises the same errors as `open_console`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
     def update_metadata(self, instance: Instance) -> None:
-        """Replace what the metadata service shows the guest, after its name or properties changed.
-        Raises Stale, InstanceNotFound."""
+        """Update the guest's data in the metadata service after its name or properties change. Raises Stale,
+        InstanceNotFound."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def has_seen_newer_store(self) -> bool:  # type: ignore[empty-body]
@@ -348,7 +359,8 @@ class ComputeAPI(Surface):
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def resume_capture(self, capture_id: Uuid) -> None:
-        """Let a held guest continue. If this comes too late, the guest has continued and the capture fails."""
+        """Resume a guest that `begin_capture` paused. If this call is too late, the guest has already resumed and the
+        capture fails."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def capture_status(self, capture_id: Uuid) -> CaptureStatus:  # type: ignore[empty-body]

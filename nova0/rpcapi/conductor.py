@@ -42,97 +42,103 @@ class ConductorAPI(Surface):
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def may_start(self, uuid: Uuid, generation: Generation) -> Annotated[Count, "milliseconds"]:  # type: ignore[empty-body]
-        """Permission to start this instance, valid for the milliseconds returned. The host starts its clock before it
-        sends this call, so a slow answer can only shorten the time. Raises StartRefused, Stale."""
+        """Grant a lease to start the instance, and return its duration in milliseconds. The host starts its timer
+        before sending the call, so a slow reply can only shorten the lease. Raises StartRefused, Stale."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def volume_connection(self, uuid: Uuid, attachment_id: Uuid) -> Connection:  # type: ignore[empty-body]
-        """The calling host's way to a volume of a server that is placed on it, or migrates to it live. No other host
-        has one by then, but the other end of that migration. Raises InstanceNotFound, VolumeError."""
+        """Return the connection details for a volume of a server that is assigned to the calling host or is
+        live-migrating to it. On return, no other host has access, except the other end of that migration. Raises
+        InstanceNotFound, VolumeError."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def report(self, state: HostState) -> None:
-        """The calling host's capacity, at its start and whenever it changes."""
+        """Record the calling host's capacity. Hosts call this at startup and whenever their capacity changes."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def certify(self, public_key: PublicKey) -> HostCertificate:  # type: ignore[empty-body]
-        """A certificate for NBD in TLS, in the calling host's name and no other."""
+        """Issue a certificate for NBD over TLS that is valid only for the calling host's name."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def renew_lease(self, promise: SelfFence) -> Annotated[tuple[HostName, ...], Meta(max_length=MOST_VOTERS)]:  # type: ignore[empty-body]
-        """The calling host holds to this promise, and to no earlier one. Returns the voters for its next."""
+        """Record the calling host's self-fencing promise, which replaces any earlier one. Return the voters for its
+        next promise."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def instance(self, uuid: Uuid) -> Instance:  # type: ignore[empty-body]
-        """That instance as it is now. Raises InstanceNotFound unless it is placed on the calling host."""
+        """Return the instance's current state. Raises InstanceNotFound unless it is assigned to the calling host."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def password_posted(self, uuid: Uuid, encrypted: Base64) -> Base64:  # type: ignore[empty-body]
-        """A guest left its encrypted password. Returns the one that is kept: the first stays until its user clears it.
-        Raises as `instance`, BadArguments."""
+        """Store the encrypted password that a guest posted, and return the stored password. The first password is kept
+        until the user clears it. Raises BadArguments and the errors of `instance`."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def report_bandwidth(self, uuid: Uuid, nics: Nics) -> None:
-        """The counters of a guest's interfaces; ignored unless it is placed on the calling host."""
+        """Record a guest's NIC counters. Ignored unless the guest is assigned to the calling host."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def instances_after(self, number: int) -> list[Instance]:  # type: ignore[empty-body]
-        """Some of the instances the store places on the calling host, for its start and its audits: those that
-        follow this `Instance.number`, in order; 0 for the first, none when there are no more. Their ports come
-        without rules, which come with `networks_after`."""
+        """Return the next page of instances assigned to the calling host, ordered by `Instance.number`, for startup and
+        audits. Pass 0 for the first page. An empty page ends the list. Ports omit their security group rules, which
+        `networks_after` returns."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def reconcile_guests(  # type: ignore[empty-body]
         self, guests: Annotated[list[GuestInfo], Meta(max_length=MOST_GUESTS)]
     ) -> list[UnassignedGuest]:
-        """Report all guests that the calling host holds; returns those that the store does not place there, with why
-        and at which generation. The controller takes up what differs (power states), and asks the host to delete
-        each of these by a call of its own; the answer alone lets a host remove no more than a few."""
+        """Compare all of the calling host's guests with the database. Return the guests that are not assigned to that
+        host, each with a reason and a generation.
+
+        The controller records changed power states, and deletes each unassigned guest with a separate call. The reply
+        alone allows the host to remove only a few guests."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def replay(self, uuid: Uuid, actions: Annotated[list[LocalAction], Meta(max_length=MOST_LOCAL_ACTIONS)]) -> None:
-        """What persons did to a guest at the calling host becomes actions of its server, each once. Ignored unless it
-        is placed there."""
+        """Record local operators' actions on a guest as server actions, each only once. Ignored unless the guest is
+        assigned to the calling host."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def networks_after(self, after: PageMark) -> NetworkPieces:  # type: ignore[empty-body]
-        """Some of the views of all networks with a port on the calling host: "" for the first, then as each answer
-        says. All of them are the whole desired state."""
+        """Return the next page of views of the networks with a port on the calling host. Pass "" first, then the marker
+        from each reply. Together, the pages form the complete desired state."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def routers_after(self, after: Uuid | None) -> RouterViews:  # type: ignore[empty-body]
-        """Some of the routers that the calling host must run: None for the first, then as each answer says."""
+        """Return the next page of routers that the calling host must run. Pass None first, then the marker from each
+        reply."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def report_lease(self, port_id: Uuid, address: Ipv4) -> Line:  # type: ignore[empty-body]
-        """The DHCP server of a physical network gave this address to a port that is bound to the calling host.
-        Returns why the port can't have it; "" where it has it now."""
+        """Record the address that a physical network's DHCP server leased to a port bound to the calling host. Return
+        "" on success, or the reason for rejecting the address."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def exposed_after(self, after: Uuid | None) -> ExposedPorts:  # type: ignore[empty-body]
-        """Some of the exposed ports that the calling host listens on, or whose servers it has: None for the first,
-        then as each answer says."""
+        """Return the next page of exposed ports that the calling host listens on or whose servers it runs. Pass None
+        first, then the marker from each reply."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def host_leaves(self) -> list[Uuid]:  # type: ignore[empty-body]
-        """The calling host leaves the cluster for good and removes its guests as soon as this is answered: its
-        servers end in ERROR with a fault that says so, and it is forgotten. Asked again it goes on where it was.
-        Returns the uuids of those servers. Raises NotAllowed for the controller's own machine, Busy while a
-        guest migrates live from or to it."""
+        """Remove the calling host from the cluster permanently. Set its servers to ERROR with an explanatory fault, and
+        return their UUIDs. The host removes its guests when it receives the reply.
+
+        A repeated call resumes the removal. Raises NotAllowed for the controller's own machine, and Busy during a live
+        migration from or to the host."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def vpns(self) -> Annotated[list[VpnView], Meta(max_length=MOST_VPNS)]:  # type: ignore[empty-body]
-        """All VPN servers that the calling host must run."""
+        """List the VPN servers that the calling host must run."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def report_vpns(self, states: Annotated[list[VpnState], Meta(max_length=MOST_VPNS)]) -> None:
-        """What became of them; those of other hosts are ignored."""
+        """Record the states of the calling host's VPN servers. VPN servers of other hosts are ignored."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def underlay_peers(self) -> list[UnderlayPeer]:  # type: ignore[empty-body]
-        """The hosts that encrypt their tunnels and are not evicted, as each reported itself."""
+        """Return the reported details of the hosts that encrypt their tunnels, excluding evicted hosts."""
 
     @cast(allow=HOST)
     def power_changed(self, uuid: Uuid, generation: Generation, power_state: PowerState, reason: Line = "") -> None:
-        """A guest changed by itself (shut down inside, crashed, paused for `reason`). Lost ones are caught by
-        `reconcile_guests`."""
+        """Record an unrequested power state change: the guest shut down, crashed or was paused for `reason`.
+        `reconcile_guests` recovers from lost messages."""

@@ -19,14 +19,15 @@ class ImagesAPI(Surface):
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def stat(self, image_id: PathPart) -> ImageRef:  # type: ignore[empty-body]
-        """The image as it is now. Raises ImageUnusable when it is not active."""
+        """Return the image's current metadata. Raises ImageUnusable when it is not active."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def holders(self, image_id: PathPart) -> ImageHolders:  # type: ignore[empty-body]
-        """Who to fetch it from, and the digest that proves each block. The first time for an image it is hashed: a
-        second for each GB or so. Raises ImageUnusable, with `coming` while it is fetched from its image store."""
+        """Return the hosts that have the image, and the digest that verifies each block. The first call hashes the
+        image, which takes about one second per GB. Raises ImageUnusable, with `coming` set while the image is being
+        fetched from its image store."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def ticket(self, image_id: PathPart, holder: HostName) -> Ticket:  # type: ignore[empty-body]
-        """A ticket for the calling node to fetch it from that one of its holders. Raises ImageUnusable where it
-        is not there (any more, or not yet whole), Unreachable."""
+        """Return a ticket that lets the calling node fetch the image from `holder`. Raises ImageUnusable if `holder`
+        has no complete copy, Unreachable."""

@@ -16,45 +16,46 @@ class NetworkAPI(Surface):
 
     @cast(allow=CONTROLLER)
     def changed(self, network_id: Uuid, revision: Generation) -> None:
-        """Something of this network changed: whoever carries it with a lower revision asks
-        `ConductorAPI.networks_after` again."""
+        """Announce a network change. Hosts with an older revision call `ConductorAPI.networks_after` again."""
 
     @cast(allow=CONTROLLER)
     def router_changed(self, router_id: Uuid, candidates: tuple[HostName, ...]) -> None:
-        """Something of this router changed: whoever runs it, or may hold its external address, asks again."""
+        """Announce a router change. Hosts that run the router or are candidates for its external address fetch it
+        again."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def apply(self, view: NetworkView) -> None:
-        """Make the host carry exactly this view (unless a newer one is applied). Raises NetworkError."""
+        """Configure the network on the host to match this view, unless a newer view is already applied. Raises
+        NetworkError."""
 
     @cast(allow=CONTROLLER)
     def vpns_changed(self, host: HostName) -> None:
-        """That host asks `ConductorAPI.vpns` again."""
+        """Notify `host` to call `ConductorAPI.vpns` again."""
 
     @cast(allow=CONTROLLER)
     def underlay_changed(self) -> None:
-        """Whoever encrypts its tunnels asks `ConductorAPI.underlay_peers` again."""
+        """Notify the hosts that encrypt their tunnels to call `ConductorAPI.underlay_peers` again."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def connect(self, network_id: Uuid, ip: Ipv4, port: PortNumber) -> Line:  # type: ignore[empty-body]
-        """Prove that a TCP port of a guest answers; returns the first line it says (ssh banner)."""
+        """Test a guest's TCP port and return the first line received, such as an SSH banner."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def tunnel(self, network_id: Uuid, ip: Ipv4, port: PortNumber, project_id: PathPart) -> Ticket:  # type: ignore[empty-body]
-        """Connect to a TCP port of a guest on this host. The ticket opens a stream of its bytes, which ends when the
-        guest does, or after an hour without any. Raises NetworkError, and Busy where the host has too many, or as many
-        for `project_id` as it leaves to others."""
+        """Connect to a TCP port of a guest on this host, and return a stream ticket for the connection. The stream ends
+        when the guest stops, or after one idle hour. Raises NetworkError, and Busy if the host has too many tunnels or
+        `project_id` already uses as many as remain free."""
 
     @cast(allow=CONTROLLER)
     def exposed_changed(self, host: HostName) -> None:
-        """That host is to ask `ConductorAPI.exposed_after` again."""
+        """Notify `host` to call `ConductorAPI.exposed_after` again."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def expose(self, exposed_id: Uuid) -> bool:  # type: ignore[empty-body]
-        """Ask for the exposed ports now; whether this one is listened on. False: another program has the port. Raises
-        NetworkError where there is another reason."""
+        """Refresh the exposed ports and return whether the host listens on this one. False means that another program
+        uses the port. Raises NetworkError for any other failure."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def exposed_tunnel(self, exposed_id: Uuid) -> Ticket:  # type: ignore[empty-body]
-        """As `tunnel`, for the one host that the controller names as listening for this exposed port, and counted
-        apart from those. Raises NotAllowed for any other, InstanceNotFound where the guest does not run here."""
+        """Open a tunnel for an exposed port, like `tunnel` but with a separate limit. Raises NotAllowed unless the
+        controller assigned the port to the calling host, and InstanceNotFound if the guest is not running here."""

@@ -17,4 +17,5 @@ class NotificationsAPI(Surface):
 
     @cast(allow=CONTROLLER)
     def notify(self, id: Generation, message: dict[str, Any]) -> None:
-        """A versioned notification of Nova's. Ids have no gaps: who misses one reads it at GET /nova0/v1/events."""
+        """Publish a Nova versioned notification. IDs are consecutive, so a subscriber can detect a missed notification
+        and read it from GET /nova0/v1/events."""

@@ -22,37 +22,39 @@ class VolumeAPI(Surface):
     def create(
         self, volume: Volume, source: Source | None = None, image: ImageRef | None = None, key: VolumeKey | None = None
     ) -> None:
-        """Empty, or with the bytes of one of the two. It is there whole or not at all. `key`: of an encrypted one
-        that is no copy; the host does not keep it. Raises ImageUnusable."""
+        """Create a volume atomically: empty, from `source` or from `image`. `key` is for an encrypted volume that is
+        not a clone, and the host does not store it. Raises ImageUnusable."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def delete(self, volume: Volume) -> None:
-        """With its exports and snapshots; its space is free afterwards. A `create` that is under way is ended."""
+        """Delete the volume with its exports and snapshots, and free its space. Cancel a `create` that is in
+        progress."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def extend(self, volume: Volume) -> None:
-        """To its `size_gb`. Raises VolumeError where it has exports and its pool does not extend online."""
+        """Grow the volume to its `size_gb`. Raises VolumeError if it has exports and its pool does not support online
+        extension."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def snapshot(self, volume: Volume, snapshot_id: Uuid) -> None:
-        """Of this moment, also while it is written."""
+        """Take a point-in-time snapshot, even while the volume is being written."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def delete_snapshot(self, volume: Volume, snapshot_id: Uuid) -> None:
-        """One that is not there is no error."""
+        """Delete a snapshot. A missing snapshot is not an error."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def revert(self, volume: Volume, snapshot_id: Uuid) -> None:
-        """It has that snapshot's bytes again, and keeps its size. Raises VolumeError where it has exports."""
+        """Restore the volume's data from a snapshot, keeping its size. Raises VolumeError if it has exports."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def reimage(self, volume: Volume, image: ImageRef, key: VolumeKey | None = None) -> None:
-        """It has that image's bytes, or still its own. Raises VolumeError where it has exports; ImageUnusable."""
+        """Replace the volume's data with an image atomically. Raises VolumeError if it has exports, ImageUnusable."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def set_exports(self, volume: Volume, exports: tuple[Export, ...]) -> Targets | None:
-        """It has these and no others. Those that go are closed hard first, and seen to be closed: once this has
-        returned no write of theirs reaches the volume. None where there are none."""
+        """Replace the volume's exports. Removed exports are forcibly closed and verified first, so none of their writes
+        can reach the volume after this returns. Return None if there are no exports."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def make_copy(
@@ -63,28 +65,30 @@ class VolumeAPI(Surface):
         snapshot_id: Uuid | None = None,
         most_bytes: Size | None = None,
     ) -> None:
-        """A file with its bytes of this moment, also while it is written, or with those of that snapshot. Raises
-        NoSpace with `over` as soon as that has more than `most_bytes`."""
+        """Write a point-in-time copy of the volume or a snapshot to a file, even while the volume is being written.
+        Raises NoSpace with `over` as soon as the file exceeds `most_bytes`."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def offer_copy(self, volume: Volume, copy_id: Uuid, peer: Name) -> FileOffer:  # type: ignore[empty-body]
-        """Let that host fetch such a copy, once. Never Stale."""
+        """Allow `peer` to fetch a copy from `make_copy` once. Never raises Stale."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
     def take_copy(self, volume: Volume, copy_id: Uuid, offer: FileOffer, in_place: bool = False) -> None:
-        """It has the bytes of that qcow2 file, then zeroes up to its `size_gb`; or still its own. One that is not there
-        is made. Its snapshots stay. `in_place`: it shares with them what is the same, but is of no use after a failure.
+        """Replace the volume's data atomically with a qcow2 copy, padded with zeroes to `size_gb`. Create the volume if
+        it is missing, and keep its snapshots. With `in_place`, unchanged data stays shared with the snapshots, but a
+        failure leaves the volume unusable.
 
-        Its progress is {"percent": ...}. Raises FileIncomplete (a new offer goes on from there; `drop_copy` removes
-        what has come), ImageUnusable for a file that names another or is too large, VolumeError while it is in use."""
+        Progress: {"percent": ...}. Raises FileIncomplete (a new offer resumes the transfer, and `drop_copy` removes the
+        partial file), ImageUnusable if the file refers to another file or is too large, and VolumeError if the volume
+        is in use."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def drop_copy(self, volume: Volume, copy_id: Uuid) -> None:
-        """Remove it, or end its making. Never Stale; one that is not there is no error."""
+        """Remove a copy, or cancel its creation. A missing copy is not an error. Never raises Stale."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def public_key(self) -> PublicKey:  # type: ignore[empty-body]
-        """That of this host's certificate for NBD: by it the other end knows which name to expect."""
+        """Return the public key of this host's NBD certificate, from which the peer derives the name to expect."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def exists(self, volume: Volume) -> bool:  # type: ignore[empty-body]

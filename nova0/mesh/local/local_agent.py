@@ -39,12 +39,12 @@ class LocalAgent(Surface):
 
     @surface.call(allow=MEMBER, repeatable=True)
     def members(self) -> list[Member]:
-        """Every node known here; the first is the answering one."""
+        """Return all known nodes, starting with the local node."""
         return self._node.view.members()
 
     @surface.call(allow=MEMBER, repeatable=True)
     def ping(self, agent: str, timeout_s: float = SECONDS) -> dict[str, Any]:
-        """{"node", "ms", "clock_s"}: who answered, how long it took, the wall clock there."""
+        """Ping an agent and return {"node", "ms", "clock_s"}: the node, the round-trip time and its wall clock."""
         return self._node.delegated_calls.ping(agent, timeout_s)
 
     @surface.call(allow=MEMBER)
@@ -57,8 +57,8 @@ class LocalAgent(Surface):
         request_id: str | None = None,
         traceparent: str | None = None,
     ) -> Any:
-        """A method's result. Text is taken for numbers where the method wants those. It is given up when who asked
-        closes the connection."""
+        """Call a method and return its result. Strings are converted where the method expects numbers. The call is
+        cancelled if the client disconnects."""
         self._log("calls %s.%s", agent, method)
         context = {trace.KEY: trace.received(traceparent)} if traceparent else None
         return self._node.delegated_calls.call(
@@ -67,42 +67,44 @@ class LocalAgent(Surface):
 
     @surface.call(allow=MEMBER)
     def cast(self, topic: str, method: str, arguments: dict[str, Any] = {}) -> None:  # noqa: B006
-        """To topic or topic@host."""
+        """Send a one-way message to topic or topic@host."""
         self._log("casts %s.%s", topic, method)
         self._node.pubsub.publisher.cast(topic, method, encode(arguments), plain=True)
 
     @surface.call(allow=MEMBER, repeatable=True)
     def watch(self) -> None:
-        """Events as they come, without end, each as `progress`: {"event": "member", "node", "status", "was", "detail"},
-        {"event": "cast", "topic", "method", "publisher", "arguments"}, {"event": "gap", "topic", "publisher"}, and
-        {"event": "lost", "count"} when this reader was too slow. Begins with {"event": "watching", "node"}."""
+        """Stream events indefinitely as `progress` messages, starting with {"event": "watching", "node"}.
+
+        The events are {"event": "member", "node", "status", "was", "detail"}, {"event": "cast", "topic", "method",
+        "publisher", "arguments"}, {"event": "gap", "topic", "publisher"}, and {"event": "lost", "count"} if the client
+        reads too slowly."""
         self._watching(dispatch.current_call().progress)
 
     @surface.call(allow=MEMBER, repeatable=True)
     def describe(self, agent: str | None = None) -> list[dict[str, Any]]:
-        """Methods of the agents on this node, or of `agent`'s node."""
+        """Describe the methods of the agents on this node, or on `agent`'s node."""
         return self._node.delegated_calls.describe(agent) if agent else self._node.dispatcher.describe()
 
     @surface.call(allow=MEMBER, repeatable=True)
     def everyone(self, method: str, timeout_s: float = SECONDS) -> list[dict[str, Any]]:
-        """[{"node", "answer", "error"}]: what every known node says to "totals", "links" or "describe"."""
+        """Call "totals", "links" or "describe" on every known node, and return [{"node", "answer", "error"}]."""
         return self._node.delegated_calls.everyone(method, timeout_s)
 
     @surface.call(allow=MEMBER, repeatable=True)
     def metrics(self, agent: str | None = None, timeout_s: float = SECONDS) -> list[dict[str, Any]]:
-        """Every counter of this node, or of `agent`'s."""
+        """Return the metrics of this node, or of `agent`'s node."""
         return self._node.delegated_calls.metrics(agent, timeout_s)
 
     @surface.call(allow=MEMBER, repeatable=True)
     def challenge(self, agent: str, method: str) -> dict[str, Any]:
-        """node, topic, challenge: where a call as an operator will go, and what is to be signed for it."""
+        """Return the target node, the topic and the challenge to sign for an operator call."""
         return self._node.delegated_calls.challenge(agent, method)
 
     @surface.call(allow=MEMBER)
     def call_proven(
         self, node: str, topic: str, method: str, body: bytes, request_id: str, proof: bytes, timeout_s: float = 60.0
     ) -> Any:
-        """A call with an operator's proof; `body`: the arguments, encoded as they were signed."""
+        """Call a method with an operator's proof. `body` contains the encoded arguments exactly as they were signed."""
         if not proof:
             raise BadArguments("proof must not be empty", field="proof")
         self._log("calls %s.%s on %s as an operator", topic, method, node)
@@ -110,12 +112,13 @@ class LocalAgent(Surface):
 
     @surface.call(allow=MEMBER, repeatable=True)
     def operator(self, certificate: bytes) -> bytes:
-        """An operator's certificate, or the newer one of a controller. Raises JoinRefused."""
+        """Return the operator's certificate, or a newer one from a controller. Raises JoinRefused."""
         return self._node.delegated_calls.operator(certificate)
 
     @surface.call(allow=MEMBER)
     def certify_agent(self, name: str, key: bytes) -> dict[str, Any]:
-        """host, process, cluster, chain and peers for an agent of the caller's that holds `key` (CURVE, 32 bytes)."""
+        """Issue a certificate for the caller's custom agent with `key` (CURVE, 32 bytes). Return host, process,
+        cluster, chain and peers."""
         node = self._node
         if not name or len(key) != 32:
             raise BadArguments("name must be a string, and key must be 32 bytes", field="key" if name else "name")
@@ -136,14 +139,14 @@ class LocalAgent(Surface):
 
     @surface.call(allow=MEMBER, repeatable=True)
     def tombstones(self) -> list[dict[str, Any]]:
-        """Who was evicted, newest first: name, reason, by, at (seconds since 1970), key (hex), for_good. An evicted
-        node answers this, and nothing else."""
+        """List evictions, newest first: name, reason, by, at (Unix time), key (hex), for_good. This is the only method
+        that an evicted node serves."""
         return as_rows(self._node.roster.tombstones)
 
     @surface.call(allow=MEMBER, repeatable=True)
     def key_of(self, name: str) -> dict[str, Any]:
-        """Of a host, or of a user's agent by HOST/PROCESS: key, node_id (b"" for an agent), cluster, and
-        last_controller: nobody else could sign newcomers in. Raises Unreachable."""
+        """Look up a host, or a custom agent by HOST/PROCESS. Return key, node_id (b"" for an agent), cluster, and
+        last_controller (whether no other node could admit new members). Raises Unreachable."""
         found = self._node.roster.key_of(name)
         if found is None:
             raise Unreachable(f"there is no host {name}: run `nova0 agents` to list the hosts")
@@ -158,31 +161,31 @@ class LocalAgent(Surface):
 
     @surface.call(allow=MEMBER)
     def evict(self, tombstone: bytes) -> list[dict[str, Any]]:
-        """Bring a signed tombstone, whoever does: the signature is the authority."""
+        """Submit a signed eviction record. The signature authorises the eviction, regardless of the caller."""
         self._log("submits an eviction")
         return as_rows(self._node.eviction.evict([tombstone]))
 
     @surface.call(allow=SELF)
     def adopt(self) -> dict[str, Any]:
-        """See mesh.cluster.store_adoption."""
+        """Make the cluster accept this controller's database. See mesh.cluster.store_adoption."""
         self._log("accepts the database")
         return self._node.store_adoption.adopt()
 
     @surface.call(allow=SELF)
     def rekey(self) -> dict[str, Any]:
-        """See mesh.cluster.machine_key_rotation."""
+        """Rotate this machine's key. See mesh.cluster.machine_key_rotation."""
         self._log("rotates this machine's key")
         return self._node.key_rotation.order()
 
     @surface.call(allow=SELF)
     def signers(self, signed: bytes) -> dict[str, Any]:
-        """See mesh.cluster.signer_rotation."""
+        """Apply a new list of certificate signers. See mesh.cluster.signer_rotation."""
         self._log("rotates the signers")
         return self._node.signer_rotation.order(signed)
 
     @surface.call(allow=SELF)
     def root(self, trust: bytes) -> dict[str, Any]:
-        """See mesh.cluster.signer_rotation."""
+        """Apply a root key rotation. See mesh.cluster.signer_rotation."""
         self._log("rotates the root key")
         return self._node.signer_rotation.order_root(trust)
 
