@@ -257,7 +257,7 @@ class MachineKeyRotation:
         if before is None or info.node != peer.node or certificate.node_id != before.node_id:
             raise JoinRefused(f"{peer.node}: that certificate is not for this machine")
         if certificate.serial < before.serial:
-            raise JoinRefused(f"{peer.node}: certificate serial {certificate.serial} is not newer than {before.serial}")
+            raise JoinRefused(f"{peer.node}: certificate serial {certificate.serial} is older than {before.serial}")
         self._roster.prove(chain, info, info.key, peer.info.address)
         if peer.link is not None and certificate.key != before.key:
             peer.link.renew()

@@ -74,13 +74,13 @@ class Telemetry:
         for topic, number in self.pubsub.publisher.sent().items():
             sent[topic.partition("@")[0]] += number
         return [
-            gauge("nova0_info", "Information about this node; the value is always 1.", Sample({"node": this.node, "version": nova0.__version__}, 1)),
+            gauge("nova0_info", "Node info; always 1.", Sample({"node": this.node, "version": nova0.__version__}, 1)),
             gauge(PRE + "up_seconds", "Seconds since this node started.", value=time.monotonic() - counts.started_at),
             counter(PRE + "calls_asked_total", "Calls made by this node, by outcome.", *_outcomes(asked)),
             counter(PRE + "calls_answered_total", "Calls handled by this node, by outcome.", *_outcomes(answered)),
             counter(PRE + "casts_heard_total", "Casts handled by this node, by outcome.", *_outcomes(cast_to)),
-            histogram(PRE + "asked_seconds", "Time from sending a call to receiving its reply, in seconds.", _timings(asked)),
-            histogram(PRE + "answered_seconds", "Time spent running a method on this node, in seconds.", _timings([*answered, *cast_to])),
+            histogram(PRE + "asked_seconds", "Round-trip time of outgoing calls.", _timings(asked)),
+            histogram(PRE + "answered_seconds", "Run time of handled calls.", _timings([*answered, *cast_to])),
             counter(
                 PRE + "calls_refused_total",
                 "Calls rejected before they started.",
@@ -95,7 +95,7 @@ class Telemetry:
                 "Casts published.",
                 *(Sample({"topic": topic}, n) for topic, n in sorted(sent.items())),
             ),
-            counter(PRE + "casts_dropped_total", "Casts dropped because of the concurrency limit.", value=counts.casts_dropped),
+            counter(PRE + "casts_dropped_total", "Casts dropped due to overload.", value=counts.casts_dropped),
             counter(PRE + "gaps_total", "Gaps detected in the sequence of received casts.", value=counts.gaps),
             gauge(PRE + "peers", "Known nodes.", *(Sample({"status": str(s)}, statuses[str(s)]) for s in Status)),
             gauge(PRE + "links", "Outgoing links that are connected.", value=sum(x.up for x in links)),
@@ -119,7 +119,7 @@ class Telemetry:
             counter(PRE + "strangers_refused_total", "Connections and messages refused from non-members.",
                     value=this.refusals.count),
             counter(PRE + "loop_stalls_total", "Times that something blocked the event loop.", value=counts.stalls),
-            counter(PRE + "loop_stalled_seconds_total", "Time that the event loop was blocked, in seconds.", value=counts.stalled_s),
+            counter(PRE + "loop_stalled_seconds_total", "Time the event loop was blocked.", value=counts.stalled_s),
             *process_families(),
         ]  # fmt: skip
 

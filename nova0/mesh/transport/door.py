@@ -98,7 +98,7 @@ class Door:
         serve_curve(socket, pair, DOOR)
         limit(socket, most_bytes=wire.MAX_DOOR_BYTES, handshake_s=handshake_s)
         socket.setsockopt(zmq.ROUTER_MANDATORY, 1)
-        self.port = bind(socket, listen, port, "door")
+        self.port = bind(socket, listen, port, "joining")
         self._monitor = ListenerMonitor(context, socket, refusals, LIFE_S, PER_ADDRESS)
         self._loop_socket = LoopSocket(socket, self._received, routed=True, queue=16)
 
@@ -108,7 +108,7 @@ class Door:
         socket.unbind(f"tcp://{bracket(listen)}:{self.port}")
         socket.setsockopt(zmq.CURVE_SECRETKEY, pair.secret_text)
         socket.setsockopt(zmq.CURVE_PUBLICKEY, pair.public_text)
-        self.port = take_port(socket, listen, self.port) or bind(socket, listen, 0, "door")
+        self.port = take_port(socket, listen, self.port) or bind(socket, listen, 0, "joining")
         self._loop_socket.check_events()
         return self.port
 

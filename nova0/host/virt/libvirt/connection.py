@@ -170,7 +170,9 @@ class Connection:
         uri = urlsplit(self.daemon.uri if self.uses_own else self._uri or SYSTEM)
         paths = parse_qs(uri.query).get("socket") or [path for path in SYSTEM_SOCKETS if Path(path).exists()]
         if uri.scheme not in ("qemu", "qemu+unix") or uri.netloc or uri.path != "/system" or not paths:
-            raise NotSupported(f"{self.host}: live migration needs a local libvirtd: see libvirt.connection_uri")
+            raise NotSupported(
+                f"{self.host}: live migration needs the local system libvirtd: see libvirt.connection_uri"
+            )
         return Path(paths[0])
 
     def troubles(self) -> list[Trouble]:

@@ -281,7 +281,7 @@ class OwnDaemon:
         try:
             folder.mkdir(mode=0o700, exist_ok=True)
             if (status := folder.lstat()).st_uid or not stat.S_ISDIR(status.st_mode):
-                raise PermissionError("the directory does not belong exclusively to root")
+                raise PermissionError("not a directory owned by root")
             (folder / "qemu").mkdir(exist_ok=True)
         except OSError as error:
             raise DriverError(
