@@ -8,7 +8,7 @@ Example:
     NODE             STATUS  TOPICS            ADDRESS          SEEN
     lab1/controller  up      conductor images  10.0.0.11:40123  0.4 s
     lab2/host        down    compute network   10.0.0.12:40551  9.2 s
-        stopped, says lab1
+        stopped (reported by lab1)
     (hidden columns: ROLES, VERSION; add `| cat` to show all)
 
 If a node offers an RPC topic that its certificate does not allow, the DETAIL column shows the problem and the fix.

@@ -13,7 +13,7 @@ Example:
     $ nova0 doctor
     CHECK    STATE    DETAIL
     KVM      warning  KVM does not answer; emulating
-        guests run emulated, slower; turn virtualisation on in the firmware ...
+        guests run emulated, which is slower; enable virtualisation in the firmware ...
     dnsmasq  blocks   not installed (DHCP)
         apt-get install --no-install-recommends dnsmasq-base
     $ nova0 doctor --host lab2

@@ -1,7 +1,7 @@
 """List the guests on this machine, including orphaned guests.
 
 A guest is orphaned if its server was deleted or moved. A host normally removes such guests when it reconciles with the
-controller. If there are too many at once (option max_unassigned_removals), it keeps them and marks them "in doubt", in
+controller. If there are too many at once (option max_unassigned_removals), it keeps them and marks them "orphaned", in
 case the controller is faulty or compromised. They are removed when the controller deletes them individually, or when
 you run `nova0 guests release`.
 

@@ -1,4 +1,4 @@
-"""Delete this machine's orphaned ("in doubt") guests and their disks.
+"""Delete this machine's orphaned guests and their disks.
 
 First verify that they are orphaned: compare `nova0 guests` on this machine with `nova0 ps --all` on the controller. No
 action is needed for guests that the controller assigns to this host again or deletes individually.
@@ -17,9 +17,7 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "server", nargs="*", metavar="SERVER", help='server IDs (default: all guests marked "in doubt")'
-    )
+    parser.add_argument("server", nargs="*", metavar="SERVER", help="server IDs (default: all orphaned guests)")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 

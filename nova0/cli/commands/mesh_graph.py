@@ -9,7 +9,7 @@ Example:
       <-> lab2/host
     lab2/host (host)
       <-> lab1/controller
-      --> lab3/host  broken: link cut
+      --> lab3/host  broken: connection lost
     lab3/host (host): unreachable: lab3/host is down: stopped
     $ nova0 mesh graph --dot | dot -Tsvg > mesh.svg
     $ nova0 mesh graph --png mesh.png

@@ -10,7 +10,7 @@ Example:
     PACKET   STAGE  RESULT
     request  port   sent by port 3f2a... (10.0.0.5) on network private
     ...
-    request  rules  no rule of port 9c1e... lets it in from 10.0.0.5
+    request  rules  no rule of port 9c1e... allows ingress from 10.0.0.5
     dropped: openstack --os-cloud nova0 security group rule create --ingress --protocol tcp --dst-port 5432 ...
 """
 

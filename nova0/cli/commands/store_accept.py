@@ -8,7 +8,7 @@ than the backup. Run it as root on the controller, and again when an unreachable
 Example:
     $ sudo nova0 store accept --adopt
     server web: is on lab1, was on lab2 (updated)
-    server db: is on lab1, and is newer than the store (adopted)
+    server db: is on lab1, and is newer than the database (adopted)
     NODE       RESULT
     lab1/host  accepted database 4f1c09d2, epoch 1
     lab2/host  accepted database 4f1c09d2, epoch 1

@@ -11,7 +11,7 @@ Example:
     12:01:01  first                created
     12:01:04  first                active on lab2
     12:01:07  lab2/host            up -> suspect
-    12:01:09  lab2/host            suspect -> down (stopped, says lab3)
+    12:01:09  lab2/host            suspect -> down (stopped, reported by lab3)
     $ nova0 watch --json | jq .
 """
 

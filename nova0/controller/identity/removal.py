@@ -82,7 +82,10 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
     _delete_empty_networks(project_id)
     left = ", ".join(f"{number} {what}" for what, number in holds(project_id, tables).items() if number)
     if left:
-        raise StillUsed(f"Project {project_id} still has {left}: delete them first (`openstack project cleanup`).")
+        raise StillUsed(
+            f"Project {project_id} still has {left}: delete them first "
+            f"(`openstack project cleanup --project {project_id}`)."
+        )
     groups = SecurityGroupRow.select(SecurityGroupRow.id).where(SecurityGroupRow.project_id == project_id)
     rules = SecurityGroupRuleRow
     rules.delete().where(rules.security_group_id.in_(groups) | rules.remote_group_id.in_(groups)).execute()

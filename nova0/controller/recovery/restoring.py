@@ -138,7 +138,7 @@ def _is_lost(inventory: Inventory, kind: Kind, id: str) -> bool:
     if is_placed and inventory.failed:
         host = min(inventory.failed)
         raise RecoveryRefused(
-            f"{host} may still have {kind} {id} ({inventory.failed[host]}). If that host is gone for good, run "
+            f"{host} may still have {kind} {id} ({inventory.failed[host]}). If that host is lost, run "
             f"`nova0 fence {host}` first"
         )
     return True

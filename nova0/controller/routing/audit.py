@@ -43,31 +43,31 @@ _FAULTS = {  # what is said of each row -> the statement that finds them
     "leaked: {} is allocated to port {} of VPN {}, which no longer exists": (
         f"{_HELD} device_owner = '{VPN}' AND NOT EXISTS (SELECT 1 FROM vpn WHERE vpn.port_id = port.id)"
     ),
-    "missing: port {} of VPN {} no longer exists or has no address": (
+    "not kept: port {} of VPN {} no longer exists or has no address": (
         "SELECT port_id, id FROM vpn WHERE port_id NOT IN (SELECT port_id FROM fixed_address)"
     ),
-    "missing: no port reserves floating IP {} ({}), so it could be allocated twice": (
+    "not kept: no port reserves floating IP {} ({}), so it could be allocated twice": (
         "SELECT address, id FROM floating_ip f "
         "WHERE NOT EXISTS (SELECT 1 FROM fixed_address a WHERE a.port_id = own_port_id AND ip_address = address)"
     ),
-    "missing: interface {} of router {} no longer exists or has no address": (
+    "not kept: interface {} of router {} no longer exists or has no address": (
         "SELECT port_id, router_id FROM router_interface WHERE port_id NOT IN (SELECT port_id FROM fixed_address)"
     ),
-    "missing: gateway {} of router {} no longer exists": (
+    "not kept: gateway {} of router {} no longer exists": (
         "SELECT gateway_port_id, id FROM router WHERE gateway_port_id IS NOT NULL "
         "AND gateway_port_id NOT IN (SELECT id FROM port)"
     ),
-    "duplicate: floating IP {} exists {} times on network {}": (
+    "doubled: floating IP {} exists {} times on network {}": (
         "SELECT address, COUNT(*), network_id FROM floating_ip GROUP BY network_id, address HAVING COUNT(*) > 1"
     ),
-    "duplicate: {} of port {} has {} floating IPs of network {}": (
+    "doubled: {} of port {} has {} floating IPs of network {}": (
         "SELECT fixed_ip, port_id, COUNT(*), network_id FROM floating_ip WHERE port_id IS NOT NULL "
         "GROUP BY network_id, port_id, fixed_ip HAVING COUNT(*) > 1"
     ),
-    "invalid: floating IP {} maps to {}, which port {} does not have": (
+    "astray: floating IP {} maps to {}, which port {} does not have": (
         f"SELECT address, fixed_ip, port_id FROM floating_ip f WHERE port_id IS NOT NULL AND {_NOT_OF_ITS_PORT}"
     ),
-    "invalid: port forwarding {} maps to {}, which port {} does not have": (
+    "astray: port forwarding {} maps to {}, which port {} does not have": (
         f"SELECT id, fixed_ip, port_id FROM port_forwarding f WHERE {_NOT_OF_ITS_PORT}"
     ),
 }
@@ -92,16 +92,16 @@ def _misplaced(rows: Rows) -> Iterator[str]:
             address = ip_address(text)
             fits = cidr is not None and address in range_of(cidr)
         except ValueError:
-            yield f"invalid: {text!r} of port {port_id} or the CIDR of subnet {subnet_id} cannot be parsed"
+            yield f"astray: {text!r} of port {port_id} or the CIDR of subnet {subnet_id} cannot be parsed"
             continue
         if not fits:
             yield (
-                f"invalid: {text} of port {port_id} is allocated in subnet {subnet_id}, which no longer exists or "
+                f"astray: {text} of port {port_id} is allocated in subnet {subnet_id}, which no longer exists or "
                 "does not match"
             )
         if (network_id, address) in holders:
             yield (
-                f"duplicate: {address} on network {network_id} is allocated to ports {holders[network_id, address]} "
+                f"doubled: {address} on network {network_id} is allocated to ports {holders[network_id, address]} "
                 f"and {port_id}"
             )
         holders[network_id, address] = port_id

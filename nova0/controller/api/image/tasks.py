@@ -74,7 +74,7 @@ def show(request: Request, task_id: str) -> dict[str, Any]:
 def create(request: Request) -> NoReturn:
     raise errors.BadRequest(
         "type: nova0 does not support creating tasks, which OpenStack has deprecated. Create an image and import it "
-        "(`openstack image import --method web-download`)."
+        "(`openstack image import --method web-download --uri URL IMAGE`)."
     )
 
 
