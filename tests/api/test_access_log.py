@@ -39,7 +39,7 @@ def test_a_stranger_gets_a_few_lines_and_the_rest_is_counted(noted, monkeypatch)
     now[0] += 1
     lines = noted(times=1000)
     assert len(lines) == 5
-    assert "900 more from there are left out" in lines[0]
+    assert "900 more from this client were not logged" in lines[0]
 
 
 def test_its_memory_is_bounded(noted, log):

@@ -125,7 +125,7 @@ def test_a_short_name_is_fetched_verified_and_knows_who_logs_in(name, add, mirro
     image = add(name, mirror=url)
     assert (image["name"], image["status"], image["disk_format"], image["min_disk"]) == (name, "active", "qcow2", 3)
     assert (image["os_admin_user"], image["os_hash_value"]) == (entry.user, hashlib.sha512(DISK).hexdigest())
-    with pytest.raises(Failure, match=f"there is an image {name} already"):
+    with pytest.raises(Failure, match=f"an image named {name} already exists"):
         add(name, mirror=url)
 
 
@@ -163,7 +163,7 @@ def test_the_commands_say_what_to_do_next(cloud, nova0, mirror):
     nova0("image", "add", str(folder / "other.qcow2"), "--name", "mine", "--user", "me")
     assert "nothing was deleted" in nova0("image", "rm", "mine", "nosuch", code=1)
     assert {"debian/12", "mine"} <= set(names(cloud))
-    assert nova0("image", "rm", "mine", "debian/12") == "mine is gone\ndebian/12 is gone\n"
+    assert nova0("image", "rm", "mine", "debian/12") == "mine is deleted\ndebian/12 is deleted\n"
     assert not {"debian/12", "mine"} & set(names(cloud))
     assert "short names: " in nova0("image", "add", "debain", code=1)
 
@@ -205,20 +205,20 @@ def test_what_hosts_cannot_boot_is_named_before_the_cloud_hears_of_it(cloud, add
     raw = os.urandom(4096)
     before = names(cloud)
     for name, body, said in (
-        ("page.qcow2", b"<!DOCTYPE html><title>404</title>".ljust(1024), "no disk image"),
-        ("cut.qcow2", DISK[:-70000], "cut short"),
-        ("cut.xz", lzma.compress(raw)[:-20], "is it whole"),
-        ("cut.gz", gzip.compress(raw)[:-20], "is it whole"),
+        ("page.qcow2", b"<!DOCTYPE html><title>404</title>".ljust(1024), "not a disk image"),
+        ("cut.qcow2", DISK[:-70000], "truncated"),
+        ("cut.xz", lzma.compress(raw)[:-20], "may be incomplete"),
+        ("cut.gz", gzip.compress(raw)[:-20], "may be incomplete"),
         ("base.qcow2", qcow2(backing=72), "backing file"),
         ("disk.vmdk", b"KDMV".ljust(4096, b"\0"), "qemu-img convert"),
         ("disk.tar.xz", lzma.compress(b"disk.raw".ljust(257, b"\0") + b"ustar".ljust(2000, b"\0")), "tar"),
         ("disk.zst", b"\x28\xb5\x2f\xfd".ljust(4096, b"\0"), "zstd"),
-        ("none.img", b"", "no bytes"),
+        ("none.img", b"", "the image is empty"),
     ):
         (folder / name).write_bytes(body)
         with pytest.raises(Failure, match=said):
             add(folder / name)
-    for word, said in ((f"{url}/missing.img", "404"), ("debian/9", "there is debian/13"), ("ftp://a/x.img", "http")):
+    for word, said in ((f"{url}/missing.img", "404"), ("debian/9", "choose from debian/13"), ("ftp://a/x.img", "http")):
         with pytest.raises(Failure, match=said):
             add(word)
     assert names(cloud) == before
@@ -281,7 +281,7 @@ def test_lines_to_copy_work_whatever_an_image_is_called(cloud, nova0, tmp_path):
     add = ("image", "add", str(tmp_path / "one.img"), f"--name={name}")
     assert f"nova0 launch -- '{name}' NAME," in nova0(*add)
     remove = re.search(r"`nova0 (image rm .*)` first", nova0(*add, code=1))
-    assert nova0(*shlex.split(remove[1])) == f"{name} is gone\n"
+    assert nova0(*shlex.split(remove[1])) == f"{name} is deleted\n"
 
 
 def test_what_a_server_sends_without_end_or_sense_is_refused_by_name(add, mirror, monkeypatch):
@@ -298,7 +298,7 @@ def test_what_a_server_sends_without_end_or_sense_is_refused_by_name(add, mirror
                 handler.wfile.write(bytes(1 << 20))
 
     monkeypatch.setattr(Quiet, "do_GET", answer)
-    with pytest.raises(Failure, match="that is no image"):
+    with pytest.raises(Failure, match="exceeds the image size limit"):
         add(f"{url}/endless.img")
     assert add(f"{url}/length.img")["size"] == 1 << 20
 
@@ -322,7 +322,7 @@ def test_an_image_without_a_checksum_does_not_leave_https(add, mirror, tmp_path,
         threading.Thread(target=server.serve_forever).start()
         try:
             place = f"https://127.0.0.1:{server.server_port}/led.img"
-            with pytest.raises(Failure, match="anybody on the way can change"):
+            with pytest.raises(Failure, match="redirects to the insecure URL"):
                 add(place)
             assert add(place, sha256=hashlib.sha256(DISK).hexdigest())["name"] == "led"
         finally:
@@ -331,4 +331,4 @@ def test_an_image_without_a_checksum_does_not_leave_https(add, mirror, tmp_path,
 
 def test_a_pipe_is_no_file_and_is_not_waited_for(nova0, tmp_path):
     os.mkfifo(tmp_path / "pipe.img")
-    assert "is no plain file" in nova0("image", "add", str(tmp_path / "pipe.img"), code=1)
+    assert "is not a regular file" in nova0("image", "add", str(tmp_path / "pipe.img"), code=1)

@@ -75,7 +75,7 @@ def test_what_is_served_is_missing_no_more(added, cloud):
     for one, code in ((added, 200), (cloud, 404)):
         assert one.demo.get(V2 + "/trunks").status_code == code
     quota = {"quota": {"trunk": 7}}
-    refused(cloud.admin.put(f"{V2}/quotas/{cloud.demo.project_id}", quota), 400, "nova0 has no trunks yet")
+    refused(cloud.admin.put(f"{V2}/quotas/{cloud.demo.project_id}", quota), 400, "nova0 does not support trunks yet")
     changed = added.admin.put(f"{V2}/quotas/{added.demo.project_id}", quota)
     assert changed.json()["quota"]["trunk"] == 7
 

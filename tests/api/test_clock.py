@@ -175,7 +175,7 @@ def test_a_jump_is_logged(machine, caplog):
     assert machine.store.clock.jumped() == 0.0
     machine.off = DAY
     assert machine.store.clock.jumped() == pytest.approx(DAY, abs=5)
-    assert "the clock was moved by +86400 s while this controller runs" in caplog.text
+    assert "the clock was moved by +86400 s while the controller was running" in caplog.text
     assert machine.store.clock.jumped() == 0.0, "said once"
     machine.restart(0.0)
-    assert "since this store was last open" not in caplog.text.partition("while this controller runs")[0]
+    assert "since the database was last open" not in caplog.text.partition("while the controller was running")[0]

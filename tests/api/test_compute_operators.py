@@ -121,7 +121,7 @@ def test_servers_of_a_host_that_was_evicted_are_unknown_and_say_what_to_do(
         mesh.setattr(cloud.controller.bus, "evicted_hosts", lambda: out)
         assert (found(None), found("ACTIVE"), found("UNKNOWN")) == (["UNKNOWN"], [], ["UNKNOWN"])
         seen = check("servers", "get_server", version, cloud.demo.get(path, version=version))["server"]
-        assert seen["fault"]["message"].startswith("Its host was evicted from the cloud")
+        assert seen["fault"]["message"].startswith("The server's host was evicted from the cloud")
         assert "details" not in seen["fault"] and HOST not in str(seen["fault"])
         told = cloud.admin.get(path, version=version).json()["server"]["fault"]
         assert "by ann: stolen" in told["details"] and f"`nova0 fence {HOST}`" in told["details"]
@@ -274,7 +274,7 @@ def test_a_live_migration_waits_until_all_hosts_are_upgraded(cloud, compute):
         return compute.act(uuid, "os-migrateLive", body, cloud.admin, version="2.25").text
 
     old = msgspec.structs.replace(new, service_version=0)
-    assert "conflictingRequest" in refusal(old) and "these are not: old." in refusal(old)
+    assert "conflictingRequest" in refusal(old) and "until these hosts are upgraded: old." in refusal(old)
     assert "nowhere" in refusal(new)
     refusal(old)
     cloud.admin.put(

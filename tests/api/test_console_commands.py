@@ -49,7 +49,7 @@ def test_nova0_console_on_a_terminal(command, stack):
     before = termios.tcgetattr(theirs)
     process = command("console", "watched", stdin=theirs, stdout=theirs, stderr=theirs)
     terminal = Reader(lambda: nb_read(ours, 4096), lambda data: os.write(ours, data))
-    terminal.until(b"sets its size.\r\n")
+    terminal.until(b"set the terminal size.\r\n")
     wait_until(lambda: termios.tcgetattr(theirs) != before)
     terminal.send(b"a~.\x03\r~~.\r~x\r~r")
     assert terminal.until(b"97\r\n") == b"a~.\x03\r\n~.\r\n~x\r\nstty rows 31 cols 97\r\n"

@@ -117,6 +117,6 @@ def test_threat_a_name_in_a_link_runs_nothing_in_the_shell_that_sources_openrc(c
     assert printed == f"{name}| se\\cret||{cloud.url}/identity/v3" and not (tmp_path / "owned").exists()
     clouds = yaml.safe_load(cloud.nobody.get("/nova0/v1/client/clouds.yaml", params={"user": name}).content)
     assert clouds["clouds"]["nova0"]["auth"]["username"] == name
-    for query in ("", "?user=a%0Ab"):
-        assert "user:" in cloud.nobody.get(f"/nova0/v1/client/openrc{query}").json()["badRequest"]["message"]
+    for query, words in (("", "user is required"), ("?user=a%0Ab", "user contains an invalid character")):
+        assert words in cloud.nobody.get(f"/nova0/v1/client/openrc{query}").json()["badRequest"]["message"]
     assert cloud.nobody.get("/nova0/v1/client/ca.pem").status_code == 404

@@ -81,7 +81,7 @@ def test_a_router_gateway_has_one_address_of_each_ip_version(cloud):
     for same in ([], info["external_fixed_ips"]):
         assert set_addresses(cloud.demo, same).json()["router"]["external_gateway_info"] == info
     refused(set_addresses(cloud.demo, at("2001:db8:5::9")), 403, "admin")
-    refused(set_addresses(cloud.admin, at("2001:db8:5::8") + at("2001:db8:5::9")), 400, "several addresses")
+    refused(set_addresses(cloud.admin, at("2001:db8:5::8") + at("2001:db8:5::9")), 400, "only one gateway address")
     assert set_addresses(cloud.admin, [{"subnet_id": six["id"]}]).ok
     gateway = gateway_view(cloud, router)
     assert (gateway.snat, gateway.ipv6.snat, gateway.ipv6.address) == (False, True, "2001:db8:5::3/64")

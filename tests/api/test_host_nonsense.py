@@ -144,7 +144,7 @@ def test_guests_past_all_machines_are_refused_and_one_comparison_of_a_host_runs_
     agent._compare = slow
     held = gevent.spawn(conductor.reconcile_guests, [])
     begun("lab1")
-    with pytest.raises(ControllerUnavailable, match="lab1: its guests are being compared"):
+    with pytest.raises(ControllerUnavailable, match="lab1: guest reconciliation is in progress"):
         conductor.reconcile_guests([])
     other = gevent.spawn(lab.machines["lab2"].bus.stub(ConductorAPI).reconcile_guests, [])
     begun("lab1", "lab2")
@@ -252,7 +252,7 @@ def test_doctor_on_the_controller_names_the_host_that_keeps_guests_in_doubt(lab,
     found = reports.check(Look(tmp_path))
     assert found[0].found.startswith("lab1: 2 guests") and "nova0 guests release" in found[0].remedy
     assert [one.remedy for one in found[1:8]] == ["reboot it"] * 7
-    assert len(found) == 9 and found[8].found == "lab1: 13 more like these"
+    assert len(found) == 9 and found[8].found == "lab1: 13 more health issues"
 
 
 def test_one_servers_record_that_cannot_be_read_leaves_lists_whole(lab):

@@ -35,7 +35,7 @@ def test_a_service_that_is_added_is_in_the_catalog_of_tokens(cloud):
 def test_our_own_stay(cloud):
     for kind in ("services", "endpoints", "regions"):
         own = cloud.admin.get(f"{V3}/{kind}").json()[kind][0]["id"]
-        assert "nova0's own" in cloud.admin.delete(f"{V3}/{kind}/{own}").text
+        assert "is built in" in cloud.admin.delete(f"{V3}/{kind}/{own}").text
     assert cloud.admin.post(f"{V3}/regions", {"region": {"id": own}}).status_code == 409
 
 

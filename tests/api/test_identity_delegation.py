@@ -68,7 +68,7 @@ def test_a_trust_is_of_its_trustors_own_roles(cloud):
     assert trust_of(demo, stranger, roles=[{"name": "admin"}]).status_code == 404
     assert trust_of(demo, stranger, project_id=stranger.project_id).status_code == 404
     assert trust_of(demo, stranger, trustor_user_id=cloud.admin.user_id).status_code == 403
-    assert "handed on" in trust_of(demo, stranger, allow_redelegation=True).text
+    assert "redelegation" in trust_of(demo, stranger, allow_redelegation=True).text
     path = f"{V3}/OS-TRUST/trusts/{trust_of(demo, stranger).json()['trust']['id']}"
     assert [one.get(path).status_code for one in (demo, stranger, cloud.reader)] == [200, 200, 403]
     assert [one.delete(path).status_code for one in (stranger, demo)] == [403, 204]

@@ -176,7 +176,7 @@ def test_a_manager_makes_and_lists_within_bounds(cloud, managed, monkeypatch):
     for kind in ("group", "project"):
         make(manager, kind)
     for kind in ("user", "group", "project"):
-        assert "up to 1" in manager.post(f"{V3}/{kind}s", {kind: {"name": "more"}}).text
+        assert "at most 1" in manager.post(f"{V3}/{kind}s", {kind: {"name": "more"}}).text
         make(cloud.admin, kind, domain_id=domain)
     assert "too many" in manager.get(f"{V3}/role_assignments?effective").text
 

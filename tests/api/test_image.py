@@ -238,15 +238,15 @@ def test_a_full_disk_is_told_and_the_image_stays_queued(cloud, monkeypatch):
         ("qcow2", qcow2(backing=512), "backing file"),
         ("qcow2", qcow2(incompatible=4), "another file"),
         ("qcow2", qcow2(version=9), "version 9"),
-        ("qcow2", b"QFI\xfb", "cut short"),
+        ("qcow2", b"QFI\xfb", "truncated"),
         ("raw", b"KDMV" + bytes(1000), "vmdk"),
         ("qcow2", qcow2(size=2 << 60), "at most"),
         ("qcow2", qcow2(method=2), "encrypted"),
         ("qcow2", qcow2(l1_entries=0x7FFFFFFF), "entries"),
         ("qcow2", qcow2(snapshots=1_000_000), "snapshots"),
-        ("qcow2", qcow2()[:200], "cut short"),
+        ("qcow2", qcow2()[:200], "truncated"),
         ("raw", bytes(0x8001) + b"CD001" + bytes(2000), "iso"),
-        ("qcow2", b"", "no bytes"),
+        ("qcow2", b"", "the image is empty"),
     ],
 )
 def test_bytes_that_are_not_what_was_declared_are_refused(cloud, declared, data, word):

@@ -83,7 +83,7 @@ def test_bytes_of_unknown_length_leave_room_for_the_store(cloud, web, monkeypatc
 
     monkeypatch.setattr(shutil, "disk_usage", small_disk)
     image = make(cloud.demo)
-    assert "takes no more bytes" in failure(cloud, cloud.demo, web.url(OK + b"\r\n" + bytes(8 * MIB)), image)
+    assert "image storage is full" in failure(cloud, cloud.demo, web.url(OK + b"\r\n" + bytes(8 * MIB)), image)
 
 
 def test_what_a_dead_controller_was_receiving_does_not_stay_outside_of_the_quota(cloud, web):

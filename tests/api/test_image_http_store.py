@@ -68,9 +68,9 @@ def test_each_fetch_is_under_the_rules_and_other_bytes_never_pass(cloud, web, op
         assert not list(storage.folder(cloud.services.state_dir).glob(f"{image['id']}*"))
 
     for web.answers[0], words in (
-        (OK + b"\r\n" + DATA[::-1], "other bytes"),
-        (WHOLE[:-1], "other bytes"),
-        (endless(WHOLE, DATA), "other bytes"),
+        (OK + b"\r\n" + DATA[::-1], "does not match image"),
+        (WHOLE[:-1], "does not match image"),
+        (endless(WHOLE, DATA), "does not match image"),
         (b"HTTP/1.1 302 Found\r\nLocation: http://169.254.169.254/\r\n\r\n", "no public address"),
     ):
         refused(words)

@@ -159,7 +159,7 @@ def test_an_import_is_inspected_as_an_upload_and_may_be_tried_again(cloud, web):
     assert "declared qcow2" in failure(cloud, cloud.demo, None, image)
     assert stage(cloud.demo, image).ok
     storage.staged(cloud.services.state_dir, image["id"]).unlink()  # as after a restore
-    assert "stage them again" in failure(cloud, cloud.demo, None, image)
+    assert "stage it again" in failure(cloud, cloud.demo, None, image)
     assert stage(cloud.demo, image, qcow2()).ok and begin(cloud.demo, image).ok
     assert ended(cloud.demo, image)["status"] == "success"
     assert show(cloud.demo, image)["os_glance_failed_import"] == ""
@@ -173,7 +173,7 @@ def test_tasks_are_listed_in_pages_and_an_image_keeps_the_newest(cloud, project,
     rest = project.get("/image" + first["next"]).json()
     assert len({task["id"] for task in first["tasks"] + rest["tasks"]}) == 10 and "next" not in rest
     assert project.get(V2 + "/tasks?status=success").json()["tasks"] == []
-    assert "nova0 has no tasks that are made here" in cloud.admin.post(V2 + "/tasks", {"type": "import"}).text
+    assert "nova0 does not support creating tasks" in cloud.admin.post(V2 + "/tasks", {"type": "import"}).text
 
 
 @pytest.mark.once
@@ -247,7 +247,7 @@ def test_https_needs_a_good_certificate_and_never_becomes_http(cloud, web, tmp_p
 def test_a_download_is_whole_and_bounded_in_size(cloud, project, web, options):
     chunked = OK + b"Transfer-Encoding: chunked\r\n\r\n"
     assert "before the end" in failure(cloud, project, web.url(OK + b"Content-Length: 9\r\n\r\nabc"))
-    assert "no whole answer" in failure(cloud, project, web.url(chunked + b"3\r\nabc\r\n"))
+    assert "invalid or incomplete HTTP response" in failure(cloud, project, web.url(chunked + b"3\r\nabc\r\n"))
     assert "secret" not in failure(cloud, project, web.url(b"SSH-2.0-secret\r\n"))
     project.allow(image_size_total=1)
     assert "image_size_total" in failure(cloud, project, web.url(OK + b"Content-Length: 2000000\r\n\r\n"))

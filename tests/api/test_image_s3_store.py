@@ -123,7 +123,7 @@ def test_an_upload_goes_there_in_parts_comes_back_checked_and_is_deleted(cloud, 
     assert bucket.client.head_object(Bucket=bucket.name, Key=image["id"])["ETag"].endswith('-10"')
     assert fetched(cloud, image).content == LARGE * 4
     bucket.client.put_object(Bucket=bucket.name, Key=image["id"], Body=b"other bytes")
-    assert "other bytes" in fetched(cloud, image).text
+    assert "does not match image" in fetched(cloud, image).text
     shown = [cloud.admin.get(V2 + path).text for path in ("/info/stores/detail", f"/images/{image['id']}/locations")]
     assert all(bucket.name in text for text in shown)
     for key in ("s3_access_key", "s3_secret_key"):
@@ -267,7 +267,7 @@ def test_servers_boot_from_s3_and_http_and_their_snapshots_land_in_s3(bucket, we
             server = cloud.boot(demo, "s", imageRef=image)
             assert (state / "images/_base" / image).read_bytes() == DATA
         failed = cloud.boot(demo, "s", imageRef=changed, status="ERROR")
-        assert "other bytes" in demo("GET", f"/v2.1/servers/{failed}")["server"]["fault"]["message"]
+        assert "does not match image" in demo("GET", f"/v2.1/servers/{failed}")["server"]["fault"]["message"]
         assert not list(state.glob(f"images/**/{changed}*"))
 
         snapshot = act("createImage", "ACTIVE", {"name": "copy"})["image_id"]
@@ -294,8 +294,8 @@ def test_servers_boot_from_s3_and_http_and_their_snapshots_land_in_s3(bucket, we
         for words in (("backup", backup), ("restore", backup, "--yes")):
             printed = cloud.nova0("lab1", *words)
             for name in ("s3", "http"):
-                assert f"not in the backup: the bytes of 2 images in the image store {name}" in printed
-            assert "has no bytes here" not in printed
+                assert f"not in the backup: the data of 2 images in the image store {name}" in printed
+            assert "is missing: copy its file" not in printed
         found = {one["subject"]: one for one in json.loads(cloud.nova0("lab1", "doctor", "--fake", "--json"))}
         assert (found["image store s3"]["level"], found["image store s3"]["found"][-3:]) == ("ok", ": 2")
         assert not any(bucket.options["s3_secret_key"] in log.read_text() for log in state.glob("log/*.log"))

@@ -144,7 +144,7 @@ def test_an_admin_sees_how_many_addresses_there_are(cloud):
 
 def test_other_types_of_networks_are_refused_by_name(cloud):
     for values, word in (
-        ({"provider:network_type": "gre"}, "nova0 has no"),
+        ({"provider:network_type": "gre"}, "nova0 does not support"),
         ({"provider:segmentation_id": 2**23}, "provider:segmentation_id"),
     ):
         refused(cloud.admin.post(V2 + "/networks", {"network": values}), 400, word)

@@ -59,7 +59,7 @@ def test_a_forwarding_of_port_ranges_is_refused_by_name(me, outside, routed_port
     body = {"internal_port_id": routed_port["id"], "internal_ip_address": "10.0.0.2"}
     body |= {"external_port_range": "80:81", "internal_port_range": "80:81"}
     path = f"{V2}/floatingips/{make_floating(me, outside)['id']}/port_forwardings"
-    refused(me.post(path, {"port_forwarding": body}), 400, "ranges of ports")
+    refused(me.post(path, {"port_forwarding": body}), 400, "port ranges")
 
 
 def test_the_default_external_network_stays_available_to_everybody(cloud, outside):

@@ -33,8 +33,8 @@ def test_a_network_is_shared_with_one_project_until_that_has_left_it(cloud, comp
     refused(cloud.demo.put(policy, {"rbac_policy": {"target_tenant": "*"}}), 403, "target_tenant")
     refused(share(cloud.demo, network, "x", object_type="address_scope"), 400, "object_type")
     server = compute.boot("guest", friend, networks=[{"uuid": network["id"]}])
-    refused(cloud.demo.delete(policy), 409, "ports must go first")
-    refused(cloud.demo.put(policy, {"rbac_policy": {"target_tenant": "other"}}), 409, "ports must go first")
+    refused(cloud.demo.delete(policy), 409, "delete their ports first")
+    refused(cloud.demo.put(policy, {"rbac_policy": {"target_tenant": "other"}}), 409, "delete their ports first")
     friend.delete(f"/v2.1/servers/{server}")
     compute.rest()
     assert cloud.demo.put(policy, {"rbac_policy": {"target_tenant": "other"}}).ok and not friend.get(place).ok
@@ -69,7 +69,7 @@ def test_subnets_of_a_pool_never_overlap(cloud):
     refused(cut(cloud.demo, **of, prefixlen=16), 400, "prefixlen")
     refused(cut(cloud.stranger, **of), 404, pool["id"])
     refused(cut(cloud.demo), 400, "cidr")
-    refused(cloud.demo.put(place, {"subnetpool": {"prefixes": ["10.8.0.0/24"]}}), 400, "must stay")
+    refused(cloud.demo.put(place, {"subnetpool": {"prefixes": ["10.8.0.0/24"]}}), 400, "must include all existing")
     refused(cloud.demo.put(place + "/remove_prefixes", {"prefixes": ["10.8.1.0/25"]}), 409, "in use")
     left = cloud.demo.put(place + "/remove_prefixes", {"prefixes": ["10.8.0.128/25"]}).json()["prefixes"]
     assert left == ["10.8.0.0/25", "10.8.1.0/24"]

@@ -220,9 +220,9 @@ def test_units_keep_a_server_off_a_host_that_has_room(api, monkeypatch, side_by_
     api.amend("lab1", "CUSTOM_GPU", min_unit=2)
     api.amend("lab2", "MEMORY_MB", step_size=256)
     assert lab.where(flavor=lab.flavor(3)) == "lab2"
-    assert "wanted 300 MEMORY_MB, lab2 gives" in lab.where(flavor=lab.flavor(3, 300))
-    assert "lab1 gives 2 to" in lab.where(flavor=lab.flavor(1, 300, specs={"resources:CUSTOM_GPU": "1"}))
-    assert "lab1 gives 1 to 2" in lab.where(flavor=lab.flavor(3), availability_zone="nova:lab1")
+    assert "wanted 300 MEMORY_MB, lab2 allows" in lab.where(flavor=lab.flavor(3, 300))
+    assert "lab1 allows 2 to" in lab.where(flavor=lab.flavor(1, 300, specs={"resources:CUSTOM_GPU": "1"}))
+    assert "lab1 allows 1 to 2" in lab.where(flavor=lab.flavor(3), availability_zone="nova:lab1")
     assert api.fits("resources=VCPU:3") == ["lab2"]
 
 
@@ -284,7 +284,9 @@ def test_the_last_of_a_host_goes_to_one_of_those_who_ask_at_once(api):
 def test_providers_that_are_no_host(api, monkeypatch):
     monkeypatch.setattr(providers, "PAGE", 2)
     child = {"name": "child", "parent_provider_uuid": api.hosts["lab1"]}
-    assert "no nested resource providers" in api("POST", "/resource_providers", child, status=400)["detail"]
+    assert (
+        "does not support nested resource providers" in api("POST", "/resource_providers", child, status=400)["detail"]
+    )
     assert api("POST", "/resource_providers", {"name": "lab1"}, status=409)["code"] == "placement.duplicate_name"
     api("POST", "/resource_providers", {"name": "twin", "uuid": api.hosts["lab1"]}, status=409)
     api.provider("old", IPV4_ADDRESS=4, VCPU=100)
@@ -311,7 +313,7 @@ def test_providers_that_are_no_host(api, monkeypatch):
     assert (api.fits(twice + "none"), api.fits(twice + "isolate")) == (["lab1"], [])
     assert api.fits("resources=VCPU:1&limit=1") == ["lab1"]
     monkeypatch.setattr(candidates, "MOST_TRIED", 1)
-    assert "give a limit" in api.get("/allocation_candidates?resources=VCPU:1", status=400)["detail"]
+    assert "specify a limit" in api.get("/allocation_candidates?resources=VCPU:1", status=400)["detail"]
 
 
 def test_a_provider_that_is_named_twice_is_refused(api):
@@ -327,7 +329,7 @@ def test_a_provider_that_is_named_twice_is_refused(api):
         api("PUT", job, {"allocations": listed}, status=400, version="1.0"),
         api("POST", "/reshaper", reshaped, status=400),
     ):
-        assert "named twice" in refused["detail"]
+        assert "specified twice" in refused["detail"]
     assert api.get(job) == {"allocations": {}}
 
 

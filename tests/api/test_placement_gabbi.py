@@ -206,7 +206,7 @@ def test_the_stock_client(cloud, theirs, emptied):
     assert [one["resource provider"] for one in osc(f"allocation candidate list {asked}")] == [made]
     assert "has allocations" in clients.openstack("resource", "provider", "delete", made, ok=False)
     child = ("resource", "provider", "create", "child", "--parent-provider", made)
-    assert "no nested resource providers" in clients.openstack(*child, ok=False)
+    assert "does not support nested resource providers" in clients.openstack(*child, ok=False)
     clients.openstack("resource", "provider", "allocation", "delete", consumer)
     osc(f"resource provider delete {made}")
     assert osc("resource provider list") == []

@@ -76,7 +76,7 @@ def test_a_service_sends_events_about_any_server_and_does_not_see_it(cloud, comp
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ('[a]\ncalls = ["compute GET /srevers"]', r"\[a\]: 'compute GET /srevers' fits no call"),
+        ('[a]\ncalls = ["compute GET /srevers"]', r"\[a\]: 'compute GET /srevers' does not match any API call"),
         ('[a]\ncalls = ["compute POST /flavors"]', "needs everywhere = true"),
         ("[a]\ncalls = []\nevrywhere = true", r"\[a\]: .*evrywhere"),
         ("calls = []", "Expected `object`"),

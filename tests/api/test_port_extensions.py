@@ -158,7 +158,7 @@ def test_policies_are_an_admins_and_one_is_for_new_networks(cloud):
     assert cloud.admin.put(f"{V2}/qos/policies/{policy}/tags/red").status_code == 201
     assert [one["id"] for one in cloud.stranger.get(V2 + "/qos/policies?tags=red").json()["policies"]] == [policy]
     assert cloud.demo.get(V2 + "/qos/rule-types").json() == {"rule_types": [{"type": "bandwidth_limit"}]}
-    refused(cloud.admin.get(V2 + "/qos/rule-types/dscp_marking"), 404, "nova0 has no")
+    refused(cloud.admin.get(V2 + "/qos/rule-types/dscp_marking"), 404, "nova0 does not support")
 
 
 def test_a_name_may_have_several_labels_or_be_whole(cloud, network):
@@ -180,8 +180,12 @@ def test_labels_and_a_domain_do_not_add_up_to_anothers_name(cloud, network):
     port = make_port(cloud.demo, network, dns_name="www.admin.nova0")
     assert cloud.demo.put(f"{V2}/networks/{network['id']}", {"network": {"dns_domain": "internal."}}).ok
     assert names(cloud, port) == ("www.admin.nova0.demo.nova0.internal",)
-    refused(change(cloud.demo, port, dns_name="db.admin.nova0"), 400, "projects' names")
+    refused(change(cloud.demo, port, dns_name="db.admin.nova0"), 400, "is reserved for projects")
 
 
 def test_other_kinds_of_ports_are_refused_by_name(cloud, network):
-    refused(change(cloud.demo, make_port(cloud.demo, network), **{"binding:vnic_type": "direct"}), 400, "nova0 has no")
+    refused(
+        change(cloud.demo, make_port(cloud.demo, network), **{"binding:vnic_type": "direct"}),
+        400,
+        "nova0 does not support",
+    )

@@ -54,12 +54,12 @@ def test_an_admin_binds_a_port_to_a_second_host_and_the_guests_host_keeps_it(clo
     assert cloud.demo.get(place).status_code == cloud.demo.post(place, {"binding": {"host": "x"}}).status_code == 403
     refused_as(admin.post(place, {"binding": {"host": HOST}}), 409, "PortBindingAlreadyExists")
     refused(admin.post(place, {"binding": {"host": "nowhere"}}), 400, "no host nowhere")
-    refused(admin.post(place, {"binding": {"host": "lab8", "vnic_type": "direct"}}), 400, "nova0 has no")
+    refused(admin.post(place, {"binding": {"host": "lab8", "vnic_type": "direct"}}), 400, "nova0 does not support")
     refused_as(admin.put(f"{place}/{HOST}/activate"), 409, "PortBindingAlreadyActive")
     refused_as(admin.delete(f"{place}/lab8"), 404, "PortBindingNotFound")
     bind_elsewhere(cloud, port)
     assert admin.get(place + "?status=ACTIVE&fields=host").json() == {"bindings": [{"host": "lab8"}]}
-    refused(admin.delete(f"{place}/{HOST}"), 409, "has the guest")
+    refused(admin.delete(f"{place}/{HOST}"), 409, "in use by a server on host")
     assert admin.delete(f"{place}/lab8").status_code == 204
     assert (bound(cloud, port), where(cloud, port)) == ({HOST: "ACTIVE"}, HOST)
 
@@ -76,7 +76,11 @@ def test_a_move_begins_at_the_guests_host_and_a_forgotten_host_has_no_bindings(c
 def test_bindings_stay_while_something_is_done_to_the_server(cloud, compute, port):
     with compute.away():
         assert compute.act(port["device_id"], "os-stop").ok
-        refused(cloud.admin.post(port["path"] + "/bindings", {"binding": {"host": "lab8"}}), 409, "not at rest")
+        refused(
+            cloud.admin.post(port["path"] + "/bindings", {"binding": {"host": "lab8"}}),
+            409,
+            "is busy or is not on exactly one host",
+        )
     compute.rest()
 
 
@@ -90,7 +94,7 @@ def test_the_host_that_an_admin_names_is_kept_until_a_server_has_the_port(cloud,
     assert host_of(cloud.admin.put(path, named)) == ("rack7", "unbound")
     assert cloud.demo.put(path, {"port": {"binding:host_id": ""}}).ok, "it changes nothing"
     assert [one["id"] for one in cloud.admin.get(V2 + "/ports?binding:host_id=rack7").json()["ports"]] == [port["id"]]
-    refused(cloud.admin.post(path + "/bindings", {"binding": {"host": HOST}}), 400, "Only those of servers")
+    refused(cloud.admin.post(path + "/bindings", {"binding": {"host": HOST}}), 400, "Only server ports")
     server = compute.boot("takes it", networks=[{"port": port["id"]}])
     assert host_of(cloud.admin.put(path, {"port": {"binding:host_id": HOST}})) == (HOST, "tap")
     refused(cloud.admin.put(path, named), 409, "migrate")

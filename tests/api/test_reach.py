@@ -149,7 +149,7 @@ def nova0(cloud, tmp_path, monkeypatch, capsys):
 
 def follow(http, text):
     """Add the rule that a command in this text would."""
-    words = text.partition("openstack security group rule create ")[2].split()
+    words = text.partition("openstack --os-cloud nova0 security group rule create ")[2].split()
     given, (first, _, last) = dict(zip(words[1:-1:2], words[2::2], strict=True)), words[-4].partition(":")
     rule = {"direction": words[0][2:], "protocol": given["--protocol"], "remote_ip_prefix": given["--remote-ip"]}
     rule |= {"port_range_min": int(first), "port_range_max": int(last or first), "security_group_id": words[-1]}
@@ -159,13 +159,13 @@ def follow(http, text):
 def test_a_port_is_exposed_listed_and_removed_and_the_rule_that_it_lacks_is_named(lab, nova0):
     lab.boot("web")
     code, text = nova0("expose", "web", f"{lab.port}:8080")
-    assert code == 0 and f"127.15.0.1:8080 leads to port {lab.port} of web" in text
+    assert code == 0 and f"127.15.0.1:8080 forwards to port {lab.port} of web" in text
     assert f"--dst-port {lab.port} --remote-ip 10.91.0.1/32" in text
     follow(lab.cloud.demo, text)
     assert nova0("expose")[1].splitlines()[1].split()[:3] == ["web", str(lab.port), "127.15.0.1:8080"]
     [exposed] = json.loads(nova0("expose", "web", "--json")[1])
     assert (exposed["blocked"], exposed["host"]) == (None, None)
-    assert "127.15.0.2:20000 leads" in nova0("expose", "web", lab.port, "--host", "west")[1]
+    assert "127.15.0.2:20000 forwards" in nova0("expose", "web", lab.port, "--host", "west")[1]
     connection = lab.connect(exposed)
     assert ask(connection) == "east"
     assert nova0("expose", "web", f"{lab.port}:8080", "--rm")[0] == 0
@@ -223,11 +223,11 @@ def test_what_is_taken_or_not_for_members_is_refused_with_nothing_left(lab):
     cloud, server = lab.cloud, lab.boot("refused")
     other = lab.stack.enter_context(socket.create_server((ADDRESSES["east"], 20000)))
     for http, more, status, words in (
-        (cloud.demo, {"host_port": 20000}, 409, "20000 is taken"),
+        (cloud.demo, {"host_port": 20000}, 409, "20000 is in use"),
         (cloud.demo, {"host_port": 80}, 403, "20000-29999"),
         (cloud.demo, {"host": "west"}, 403, "only an administrator"),
-        (cloud.admin, {"host_port": 8774}, 409, "8774 is taken"),
-        (cloud.admin, {"host": "nowhere"}, 400, "no host"),
+        (cloud.admin, {"host_port": 8774}, 409, "8774 is in use"),
+        (cloud.admin, {"host": "nowhere"}, 400, "nowhere could not be found"),
         (cloud.admin, {"host": "lab1"}, 503, "lab1 cannot listen"),
         (cloud.stranger, {}, 404, "could not be found"),
         (cloud.reader, {}, 403, ""),
@@ -236,7 +236,7 @@ def test_what_is_taken_or_not_for_members_is_refused_with_nothing_left(lab):
         assert answer.status_code == status and words in answer.text, answer.text
     assert lab.listed(cloud.admin) == []
     exposed = lab.expose(server).json()["exposed_port"]
-    assert exposed["host_port"] == 20001 and "exposed already" in lab.expose(server).text
+    assert exposed["host_port"] == 20001 and "already exposed" in lab.expose(server).text
     assert lab.listed(cloud.stranger) == [] and cloud.stranger.delete(f"{EXPOSED}/{exposed['id']}").status_code == 404
     CONF.set_override("exposed_ports_per_project", 1)
     lab.stack.callback(CONF.clear_override, "exposed_ports_per_project")
@@ -249,7 +249,7 @@ def test_what_is_taken_or_not_for_members_is_refused_with_nothing_left(lab):
     wait_until(lambda: lab.reaches(exposed) == "refused")
     with socket.create_server((ADDRESSES["east"], 20001)):
         lab.start("east")
-        assert "no exposed port 20001" in cloud.admin.get("/nova0/v1/troubles").text
+        assert "cannot expose port 20001" in cloud.admin.get("/nova0/v1/troubles").text
     lab.hosts["east"].exposure.known.refresh()
     assert lab.reaches(exposed) == "east"
 
@@ -287,7 +287,7 @@ def test_a_trace_names_the_rule_to_add_and_then_the_rule_that_allows(lab, nova0)
     app, db = lab.boot("app", network=one["id"]), lab.boot("db", port=port["id"])
     lab.move(db, "west")
     code, text = nova0("net", "trace", "app", "db", "--port", 5432)
-    assert code == 1 and "join their networks by a router" in text
+    assert code == 1 and "connect the networks with a router" in text
     outside = make_external(lab.cloud.admin, "203.0.113.0/24")
     make_router(demo, outside, first, second, name="edge")
     code, text = nova0("net", "trace", "app", "db", "--port", 5432)
@@ -318,9 +318,9 @@ def test_a_member_learns_nothing_of_another_projects_ports_and_bad_input_is_name
         ({"to_server_id": theirs}, 404, "could not be found"),
         ({"server_id": theirs, "address": address}, 404, "could not be found"),
         ({}, 400, "either"),
-        ({"address": "224.0.0.1"}, 400, "one other machine"),
-        ({"address": address, "protocol": "udp"}, 400, "needs one"),
-        ({"address": address, "protocol": "smoke"}, 400, "is none"),
+        ({"address": "224.0.0.1"}, 400, "not a unicast address"),
+        ({"address": address, "protocol": "udp"}, 400, "requires a port"),
+        ({"address": address, "protocol": "smoke"}, 400, "is unknown"),
         ({"address": "2001:db8::1"}, 409, "no IPv6 address"),
     ):
         answer = cloud.demo.post(TRACE, {"trace": {"server_id": own} | more})

@@ -166,7 +166,9 @@ def test_a_policy_with_schedule_run_instance_alone_inherits_the_rest(cloud, own)
     assert lab.order() == ["lab1", "lab2"], "what it inherits explains by filters and weights as before"
 
 
-@pytest.mark.parametrize(("named", "said"), [("['lab9']", "named lab9, and there is no such"), ("[]", "named none")])
+@pytest.mark.parametrize(
+    ("named", "said"), [("['lab9']", "selected lab9, but there is no such"), ("[]", "selected no host")]
+)
 def test_what_a_policy_of_ones_own_may_not_say_is_said(cloud, own, named, said):
     mine = own(
         "from nova0.controller.scheduler.driver import Driver\n"
@@ -434,13 +436,13 @@ def test_sums_kept_by_claims_are_those_of_the_audit(cloud):
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ("scheduler_driver = fliter", "there is no driver 'fliter'; built in are AbstractScheduler"),
+        ("scheduler_driver = fliter", "there is no driver 'fliter'; the built-in choices are AbstractScheduler"),
         ("scheduler_driver = multi\ncompute_scheduler_driver = best", "there is no driver 'best'"),
         ("scheduler_driver = multi\nvolume_scheduler_driver = best", "there is no driver 'best'"),
-        ("scheduler_driver = least_cost\nleast_cost_functions = cheap", "least_cost_functions built in are"),
-        ("scheduler_driver = mine.py:Odd", "'mine.py:Odd' does not load: mine.py: write the whole path"),
-        ("enabled_filters = /no/such/mine.py:Odd", "'/no/such/mine.py:Odd' does not load"),
-        ("available_filters = no.such.Odd", "'no.such.Odd' does not load"),
+        ("scheduler_driver = least_cost\nleast_cost_functions = cheap", "the built-in least_cost_functions are"),
+        ("scheduler_driver = mine.py:Odd", "'mine.py:Odd' could not be loaded: mine.py: the path must be absolute"),
+        ("enabled_filters = /no/such/mine.py:Odd", "'/no/such/mine.py:Odd' could not be loaded"),
+        ("available_filters = no.such.Odd", "'no.such.Odd' could not be loaded"),
         ("weight_classes = RamWeigher", "there is no weigher 'RamWeigher'"),
         ("enabled_filters = RAMWeigher", "there is no filter 'RAMWeigher'"),
         ("enabled_filters = nova0.controller.scheduler.selection:order", "is not a class"),
@@ -464,7 +466,9 @@ def test_a_filter_that_does_not_exist_ends_the_start_in_one_line(tmp_path):
     done = subprocess.run(words, capture_output=True, text=True, timeout=240)
     assert done.returncode == 1
     said = done.stderr.splitlines()[-1]
-    assert said.startswith("nova0 controller: scheduler: there is no filter 'RamFlter'; built in are AggregateCoreFil")
+    assert said.startswith(
+        "nova0 controller: scheduler: there is no filter 'RamFlter'; the built-in choices are AggregateCoreFil"
+    )
     assert "Traceback" not in done.stderr
 
 

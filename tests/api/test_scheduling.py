@@ -192,8 +192,8 @@ def test_traits_and_custom_resources(lab):
 
 def test_a_host_asked_for_is_filtered_and_a_forced_one_is_not(lab):
     large = lab.flavor(memory_mb=6000)
-    assert "(lab1 was asked for)" in lab.where(flavor=large, host="lab1")
-    assert "lab1 was forced and has no room" in lab.where(flavor=large, availability_zone="nova:lab1")
+    assert "(lab1 was requested)" in lab.where(flavor=large, host="lab1")
+    assert "lab1 was forced but lacks capacity" in lab.where(flavor=large, availability_zone="nova:lab1")
     asked = {"hints": {"different_host": [lab.boot(availability_zone="nova:lab1")]}}
     lab.settled(asked["hints"]["different_host"][0])
     assert "DifferentHostFilter left 0" in lab.where(host="lab1", **asked)

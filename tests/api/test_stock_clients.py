@@ -105,4 +105,4 @@ def test_what_is_missing_is_named(admin):
         ("identity providers", "trunks"),
         strict=True,
     ):
-        assert f"nova0 has no {what}" in text
+        assert f"nova0 does not support {what}" in text

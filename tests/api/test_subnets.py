@@ -21,7 +21,7 @@ def test_subnets_that_cannot_share_a_link_are_refused(cloud):
     refused(add("10.41.0.0/24", gateway_ip="10.40.0.9"), 400, "gateway_ip")
     refused(add("10.41.0.0/24", host_routes=[ROUTE | {"nexthop": "fd00::1"}]), 400, "host_routes")
     assert add("10.41.0.0/24").ok and add("10.42.0.0/24").ok
-    refused(add("10.43.0.0/24"), 400, "routes that DHCP carries")
+    refused(add("10.43.0.0/24"), 400, "exceed the DHCP limit")
     refused(cloud.demo.put(f"{V2}/subnets/{first['id']}", {"subnet": {"gateway_ip": "10.41.0.7"}}), 400, "gateway_ip")
     assert len(cloud.demo.get(f"{V2}/networks/{network['id']}").json()["network"]["subnets"]) == 3
 

@@ -85,7 +85,7 @@ def test_what_is_under_way_has_no_duration_and_of_an_error_only_its_class_is_kep
     answer = boot(cloud, compute)
     assert reached.wait(30)
     trace = cloud.demo.get(url(answer)).json()["trace"]
-    assert "under way" in cloud.demo.get(url(answer) + "/diagram").text
+    assert "in progress" in cloud.demo.get(url(answer) + "/diagram").text
     released.set()
     running = [span["name"] for span in trace["spans"] if span["duration_ms"] is None]
     assert not trace["finished"] and running == ["boot", "prepare", "compute.prepare", "prepare", "define"]
@@ -108,7 +108,7 @@ def test_neither_reads_nor_another_project_s_flood_push_it_out(cloud, booted, mo
 def test_a_request_has_only_so_many_spans_and_says_so(cloud, compute, monkeypatch):
     monkeypatch.setattr(spans, "MOST_SPANS", 5)
     trace = finished(cloud.demo, boot(cloud, compute))
-    assert len(trace["spans"]) == 5 and "What the controller did after" in trace["missing"][0]
+    assert len(trace["spans"]) == 5 and "Activity on the controller after" in trace["missing"][0]
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_a_request_has_only_so_many_spans_and_says_so(cloud, compute, monkeypatc
 def test_a_host_that_says_what_does_not_fit_is_missing(cloud, compute, booted, monkeypatch, lie):
     lying(monkeypatch, lie)
     trace = finished(cloud.demo, booted)
-    assert trace["missing"] == ["What a host did: it does not answer; ask again later."]
+    assert trace["missing"] == ["Activity on a host: the host is unreachable; retry later."]
     assert "agent" not in {span["to"] for span in trace["spans"]}
 
 

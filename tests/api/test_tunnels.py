@@ -246,7 +246,7 @@ def test_a_dead_host_a_stopped_server_and_a_stopped_controller_end_it_at_once_wi
     made = talking()
     assert compute.act(server, "os-stop").status_code == 202
     code, errors = made.ends()
-    assert code == 1 and "does not run any more" in errors
+    assert code == 1 and "is no longer running" in errors
     compute.wait(server, "SHUTOFF")
     assert compute.act(server, "os-start").status_code == 202
     compute.wait(server, "ACTIVE")
@@ -259,7 +259,7 @@ def test_a_dead_host_a_stopped_server_and_a_stopped_controller_end_it_at_once_wi
         made = talking(url=url)
     handle.stop(within_s=0)
     code, errors = made.ends()
-    assert code == 1 and "nova0 stops here" in errors
+    assert code == 1 and "nova0 is shutting down" in errors
 
     made = talking()
     with compute.away():
@@ -282,7 +282,7 @@ def test_a_port_that_a_firewall_keeps_silent_is_not_blamed_on_the_controller(tun
     full = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
     stack.enter_context(socket.create_connection(full.getsockname()))  # further ones get no answer
     code, errors = tunnel(full.getsockname()[1]).ends()
-    assert code == 1 and "do its security groups let it in" in errors
+    assert code == 1 and "its security groups allow the connection" in errors
 
 
 def opened(cloud, server, port, stack, http=None):
@@ -325,7 +325,10 @@ def test_nobody_gets_into_a_server_of_others(cloud, server, guest, stack):
 
 
 def test_who_asks_without_a_websocket_learns_how(cloud, server):
-    for headers, told in (({}, "Ask for a WebSocket"), ({"Upgrade": "nova0-tunnel"}, "upgrade nova0 where you are")):
+    for headers, told in (
+        ({}, "A WebSocket is required"),
+        ({"Upgrade": "nova0-tunnel"}, "upgrade nova0 on the client"),
+    ):
         answer = cloud.demo.get(f"/nova0/v1/tunnel/{server}/22", headers=headers)
         assert answer.status_code == 426 and told in answer.text
         assert answer.headers["Upgrade"] == "websocket"
@@ -334,5 +337,5 @@ def test_who_asks_without_a_websocket_learns_how(cloud, server):
 def test_a_connection_without_a_byte_ends(cloud, server, guest, stack, monkeypatch):
     monkeypatch.setattr(tunnels, "IDLE_S", 0.3)
     made = opened(cloud, server, guest(echo), stack)
-    with pytest.raises(websocket.Closed, match="nothing was said"):
+    with pytest.raises(websocket.Closed, match="the connection was idle"):
         made.recv()

@@ -149,11 +149,11 @@ def test_quota_and_room_are_held_before_all_is_copied(cloud, pool, me, monkeypat
         assert me.post(f"{V}/backups", {"backup": {"volume_id": id}}).status_code == 413
     cloud.admin.delete(limits)
     monkeypatch.setattr(storage, "room", lambda state_dir: 2 * MIB)
-    assert "more than the 1 MiB" in shown(me, make(me, "backup", "error", volume_id=id), "backup")["fail_reason"]
+    assert "exceeds the 1 MiB" in shown(me, make(me, "backup", "error", volume_id=id), "backup")["fail_reason"]
     assert me.get(f"{V}/limits").json()["limits"]["absolute"]["totalBackupGigabytesUsed"] == 2
     act(me, id, "os-volume_upload_image", image_name="x", disk_format="qcow2")
     becomes(me, id, "available")
-    assert "more than the 1 MiB" in messages(me, id)[0]
+    assert "exceeds the 1 MiB" in messages(me, id)[0]
     assert act(me, make(me, size=101), "os-volume_upload_image", image_name="raw").status_code == 413
 
 
@@ -230,7 +230,7 @@ def test_it_stops_when_others_have_taken_the_controllers_room(cloud, pool, me, m
         restore(me, backup, volume_id=id)
     else:
         id = make(me, "backup", "error", volume_id=id)
-    assert ["takes no more bytes" in text for text in messages(me, id)] == [True] and max(most) < 30 * MIB
+    assert ["image storage is full" in text for text in messages(me, id)] == [True] and max(most) < 30 * MIB
 
 
 def test_a_restore_may_take_longer_than_other_calls(pool, me, monkeypatch):
@@ -267,7 +267,7 @@ def test_a_restored_store_does_not_restore_a_volume_once_more(cloud, pool, me):
     cloud.store.write(lambda: as_it_was(cloud, "backup.restore", "assemble", id, "restoring-backup", generation))
     wait_until(lambda: shown(me, id)["status"] != "restoring-backup")
     io(pool, id, "read -P 2 0 64k")
-    assert "store was restored" in messages(me, id)[0]
+    assert "database was restored" in messages(me, id)[0]
     restore(me, backup, volume_id=id)  # what is asked after that is done
     io(pool, id, "read -P 0 0 64k")
 
@@ -284,7 +284,7 @@ def test_a_restored_store_does_not_put_later_bytes_in_place_of_a_backup(cloud, p
     cloud.store.write(restored)
     becomes(me, id, "available")
     assert [file.read_bytes() for file in objects(cloud, backup)] == before
-    assert "store was restored" in shown(me, backup, "backup")["fail_reason"]
+    assert "database was restored" in shown(me, backup, "backup")["fail_reason"]
 
 
 @pytest.mark.long

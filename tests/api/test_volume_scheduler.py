@@ -88,11 +88,11 @@ def test_volumes_asked_for_at_once_do_not_overfill(cloud):
     _, admin = cloud("[volume]\nmax_over_subscription_ratio = 2\nreserved_percentage = 25", lab1={"a": 20})
     asked = gevent.joinall([gevent.spawn(admin.volume, 10) for _ in range(8)], raise_error=True)
     assert Counter(one.value["status"] for one in asked) == {"available": 3, "error": 5}
-    assert "none has room for 1 GiB" in admin.where()
+    assert "none has capacity for 1 GiB" in admin.where()
     grown = next(one.value["id"] for one in asked if one.value["status"] == "available")
     admin("POST", f"/volumes/{grown}/action", {"os-extend": {"new_size": 11}})
     assert admin.settled("volume", grown)["size"] == 10
-    assert "none has room for 11 GiB" in str(admin("GET", f"/messages?resource_uuid={grown}"))
+    assert "none has capacity for 11 GiB" in str(admin("GET", f"/messages?resource_uuid={grown}"))
     [pool] = admin("GET", "/scheduler-stats/get_pools?detail=true")["pools"]
     assert (pool["name"], pool["capabilities"]["provisioned_capacity_gb"]) == ("lab1@a#a", 30)
 
@@ -102,7 +102,7 @@ def test_a_snapshot_is_promised_no_room_that_its_pool_lacks(cloud):
     volume = admin.volume(10)["id"]
     first, second = admin.snapshot(volume), admin.snapshot(volume)
     assert (first["status"], second["status"]) == ("available", "error")
-    assert "no room for a snapshot" in str(admin("GET", f"/messages?resource_uuid={second['id']}"))
+    assert "no capacity for a snapshot" in str(admin("GET", f"/messages?resource_uuid={second['id']}"))
 
 
 def test_zones_hints_and_sources_confine_a_volume(cloud):
@@ -137,7 +137,7 @@ def test_a_pool_that_is_disabled_troubled_or_down_takes_nothing(cloud):
     assert admin.where(7) == "lab1@a"
     assert admin("GET", "/os-hosts/lab1@a")["host"][0]["resource"]["total_volume_gb"] == "7"
     lab.machines["lab1"].report(pools=(Pool(backend="a", driver="fake", total_gb=9, free_gb=9, trouble="lab1: x"),))
-    assert "none works now" in admin.where()
+    assert "none is healthy" in admin.where()
     lab.kill("lab1")
     assert "none is on a host that is up" in admin.where()
     assert admin("GET", "/os-services?binary=cinder-volume")["services"][0]["state"] == "down"

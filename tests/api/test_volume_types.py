@@ -72,10 +72,10 @@ def test_types_come_in_pages(admin):
 @pytest.mark.parametrize(
     ("specs", "reason"),
     [
-        ({"consumer": "back-end", "read_iops_sec": "5"}, "no limits in back ends"),
-        ({"consumer": "both", "burst": "5"}, "nova0 has no burst"),
+        ({"consumer": "back-end", "read_iops_sec": "5"}, "does not support back-end limits"),
+        ({"consumer": "both", "burst": "5"}, "nova0 does not support burst"),
         ({"consumer": "both", "read_iops_sec": "many"}, "whole numbers"),
-        ({"consumer": "both", "read_iops_sec": "5", "total_iops_sec": "9"}, "does not go with"),
+        ({"consumer": "both", "read_iops_sec": "5", "total_iops_sec": "9"}, "cannot be combined with"),
     ],
 )
 def test_a_type_gets_no_qos_specs_that_would_not_be_kept(admin, specs, reason):

@@ -68,7 +68,7 @@ def test_versions_are_found_and_negotiated(cloud):
     assert cloud.demo.get(f"{V}/volumes/none").json()["itemNotFound"]["code"] == 404
     assert cloud.demo.get(f"{V}/consistencygroups/detail").json() == {"consistencygroups": []}
     refused = cloud.demo.post(f"{V}/consistencygroups", {"consistencygroup": {}})
-    assert refused.status_code == 501 and "groups of volumes" in refused.text
+    assert refused.status_code == 501 and "volume groups" in refused.text
 
 
 @pytest.mark.quick
@@ -311,7 +311,7 @@ def test_a_dead_host_ends_work_and_removes_what_was_deleted_when_it_returns(comp
             me.delete(f"{V}/volumes/{doomed}")
             becomes(me, doomed, "gone")
             snapshot = make(me, "snapshot", "error", volume_id=kept)
-            assert "does not answer" in messages(me, snapshot)[0]
+            assert "is unreachable" in messages(me, snapshot)[0]
     finally:
         CONF.clear_override("host_timeout", "volume")
     owed = OperationRow.select().where(OperationRow.subject == doomed, OperationRow.state.in_(UNFINISHED))

@@ -202,7 +202,7 @@ def test_a_host_that_the_controller_has_never_seen_is_not_switched_off(world, pa
     world.kill("lab1")
     world.crash(CONTROLLER, returns=True)
     passes(90)
-    assert (switch / "calls").read_text() == "" and "stopped in order" in world.conductor.evacuate_dead_hosts()
+    assert (switch / "calls").read_text() == "" and "shut down cleanly" in world.conductor.evacuate_dead_hosts()
 
 
 @pytest.mark.parametrize("why", ["it is suspended", "no host takes it"])
@@ -260,7 +260,9 @@ def test_silence_alone_evacuates_nothing(world, passes, switch, option, caplog, 
         passes(90)
     assert evacuations(world, server) == [] and world.sql("SELECT host FROM host WHERE forced_down") == []
     assert bool((switch / "calls").read_text()) == fails.startswith("it ") and "a password" not in caplog.text
-    assert ("lab1: its servers wait" in world.conductor.evacuate_dead_hosts()) == (fails != "all are silent")
+    assert ("lab1: waiting, because the servers" in world.conductor.evacuate_dead_hosts()) == (
+        fails != "all are silent"
+    )
 
 
 def test_one_whose_root_is_a_volume_goes_too_unless_the_silent_host_keeps_that(world, servers, passes):

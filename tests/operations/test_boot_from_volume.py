@@ -71,7 +71,11 @@ def test_a_bad_mapping_leaves_nothing(world):
         ([first | {"boot_index": 2}], {}, "Boot sequence"),
         ([first], {"imageRef": ""}, "Boot sequence"),
         ([first | {"disk_bus": "scsi"}], {}, "disk_bus"),
-        ([{"source_type": "blank", "destination_type": "local", "guest_format": "swap"}], {}, "no room for that swap"),
+        (
+            [{"source_type": "blank", "destination_type": "local", "guest_format": "swap"}],
+            {},
+            "no space for the requested swap",
+        ),
     ):
         asked = world.create(block_device_mapping_v2=devices, **more)
         assert asked.status == 400 and words in json.dumps(asked.body), asked
@@ -116,7 +120,7 @@ def test_its_image_names_snapshots_of_its_volumes_and_boots_with_copies_of_them(
         (listed[0]["snapshot_id"], 1),
         (listed[1]["snapshot_id"], 2),
     ]
-    world.refused(server, "rebuild", {"imageRef": image}, 400, "snapshots of volumes")
+    world.refused(server, "rebuild", {"imageRef": image}, 400, "backed by volume snapshots")
 
 
 def test_an_image_of_a_stranger_does_not_reach_for_the_volumes_of_who_boots_it(world):
@@ -127,7 +131,7 @@ def test_an_image_of_a_stranger_does_not_reach_for_the_volumes_of_who_boots_it(w
         image = world.new_image(block_device_mapping=json.dumps([named]))
         world.store.write(partial(ImageRow.change, {"id": image}, owner="stranger", visibility="community"))
         asked = world.create(imageRef=image)
-        assert asked.status == 400 and "another project" in str(asked.body), asked
+        assert asked.status == 400 and "does not belong to the image" in str(asked.body), asked
 
 
 def test_a_rebuild_does_not_write_over_a_root_that_another_server_got_meanwhile(world):
@@ -199,5 +203,5 @@ def test_a_guest_with_an_agent_stands_still_for_all_snapshots_of_its_image_and_n
         reached()
         wait_until(lambda: not is_frozen(), "its host thaws it unasked")
     world.wait_idle()
-    assert "did not stand still" in world.outcome(asked)[1]
+    assert "could not be quiesced" in world.outcome(asked)[1]
     assert len(world.sql("SELECT id FROM volume_snapshot")) == 2

@@ -97,7 +97,7 @@ def test_an_iso_needs_a_flavor_with_a_disk(world):
     body = {"server": {"name": "x", "imageRef": world.iso, "flavorRef": "0"}}
     for user in ("admin", "demo"):
         answer = world.users.as_user(user, "demo").post("/v2.1/servers", body)
-        assert answer.status_code == 400 and "needs one to install on" in answer.text
+        assert answer.status_code == 400 and "no disk to install the ISO image on" in answer.text
 
 
 def test_a_server_of_a_disk_gets_its_drive_while_it_is_stopped(world):

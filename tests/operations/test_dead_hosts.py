@@ -56,7 +56,7 @@ def test_it_is_made_again_elsewhere_with_its_address(world, dead, version, body,
         ("2.13", {}, 400, "onSharedStorage"),
         ("2.13", {"onSharedStorage": True}, 400, "not on shared storage"),
         ("2.14", {"onSharedStorage": False}, 400, "onSharedStorage"),
-        ("2.29", {"force": True}, 400, "name the host"),
+        ("2.29", {"force": True}, 400, "host must be specified"),
         ("2.68", {"host": "lab2", "force": True}, 400, "force"),
         ("2.68", {"host": "lab1"}, 400, "same"),
         ("2.68", {"host": "nowhere"}, 404, "could not be found"),
@@ -73,7 +73,7 @@ def test_without_its_image_it_is_refused(world):
     server = world.boot(host="lab1", imageRef=image)
     assert world.request("DELETE", f"/image/v2/images/{image}").status_code == 204
     world.fence("lab1")
-    world.refused(server, "evacuate", {}, 400, f"Image {image} is gone")
+    world.refused(server, "evacuate", {}, 400, f"Image {image} is required to rebuild the server")
 
 
 def test_a_host_that_is_let_back_in_before_the_end_keeps_its_server(world, dead):
@@ -90,7 +90,7 @@ def test_a_host_that_returns_in_the_middle_starts_nothing(world, dead):
         reached()
         world.heal()
         lab1 = world.machines["lab1"]
-        with pytest.raises(StartRefused, match="may run on"):
+        with pytest.raises(StartRefused, match="may already be running on"):
             lab1.conductor().may_start(dead, lab1.records.highest(dead))
     with world.held("start") as reached:
         reached()
@@ -125,5 +125,5 @@ def test_what_a_person_did_at_a_host_that_was_cut_off_becomes_the_servers_histor
     world.machines["lab2"].conductor().replay(server, [LocalAction(id=server, action="stop", at=0)])
     actions = world.request("GET", f"/v2.1/servers/{server}/os-instance-actions").json()["instanceActions"]
     assert [one["action"] for one in reversed(actions)] == ["create", "stop", "start", "reboot", "stop"]
-    assert actions[1]["message"] == "lab1: a person there rebooted it"
+    assert actions[1]["message"] == "lab1: an operator rebooted the server directly on the host"
     assert world.machines["lab1"].records.get(server).journal == []

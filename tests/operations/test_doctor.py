@@ -26,8 +26,8 @@ def test_those_who_ask_at_once_share_one_look_at_the_machine(world, monkeypatch)
 @pytest.mark.parametrize(
     ("done", "text"),
     [
-        (None, "it did not end within"),
-        ((1, "", "Traceback\nOSError: \x1b broken\n"), "it ended with 1: OSError:"),
+        (None, "the checks did not finish within"),
+        ((1, "", "Traceback\nOSError: \x1b broken\n"), "the checks exited with status 1: OSError:"),
         ((1, '[{"subject": "KVM", "level": "blocks", "found": "two\\nlines", "remedy": "on lab2"}]', ""), "two lines"),
     ],
 )

@@ -75,7 +75,7 @@ def test_a_type_says_how_its_volumes_are_encrypted_and_stays_so_while_it_has_som
         ("key_size", 1024),
         ("control_location", "back-end"),
     ):
-        assert "nova0 has no" in ask("POST", path, {"encryption": LUKS | {name: value}}, 400)
+        assert "nova0 does not support" in ask("POST", path, {"encryption": LUKS | {name: value}}, 400)
     made = ask("POST", path, {"encryption": LUKS})["encryption"]
     assert LUKS.items() < made.items() < ask("GET", path).items()
     assert "already exists" in ask("POST", path, {"encryption": LUKS}, 400)
@@ -90,8 +90,8 @@ def test_a_type_says_how_its_volumes_are_encrypted_and_stays_so_while_it_has_som
     assert shown["encrypted"] and "encryption_key_id" not in ask("GET", f"/volumes/{volume}", version="3.63")["volume"]
     assert ask("GET", f"/volumes/{volume}/encryption")["encryption_key_id"] == shown["encryption_key_id"]
     assert ask("GET", f"/volumes/{clear}/encryption") == {"encryption_key_id": None}
-    assert "volumes have it" in ask("DELETE", f"{path}/provider", status=400)
-    assert "volumes have it" in ask("POST", f"/types/{plain}/encryption", {"encryption": LUKS}, 400)
+    assert "because it is in use" in ask("DELETE", f"{path}/provider", status=400)
+    assert "because it is in use" in ask("POST", f"/types/{plain}/encryption", {"encryption": LUKS}, 400)
     ask("DELETE", f"/volumes/{volume}", status=202)
     ask("DELETE", f"{path}/{made['encryption_id']}", status=202)
     assert not world.volume(world.new_volume(volume_type=kind))["encrypted"]
@@ -110,7 +110,9 @@ def test_copies_share_a_key_that_goes_with_the_last_and_none_is_made_in_clear(wo
         for policy in ("never", "on-demand"):
             retype = {"os-retype": {"new_type": kind, "migration_policy": policy}}
             assert "encrypted" in ask("POST", f"/volumes/{volume}/action", retype, 400)
-    assert "in clear" in ask("POST", f"/volumes/{one}/action", {"os-volume_upload_image": {"image_name": "x"}}, 400)
+    assert "expose its data unencrypted" in ask(
+        "POST", f"/volumes/{one}/action", {"os-volume_upload_image": {"image_name": "x"}}, 400
+    )
     ask("POST", f"/volumes/{one}/action", {"os-reimage": {"image_id": world.image}}, 202)
     assert given[-1][1:] == ("reimage", key)
     [(wrapped,)] = world.sql("SELECT wrapped FROM volume_key k, volume v WHERE k.id = v.key_id AND v.id = ?", one)

@@ -55,9 +55,11 @@ def test_a_fault_does_not_name_a_host_that_has_left(world, both, monkeypatch):
 def test_errors_of_an_unreachable_host_do_not_name_it(world, both):
     server = world.boot()
     world.cut.update(HOSTS)
-    assert "does not answer" in both("POST", f"/v2.1/servers/{server}/action", {"os-getConsoleOutput": {}})
+    assert "Unable to get the console log" in both(
+        "POST", f"/v2.1/servers/{server}/action", {"os-getConsoleOutput": {}}
+    )
     wanted = {"exposed_port": {"server_id": server, "port": 80}}
-    assert "Nothing is exposed" in both("POST", "/nova0/v1/exposed-ports", wanted)
+    assert "could not be exposed" in both("POST", "/nova0/v1/exposed-ports", wanted)
 
 
 def test_a_health_issue_does_not_name_the_host(world, both, monkeypatch):

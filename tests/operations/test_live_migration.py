@@ -105,7 +105,7 @@ def test_it_moves_with_its_address_and_is_never_booted(world, server):
         ("2.24", {"host": None, "block_migration": "auto", "disk_over_commit": False}, 400, "block_migration"),
         ("2.25", LIVE | {"disk_over_commit": False}, 400, "disk_over_commit"),
         ("2.29", TO_LAB2 | {"force": True}, 400, "force"),
-        ("2.30", LIVE | {"force": True}, 400, "name the host"),
+        ("2.30", LIVE | {"force": True}, 400, "host must be specified"),
         ("2.68", TO_LAB2 | {"force": True}, 400, "force"),
         ("2.68", LIVE | {"block_migration": False}, 400, "shared storage"),
         ("2.68", LIVE | {"host": "lab1"}, 400, "already"),
@@ -153,11 +153,11 @@ def test_progress_is_shown_in_bytes_and_an_abort_leaves_it_where_it_ran(world, s
     assert [one["id"] for one in world.request("GET", "/v2.1/servers?status=MIGRATING").json()["servers"]] == [server]
     [listed] = world.request("GET", f"/v2.1/os-migrations?instance_uuid={server}").json()["migrations"]
     assert listed["links"][0]["href"] == world.url + path
-    with pytest.raises(StartRefused, match="a move of it has begun"):
+    with pytest.raises(StartRefused, match="or is being migrated"):
         by_person.reboot(world.machines["lab1"].guests, server, 0)
     assert world.request("DELETE", path).status_code == 202
     assert (world.rested(server)[HOST], statuses(world, server)) == ("lab1", ["cancelled"])
-    assert world.outcome(asked)[1] == "the server stays on lab1: it was aborted"
+    assert world.outcome(asked)[1] == "the server stays on lab1: the migration was aborted"
     assert [world.request(method, path).status_code for method in ("GET", "DELETE")] == [404, 409]
     assert by_person.reboot(world.machines["lab1"].guests, server, 0).power_state == RUNS
 
@@ -275,7 +275,7 @@ def test_post_copy_goes_on_without_a_pause_and_a_cut_costs_the_memory(
             assert "post-copy" in world.request("DELETE", path).json()["conflictingRequest"]["message"]
         assert (world.rested(server)["status"], world.show(server)[HOST]) == ("ACTIVE", host)
         assert world.guests(host)[server]["boots"] == boots
-        assert ("boots again" in str(world.outcome(asked)[1])) == (boots == 2)
+        assert ("reboots" in str(world.outcome(asked)[1])) == (boots == 2)
         option("live_migration_permit_post_copy", False, "libvirt")
 
 
@@ -304,7 +304,7 @@ def test_the_two_hosts_finish_it_without_the_controller(world, server):
     when(world, "guest", b"whole", lambda: world.crashes.spawn(world.kill, CONTROLLER))
     world.act(server, "os-migrateLive", TO_LAB2)
     wait_until(lambda: CONTROLLER not in world.machines and power(world, server) == (OFF, RUNS))
-    with pytest.raises(StartRefused, match="a move of it has begun"):
+    with pytest.raises(StartRefused, match="or is being migrated"):
         by_person.start(world.machines["lab1"].guests, server)
     world.heal()
     assert world.rested(server)[HOST] == "lab2"
@@ -329,7 +329,7 @@ def test_where_the_targets_answer_is_lost_the_source_runs_on_and_nobody_waits_fo
 def test_a_guest_stays_paused_while_its_source_is_silent(world, server, then, ends_on):
     when(world, "guest", b"whole", lambda: (world.apart.add("lab1"), world.cut.add("lab1")))
     world.act(server, "os-migrateLive", TO_LAB2)
-    assert "waits for lab1: it is paused on lab2" in fault(world, server)
+    assert "waiting for lab1: the server is paused on lab2" in fault(world, server)
     assert power(world, server) == (RUNS, PAUSED)
     listed = {
         status: world.request("GET", f"/v2.1/servers?status={status}").json() for status in ("ERROR", "MIGRATING")
@@ -347,19 +347,19 @@ def test_a_guest_stays_paused_while_its_source_is_silent(world, server, then, en
 def test_a_source_that_rebooted_starts_nothing_while_the_target_may_run_it(world, server):
     when(world, "control", b"A", lambda: (world.apart.add("lab2"), world.cut.add("lab2")))
     asked = world.act(server, "os-migrateLive", TO_LAB2)
-    assert "it is off on lab1, and may run on lab2" in fault(world, server)
+    assert "the server is off on lab1, and may run on lab2" in fault(world, server)
     lab1 = world.machines["lab1"]
-    with pytest.raises(StartRefused, match="may run on lab2"):
+    with pytest.raises(StartRefused, match="may already be running on lab2"):
         lab1.conductor().may_start(server, lab1.records.highest(server))
     world.fence("lab2")
     assert (world.rested(server)["status"], power(world, server)[0]) == ("ACTIVE", RUNS)
-    assert "lab2 was fenced: it boots again" in world.outcome(asked)[1]
+    assert "lab2 was fenced: the server reboots" in world.outcome(asked)[1]
 
 
 def test_a_host_that_may_have_the_guest_neither_leaves_nor_is_forgotten_when_it_is_evicted(world, server):
     when(world, "control", b"A", lambda: (world.apart.add("lab2"), world.cut.add("lab2")))
     world.act(server, "os-migrateLive", TO_LAB2)
-    assert "what it wrote since is lost" in fault(world, server)
+    assert "data written since the migration will be lost" in fault(world, server)
     assert departure.forget_evicted(world.store, ["lab2"]) == []
     for host in ("lab1", "lab2"):
         with pytest.raises(Busy, match="only disk"):
@@ -411,7 +411,7 @@ def test_tickets_are_for_this_source_and_this_move_only(world, server):
             world.machines["lab3"].bus.open_stream(stolen["guest"])
         control = outgoing.Target(world.machines["lab1"].bus, "lab2", "", early).open("control")
         control.send(b"O")
-        with pytest.raises(Exception, match="not all of"):
+        with pytest.raises(Exception, match=r"the transfer of \S+ is incomplete"):
             control.recv()
     assert (world.rested(server)[HOST], power(world, server)) == ("lab2", (None, RUNS))
     with pytest.raises(Stale):
@@ -431,10 +431,13 @@ OLD = replace(NEW, cpu_models=("Nehalem",), cpu_features=("sse4.2",))
 @pytest.mark.parametrize(
     ("odd", "words"),
     [
-        ({"hardware": OLD}, "lab2 has no Haswell, aes, avx2 for its guests' processors"),
-        ({"hardware": replace(NEW, machine_types={"": "pc-i440fx-7.2"})}, "lab2 has no machine type pc-i440fx-8.0"),
+        ({"hardware": OLD}, "lab2 does not support Haswell, aes, avx2 for guest CPUs"),
+        (
+            {"hardware": replace(NEW, machine_types={"": "pc-i440fx-7.2"})},
+            "lab2 does not support machine type pc-i440fx-8.0",
+        ),
         ({"hypervisor_version": 999}, "lab2 has fake 0.0, older than fake 0.1 of lab1"),
-        ({"virt_type": "kvm"}, "lab2 is kvm x86_64 nova0, and lab1 fake x86_64"),
+        ({"virt_type": "kvm"}, "lab2 is kvm x86_64 nova0, but lab1 is fake x86_64"),
     ],
 )
 def test_a_box_that_can_not_run_the_guest_is_refused_by_name_and_not_chosen(world, monkeypatch, odd, words):

@@ -181,7 +181,7 @@ def test_with_its_target_silent_a_move_is_not_confirmed_and_reverted_only_after_
     world.kill("lab2")
     for action in ("confirmResize", "revertResize"):
         asked = world.act(server, action)
-        assert world.rested(server)["status"] == "VERIFY_RESIZE" and "lab2 does not answer" in world.outcome(asked)[1]
+        assert world.rested(server)["status"] == "VERIFY_RESIZE" and "lab2 is unreachable" in world.outcome(asked)[1]
     driver.cut_power(server)
     world.request(
         "PUT", "/v2.1/os-services/force-down", {"host": "lab2", "binary": "nova-compute", "forced_down": True}, "2.11"
@@ -291,7 +291,7 @@ def test_the_kernel_of_a_shelved_server_is_kept(world):
     assert world.request("DELETE", f"/image/v2/images/{kernel}").status_code == 409
     world.do(server, "unshelve")
     assert world.request("DELETE", f"/image/v2/images/{kernel}").status_code == 204
-    world.refused(server, "shelve", None, 409, "which is gone")
+    world.refused(server, "shelve", None, 409, "which is no longer available")
 
 
 @pytest.mark.covers("S174", "S180")
@@ -311,7 +311,10 @@ def test_nobody_joins_an_affinity_group_whose_only_member_is_between_two_hosts(w
     first = world.boot(host="lab1", **hints)
     world.do(first, "migrate", {"host": "lab2"})
     refused = world.rested(world.create(**hints).server)
-    assert refused["status"] == "ERROR" and f"{first} of its affinity group is moving" in refused["fault"]["message"]
+    assert (
+        refused["status"] == "ERROR"
+        and f"{first} in the same affinity group is migrating" in refused["fault"]["message"]
+    )
     world.do(first, "revertResize")
     assert world.show(world.boot(**hints))[HOST] == "lab1" and used_mb(world) == {"lab1": 128}
 

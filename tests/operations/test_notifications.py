@@ -45,7 +45,7 @@ def test_a_listener_gets_start_end_and_error_and_goes_on_after_the_last_id(world
     world.wait_idle()
     _, (id, error) = events(world.users.demo.get(f"{PATH}?follow=false", headers={"Last-Event-ID": str(last)}))
     assert (id, error["event_type"], error["priority"]) == (last + 2, "instance.pause.error", "ERROR")
-    assert "fails as ordered" in error["payload"][DATA]["fault"][DATA]["exception_message"]
+    assert "simulated failure" in error["payload"][DATA]["fault"][DATA]["exception_message"]
 
 
 def test_they_are_of_ones_project_unless_an_admin_asks(world):

@@ -242,13 +242,13 @@ def test_another_image_is_no_way_around_the_filters(world, monkeypatch, action, 
     scheduler = world.machines[CONTROLLER].scheduler
     monkeypatch.setattr(scheduler, "driver", policy(driver, scheduler.driver.context))
     image = world.new_image(**{"trait:CUSTOM_LICENSED": "required"})
-    world.refused(world.boot(), action, {field: image}, 400, "keeps that image off")
+    world.refused(world.boot(), action, {field: image}, 400, "does not allow the image on")
 
 
 def test_a_rescue_is_no_way_to_a_larger_disk(world):
     image = world.new_image()
     world.store.write(lambda: ImageRow.change({"id": image}, virtual_size=1 << 40))
-    world.refused(world.boot(), "rescue", {"rescue_image_ref": image}, 400, "name a smaller one")
+    world.refused(world.boot(), "rescue", {"rescue_image_ref": image}, 400, "Specify a smaller image")
 
 
 def test_every_attach_that_a_silent_host_owes_is_made(world):

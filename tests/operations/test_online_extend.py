@@ -51,7 +51,7 @@ def test_a_guest_that_migrates_meanwhile_is_notified_where_it_arrives(world):
         reached()
         assert extend(world, volume, 2).status_code == 202
         wait_until(lambda: world.volume(volume)["status"] == "in-use")
-        assert "not yet been told" in extend(world, volume, 3).text
+        assert "not yet been notified" in extend(world, volume, 3).text
     assert (world.rested(server)[HOST] != source, reported_gb(world, server)) == (True, [2])
 
 
@@ -71,7 +71,7 @@ def test_a_silent_host_owes_it_and_the_volume_grows_no_more_before(world):
     world.crash(host, returns=False)
     extend(world, volume, 2)
     world.wait_idle()
-    assert "when its host answers" in messages(world, volume) and extend(world, volume, 3).status_code == 409
+    assert "when its host is reachable" in messages(world, volume) and extend(world, volume, 3).status_code == 409
     world.heal()
     checker.settle(world)
     assert reported_gb(world, server) == [2]

@@ -104,7 +104,7 @@ def test_members_take_no_address_of_the_labs_own_machines(lab):
     router = lab.request("POST", f"{V2}/routers", {"router": {}}).json()["router"]["id"]
     [subnet] = lab.request("GET", f"{V2}/networks/{flat}").json()["network"]["subnets"]
     answer = lab.request("PUT", f"{V2}/routers/{router}/add_router_interface", {"subnet_id": subnet})
-    assert answer.status_code == 400 and "no interfaces of routers on provider networks" in answer.text
+    assert answer.status_code == 400 and "does not support router interfaces on provider networks" in answer.text
 
 
 def test_a_host_is_not_chosen_for_what_it_cannot_carry(lab):
@@ -160,7 +160,7 @@ def test_a_port_shows_the_address_that_its_host_has_learned(lab, monkeypatch):
     assert lease(second, "10.77.0.207") == ("", ["50", "207"]), "a lease that ran out is another's"
     assert "not bound to lab2" in carries(lab, "lab2").conductor().report_lease(ports[first], "10.77.0.208")
     tenant = lab.boot(availability_zone="nova:lab1")
-    assert "the cloud's to give" in machine.conductor().report_lease(lab.record(tenant).ports[0].id, "10.9.0.99")
+    assert "does not use external DHCP" in machine.conductor().report_lease(lab.record(tenant).ports[0].id, "10.9.0.99")
 
 
 def test_a_vpn_and_a_binding_go_only_to_a_host_that_can_carry_their_network(lab):

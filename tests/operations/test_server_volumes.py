@@ -230,7 +230,7 @@ def test_a_silent_keeper_owes_the_close_and_nobody_gets_the_volume_before_it(wor
     asked = world.attach_volume(other, volume)
     world.wait_idle()
     state, error = world.outcome(asked)
-    assert state == "failed" and "does not answer" in error and keeper not in error
+    assert state == "failed" and "is unreachable" in error and keeper not in error
     assert (world.volume(volume)["status"], in_guest(world, other)) == ("available", [])
     world.heal()
     world.compare()

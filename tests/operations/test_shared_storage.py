@@ -74,7 +74,7 @@ def test_memory_that_may_be_older_than_the_disk_never_runs(world, server):
     when(world, "guest", b"whole", lambda: (world.apart.add("lab1"), world.cut.add("lab1")))
     with same_file(world, server):
         world.act(server, "os-migrateLive", TO_LAB2)
-        assert "the guest then boots again" in fault(world, server)
+        assert "the guest will reboot" in fault(world, server)
         world.fence("lab1")
         assert (world.rested(server)[HOST], power(world, server)[1]) == ("lab1", None)
 
@@ -106,7 +106,7 @@ def test_no_evacuation_gives_up_a_disk_that_has_survived(world, server):
     world.fence("lab1")
     with same_file(world, server):
         asked = evacuate(world, server, {"host": "lab3", "force": True}, "2.29")
-        assert world.rested(server)[HOST] == "lab1" and "shared storage of its disk" in world.outcome(asked)[1]
+        assert world.rested(server)[HOST] == "lab1" and "shared storage of the server's disk" in world.outcome(asked)[1]
 
 
 def troubles(world):
@@ -121,7 +121,7 @@ def test_a_file_server_that_hangs_is_named_and_asked_once(world, server, monkeyp
         patch.setattr(storage, "_measure", lambda: (asked.append(1), back.wait(), measure(storage))[2])
         try:
             for _ in range(2):
-                assert "does not answer" in world.rested(world.create(host="lab1").server)["fault"]["message"]
+                assert "does not respond" in world.rested(world.create(host="lab1").server)["fault"]["message"]
             assert len(asked) == 1
         finally:
             back.set()
@@ -142,13 +142,13 @@ def test_a_storage_that_is_not_mounted_is_named_and_nothing_is_taken_for_gone(wo
     world.do(server, "os-stop")
     with unmounted(world):
         world.crash("lab1", returns=True)
-        assert "its shared storage" in wait_until(lambda: troubles(world))[0]
+        assert "shared storage" in wait_until(lambda: troubles(world))[0]
         new = world.create(host="lab1").server
         assert "mount it" in world.rested(new)["fault"]["message"]
         for action in ("os-start", "forceDelete"):
             asked = world.act(server, action)
             world.wait_idle()
-            assert "lab1: its shared storage" in world.outcome(asked)[1]
+            assert "lab1: shared storage" in world.outcome(asked)[1]
     world.history.clear()
     world.clear()
     world.machines["lab1"].resources.report()

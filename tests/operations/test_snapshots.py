@@ -154,7 +154,7 @@ def test_a_copy_that_would_fill_its_host_is_not_begun(world, monkeypatch):
     monkeypatch.setattr(disks, "shutil", SimpleNamespace(disk_usage=lambda path: SimpleNamespace(free=1)))
     asked = world.act(server, "createImage", {"name": "large"})
     assert world.rested(server)["status"] == "ACTIVE"
-    assert re.search("export: lab1: .*no room for a copy: free space", world.outcome(asked)[1])
+    assert re.search("export: lab1: .*not enough space for a copy: free space", world.outcome(asked)[1])
 
 
 def test_a_weekly_plan_of_one_server(world):

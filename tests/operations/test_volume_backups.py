@@ -140,7 +140,7 @@ def test_a_full_quota_and_an_absent_host_are_shown_and_stop_no_other_plan(world,
     monkeypatch.setattr(base, "ASK_S", 0)
     world.cut.add(host)
     full, absent, fine = a_day(world)
-    assert "BackupLimitExceeded" in full and "does not answer" in absent and host not in absent and not fine
+    assert "BackupLimitExceeded" in full and "is unreachable" in absent and host not in absent and not fine
     world.heal()
     assert a_day(world)[1] == ""
     assert [one["status"] for one in listed(world, "snapshots")] == ["available"] * 3
