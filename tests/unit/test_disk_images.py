@@ -48,24 +48,24 @@ def at_once(data, declared="qcow2"):
     [
         (qcow2(size=2 << 60), "at most"),
         (qcow2(size=layout.MOST_BYTES + 512), "at most"),
-        (qcow2(size=0), "no bytes"),
+        (qcow2(size=0), "virtual size of 0"),
         (qcow2(method=2), "encrypted"),
         (qcow2(method=1), "encrypted"),
         (qcow2(extension=0x0537BE77 << 32 | 16), "encrypted"),
         (qcow2(l1_entries=0x7FFFFFFF), "2147483647 entries"),
         (qcow2(l1_entries=0), "too few tables"),
-        (qcow2(l1_entries=4_000_000), "cut short"),
-        (qcow2(l1_at=3 * CLUSTER + 8), "no cluster's beginning"),
-        (qcow2(l1_at=1 << 40), "cut short"),
-        (qcow2(l1_at=(1 << 64) - CLUSTER), "cut short"),
-        (qcow2(refcounts_at=1 << 40), "cut short"),
-        (qcow2(refcounts_at=0), "what is used"),
+        (qcow2(l1_entries=4_000_000), "truncated"),
+        (qcow2(l1_at=3 * CLUSTER + 8), "not aligned to a cluster"),
+        (qcow2(l1_at=1 << 40), "truncated"),
+        (qcow2(l1_at=(1 << 64) - CLUSTER), "truncated"),
+        (qcow2(refcounts_at=1 << 40), "truncated"),
+        (qcow2(refcounts_at=0), "no refcount table"),
         (qcow2(refcount_clusters=0x7FFFFFFF), "2147483647 clusters"),
         (qcow2(snapshots=1_000_000), "1000000 snapshots"),
         (qcow2(snapshots=1), "flatten"),
         (qcow2(cluster_bits=63), "clusters of"),
         (qcow2(cluster_bits=0), "clusters of"),
-        (qcow2(header_bytes=0xFFFFFFF8), "its header has"),
+        (qcow2(header_bytes=0xFFFFFFF8), "invalid header length"),
         (qcow2(extension=0xE2792ACA << 32 | 0xFFFFFFFF), "larger than its cluster"),
         (qcow2(extension=0x44415441 << 32 | 8), "another file"),
         (qcow2(extension=0x23852875 << 32 | 24), "bitmaps"),
@@ -74,14 +74,14 @@ def at_once(data, declared="qcow2"):
         (qcow2(incompatible=1 << 1), "corrupt"),
         (qcow2(incompatible=1 << 40), "features"),
         (qcow2(version=1), "version 1"),
-        (qcow2(l1=(COPIED | 1 << 40,)), "cut short"),
-        (qcow2(l1=(COPIED | CLUSTER // 2,)), "beginning"),
-        (qcow2(l2=(COPIED | 1 << 40,)), "cut short"),
-        (qcow2(l2=(0, 1 << 62 | 1 << 45,)), "cut short"),
-        (qcow2()[:200], "cut short"),
-        (qcow2()[: 3 * CLUSTER], "cut short"),
-        (qcow2()[:71], "cut short"),
-        (b"", "no bytes"),
+        (qcow2(l1=(COPIED | 1 << 40,)), "truncated"),
+        (qcow2(l1=(COPIED | CLUSTER // 2,)), "not aligned"),
+        (qcow2(l2=(COPIED | 1 << 40,)), "truncated"),
+        (qcow2(l2=(0, 1 << 62 | 1 << 45,)), "truncated"),
+        (qcow2()[:200], "truncated"),
+        (qcow2()[: 3 * CLUSTER], "truncated"),
+        (qcow2()[:71], "truncated"),
+        (b"", "is empty"),
     ],
 )  # fmt: skip
 def test_a_qcow2_that_no_host_should_open_is_refused(data, word):
@@ -107,7 +107,7 @@ def test_a_qcow2_that_no_host_should_open_is_refused(data, word):
         ("vmdk", bytes(4096), "declared vmdk"),
         ("iso", bytes(70_000), "declared iso"),
         ("vdi", qcow2(), "qcow2"),
-        ("raw", b"", "no bytes"),
+        ("raw", b"", "is empty"),
     ],
 )  # fmt: skip
 def test_bytes_that_are_something_else_are_refused_with_a_remedy(declared, data, word):
@@ -162,7 +162,7 @@ def test_a_file_that_takes_too_much_to_look_through_is_refused(look, tmp_path, m
         text = text.replace("\n    _fence()\n", "\n    _fence()\n    while True:\n        pass\n")
     program.write_text(text)
     monkeypatch.setattr(inspection.layout, "__file__", str(program))
-    with pytest.raises(layout.BadFormat, match=r"processor time|memory"):
+    with pytest.raises(layout.BadFormat, match=r"CPU time|memory"):
         look(qcow2(l1=tuple(COPIED | 4 * CLUSTER for _ in range(8))) + os.urandom(1 << 20))
 
 
@@ -208,7 +208,7 @@ def test_a_program_that_reads_an_image_is_ended_at_its_bounds(monkeypatch, tmp_p
         bounded.run(["sleep", "30"])
     monkeypatch.setattr(bounded, "MOST_S", 30.0)
     monkeypatch.setattr(bounded, "MOST_CPU_S", 1)
-    with pytest.raises(bounded.TookTooMuch, match="processor time"):
+    with pytest.raises(bounded.TookTooMuch, match="CPU time"):
         bounded.run(["sh", "-c", "while :; do :; done"])
     monkeypatch.setattr(bounded, "MOST_FILE_BYTES", 4096)
     with pytest.raises(bounded.TookTooMuch, match="wrote over"):
@@ -236,5 +236,5 @@ def test_formats_that_no_host_boots_are_looked_into_as_well(look, tmp_path, decl
 
 def test_threat_a_vmdk_that_names_a_file_of_whoever_converts_it_is_refused(look):
     descriptor = b'# Disk DescriptorFile\ncreateType="monolithicFlat"\nRW 1 FLAT "/etc/shadow" 0\n'
-    with pytest.raises(layout.BadFormat, match="names other files"):
+    with pytest.raises(layout.BadFormat, match="refers to other files"):
         look(descriptor, "vmdk")

@@ -85,7 +85,7 @@ def test_a_box_joins_by_the_line_that_up_prints_where_there_is_no_router(lab, ne
 def test_a_machine_with_loopback_alone_is_told_so(lab):
     (one,) = lab("")
     said = one.up("--no-seed").stdout
-    assert said.count("no address but loopback") == 1 and "my_ip" in said
+    assert said.count("only a loopback address") == 1 and "my_ip" in said
     assert "nova0 join" not in said
     assert "loopback" in one.run("token").stderr
 

@@ -101,11 +101,11 @@ def test_down_stops_agents_and_keeps_everything_on_controller_and_host(cluster):
     first, second = cluster
     mine, theirs = guests(first), guests(second)
     assert len(mine) == len(theirs) == 1
-    assert "1 guest stays as it is" in second.run("down").stdout
+    assert "1 guest is unaffected" in second.run("down").stdout
     before = first.clouds.read_text()
     first.run("down")
     assert (guests(first), guests(second), first.clouds.read_text()) == (mine, theirs, before)
-    assert "nothing of nova0 runs here" in first.run("down").stdout
+    assert "nova0 is not running on this machine" in first.run("down").stdout
     first.run("up", "--daemon")
     second.run("up", "--daemon")
     first.wait(lambda: {row["host_state"] for row in servers(first).values()} == {"up"})
@@ -133,8 +133,13 @@ def test_a_host_that_may_not_leave_yet_can_start_again(cluster):
 def test_a_host_leaves_after_a_yes_and_its_servers_say_so(cluster):
     first, second = cluster
     assert "controller" in first.run("leave", "--yes", code=1).stderr
-    assert "`nova0 client` on one prints the line that does it" in second.run("ssh", "there", code=1).stderr
-    assert "`nova0 client` on one prints the line that does it" in shell(second, "$N watch | head -n 1").stderr
+    assert (
+        "`nova0 client` on one prints the command that sets up API access" in second.run("ssh", "there", code=1).stderr
+    )
+    assert (
+        "`nova0 client` on one prints the command that sets up API access"
+        in shell(second, "$N watch | head -n 1").stderr
+    )
     assert "1 guest and its disk" in second.run("leave", code=2).stderr
     for answer, code in ((b"n\n", 1), (b"^C", 130), (b"\x04", 1)):
         ended, shown = on_a_terminal(second, "leave", answer=answer)
@@ -142,7 +147,7 @@ def test_a_host_leaves_after_a_yes_and_its_servers_say_so(cluster):
         assert len(guests(second)) == 1
         assert servers(first)["there"]["status"] == "ACTIVE"
     ended, shown = on_a_terminal(second, "leave", "--purge", answer=b"y\n")
-    assert ended == 0 and "1 server of it shows ERROR" in shown, shown
+    assert ended == 0 and "1 server is now in ERROR" in shown, shown
     assert "two/host:" not in shown, "what its node logs is not for who leaves"
     assert not second.state.exists()
     row = servers(first)["there"]
@@ -151,7 +156,7 @@ def test_a_host_leaves_after_a_yes_and_its_servers_say_so(cluster):
     assert servers(first)["here"]["status"] == "ACTIVE"
     assert "two" not in {member["host"] for member in first.json("agents")}
     first.run("rm", "there", OS_CLOUD="nova0-admin")
-    assert "in no cluster" in second.run("leave").stdout
+    assert "not in a cluster" in second.run("leave").stdout
     # the name is free again
     second.run("join", "-", "--fake", "--daemon", "--host", "two", typed=first.run("token").stdout.split()[-1])
     first.run("launch", "tiny", "again", "--host", "two", OS_CLOUD="nova0-admin")
@@ -180,11 +185,11 @@ def test_a_host_without_its_controller_leaves_only_when_told_to(cluster):
     assert "--without-controller" in second.run("leave", "--yes", code=1).stderr
     assert len(guests(second)) == 1
     for words in (("ssh", "there"), ("launch",), ("image", "list")):
-        assert "the controller one does not answer. Guests run on" in second.run(*words, code=1).stderr
+        assert "the controller one is unreachable. Guests keep running" in second.run(*words, code=1).stderr
     found = next(row for row in second.json("doctor") if row["subject"] == "controller")
-    assert "one does not answer" in found["found"] and "nova0 leave --without-controller" in found["remedy"]
+    assert "one is unreachable" in found["found"] and "nova0 leave --without-controller" in found["remedy"]
     second.run("down")
-    assert "a host of a cluster: `nova0 up` goes on" in second.run("ssh", "there", code=1).stderr
+    assert "this compute host: run `nova0 up` to start it" in second.run("ssh", "there", code=1).stderr
     assert "--without-controller" in second.run("leave", "--yes", code=1).stderr
     assert len(guests(second)) == 1
     second.run("up", "--daemon")  # nothing is half done
@@ -207,7 +212,7 @@ def test_destroy_says_what_refuses_with_other_hosts_and_ends_the_cloud(cluster):
     second.run("leave", "--yes", "--purge")
     assert servers(first)["there"]["status"] == "ERROR"
     said = first.run("destroy", "--yes").stdout
-    assert "deleted: 2 of 2 servers" in said and "kept: store" in said
+    assert "deleted: 2 of 2 servers" in said and "kept: database" in said
     assert not first.clouds.exists() and guests(first) == []
     first.up("--no-seed")
     assert servers(first) == {}
@@ -239,7 +244,7 @@ def test_what_is_a_users_own_is_neither_changed_nor_removed(box):
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "me", "-f", key], check=True)
     private = key.read_bytes()
     done = one.up("--public", "127.0.0.2")
-    assert "they stay" in done.stderr and str(one.state / "clouds.yaml") in done.stdout
+    assert "already has other entries" in done.stderr and str(one.state / "clouds.yaml") in done.stdout
     assert (one.clouds.read_text(), ca.read_text(), key.read_bytes()) == (THEIRS, "of another cloud", private)
     one.run("launch", "tiny", "demo")  # the commands here speak to this machine's cloud
     assert [row["name"] for row in one.json("ps")] == ["demo"]
@@ -269,9 +274,9 @@ def test_a_folder_of_others_is_neither_taken_nor_removed(folder, tmp_path, monke
     monkeypatch.setenv("NOVA0_STATE_PATH", str(state_path))
     for words in (["up", "--fake", "--daemon"], ["destroy", "--purge", "--yes"], ["down"]):
         assert main(words) == 1
-        assert "not nova0's" in capsys.readouterr().err, words
+        assert "not a nova0 state directory" in capsys.readouterr().err, words
     args = argparse.Namespace(config_file=None, quiet=False, purge=True, yes=True, without_controller=True)
-    with pytest.raises(Failure, match="not nova0's"):
+    with pytest.raises(Failure, match="not a nova0 state directory"):
         leaving.leave(args)
     assert sorted(path.name for path in (tmp_path / "people").iterdir()) == ["ann.txt", "images"]
     assert not Path("/.nova0").exists()
@@ -337,7 +342,7 @@ def test_a_unit_that_somebody_changed_stays(tmp_path, monkeypatch):
     assert unit.is_ours()
     unit.enable("/usr/bin/nova0")  # ours: written again
     unit.PATH.write_text(unit.PATH.read_text() + "Environment=MINE=1\n")
-    with pytest.raises(Failure, match="stays"):
+    with pytest.raises(Failure, match="modified outside nova0"):
         unit.enable("/usr/bin/nova0")
     assert "kept" in unit.disable() and "MINE" in unit.PATH.read_text()
     unit.PATH.write_text(unit.text("/usr/bin/nova0"))
@@ -396,7 +401,7 @@ def test_a_keypair_of_somebodys_own_stays():
 def test_an_image_is_not_built_over_files_of_others(tmp_path, capsys):
     (tmp_path / "tiny.json").write_text("[]")
     assert main(["image", "build", "tiny", "--output", str(tmp_path)]) == 1
-    assert "tiny.json is there already" in capsys.readouterr().err
+    assert "tiny.json already exists" in capsys.readouterr().err
     assert (tmp_path / "tiny.json").read_text() == "[]"
 
 

@@ -39,10 +39,10 @@ def test_a_list_is_read_as_spreadsheets_save_it(tmp_path, saved):
     ("row", "message"),
     [
         ("../x,,,", "user '../x'"),
-        ("Alice,,,", "named twice"),
+        ("Alice,,,", "listed twice"),
         ("dan,,1.024,", "instances '1.024'"),
-        ("dan,team,3,", "bob's row gives project team 2"),
-        ("dan,,,01/02/2027", "no expiry time"),
+        ("dan,team,3,", "bob's row already sets this quota of project team to 2"),
+        ("dan,,,01/02/2027", "not a valid expiry time"),
         ("dan,,1,024,", "expiry"),
         ("dan,,1,,more", "5 cells"),
     ],
@@ -93,7 +93,7 @@ def test_a_term(box, tmp_path):
     one.up("--public", "127.0.0.1")
     add = ("class", "add", str(listed), "--out", str(out), "--expires", "30d")
     listed.write_text(f"{LIST}demo,,,\n")
-    assert "not of class os101: project demo, user demo" in one.run(*add, code=1).stderr and not out.exists()
+    assert "outside class os101: project demo, user demo" in one.run(*add, code=1).stderr and not out.exists()
     listed.write_text(LIST.replace("\n", ",2\n").replace("expires,2", "expires,gigabytes"))
     assert "3 users (3 new) in 2 projects" in one.run(*add).stdout
     assert "(0 new)" in one.run(*add).stdout

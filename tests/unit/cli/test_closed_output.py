@@ -56,7 +56,7 @@ def test_names_that_the_output_cannot_carry_are_written_out(lab, encoding):
     if "caf\u00e9 \u2713" not in [row["name"] for row in lab.json("ps")]:
         lab.run("launch", "tiny", "caf\u00e9 \u2713")
     done = subprocess.run([*NOVA0, "ps"], env={**lab.environment, **more}, capture_output=True, timeout=90)
-    assert done.returncode == 0 and b"caf" in done.stdout and b"fault of nova0" not in done.stderr
+    assert done.returncode == 0 and b"caf" in done.stdout and b"bug in nova0" not in done.stderr
     shown = subprocess.run([*NOVA0, "ps", "--json"], env={**lab.environment, **more}, capture_output=True, timeout=90)
     rows = json.loads(shown.stdout.decode("latin-1" if encoding == "latin-1" else "utf-8"))
     assert "caf\u00e9 \u2713" in [row["name"] for row in rows]
@@ -71,7 +71,7 @@ def test_what_was_begun_is_done_though_nobody_reads_of_it(box):
     watched = shell(one, "$N watch | head -n 1")
     assert "watching" in watched.stdout and watched.stderr == ""
     assert shell(one, "$N down >/dev/full").returncode == 1
-    assert "no agent of nova0 runs here" in one.run("agents", code=1).stderr
+    assert "nova0 is not running on this machine" in one.run("agents", code=1).stderr
 
 
 def test_letters_are_written_out_as_json_writes_them():

@@ -28,11 +28,14 @@ def test_several_servers_are_stopped_started_and_deleted_and_who_is_missing_is_s
     assert sorted(done.stdout.splitlines()) == ["web1 is stopped", "web2 is stopped"]
     assert "no server 'wbe2': did you mean web2?" in done.stderr and done.stderr.count("\n") == 1
     assert {row["status"] for row in lab.json("list")} == {"SHUTOFF"}
-    assert lab.run("stop", "web1").stdout == "web1 is stopped already\n"
-    assert "`nova0 start web1` has it run" in lab.run("ssh", "web1", code=1).stderr
-    assert lab.run("start", "web1").stdout == "web1 runs\n"
-    assert sorted(lab.run("restart", "web1", "web2").stdout.splitlines()) == ["web1 runs again", "web2 runs again"]
-    assert lab.run("restart", "--hard", "web1").stdout == "web1 runs again\n"
+    assert lab.run("stop", "web1").stdout == "web1 is already stopped\n"
+    assert "`nova0 start web1` starts it" in lab.run("ssh", "web1", code=1).stderr
+    assert lab.run("start", "web1").stdout == "web1 is running\n"
+    assert sorted(lab.run("restart", "web1", "web2").stdout.splitlines()) == [
+        "web1 has restarted",
+        "web2 has restarted",
+    ]
+    assert lab.run("restart", "--hard", "web1").stdout == "web1 has restarted\n"
     assert {row["status"] for row in lab.json("ps")} == {"ACTIVE"}
     told = json.loads(lab.run("rm", "web1", "missing", "web2", "--json", code=1).stdout)
     assert {one["name"]: one["said"] or one["error"].partition(":")[0] for one in told} == {
@@ -45,12 +48,12 @@ def test_several_servers_are_stopped_started_and_deleted_and_who_is_missing_is_s
 def test_launch_takes_the_only_image_invents_a_name(lab, timed):
     said = lab.run("launch").stdout
     name = said.split()[0]
-    assert [row["name"] for row in lab.json("ps")] == [name] and "pretended" in said
+    assert [row["name"] for row in lab.json("ps")] == [name] and "simulated" in said
     assert "did you mean tiny?" in lab.run("launch", "tinny", code=1).stderr
     assert "did you mean m1.micro?" in lab.run("launch", "tiny", "--flavor", "m1.mikro", code=1).stderr
     assert [lab.run("log", name, "--lines", str(n)).stdout.count("\n") for n in (0, 1, 2)] == [0, 1, 2]
     began = time.monotonic()
-    assert "is pretended" in lab.run("ssh", name, code=1).stderr
+    assert "is simulated" in lab.run("ssh", name, code=1).stderr
     if timed:
         assert time.monotonic() - began < 10
     lab.run("rm", name)
@@ -68,7 +71,7 @@ def test_an_interrupt_says_what_became_of_the_server(box):
     launching.send_signal(signal.SIGINT)
     said = launching.communicate(timeout=60)[1].splitlines()[-1]
     assert launching.returncode == 130
-    assert said == "nova0: interrupted: slow is BUILD and stays: `nova0 rm slow` removes it"
+    assert said == "nova0: interrupted: slow is BUILD and was kept: `nova0 rm slow` removes it"
 
 
 def test_names_of_what_there_is_complete_and_nothing_is_said_when_the_cloud_is_away(lab):
@@ -150,7 +153,7 @@ def test_the_controllers_machine_shows_servers_of_all_projects_and_others_see_wh
         "NOVA0_STATE_PATH": str(tmp_path / "state"),
         "HOME": str(tmp_path),
     }
-    assert "by OS_CLOUD=nova0-admin" in lab.run("ps", "--all", code=1, **elsewhere).stderr
+    assert "set OS_CLOUD=nova0-admin" in lab.run("ps", "--all", code=1, **elsewhere).stderr
     lab.run("rm", "theirs", OS_CLOUD="nova0-admin")
 
 
@@ -162,9 +165,9 @@ def test_a_cloud_that_is_away_is_not_taken_for_the_one_of_this_machine(lab, tmp_
     theirs = {"OS_CLIENT_CONFIG_FILE": str(tmp_path / "clouds.yaml")}
     for word in ("stop", "start"):
         said = lab.run(word, "ours", code=1, **theirs).stderr
-        assert "nothing answers at http://127.0.0.1:9:" in said and "Nothing was done" in said
+        assert "cannot connect to http://127.0.0.1:9:" in said and "Nothing was done" in said
     shown = lab.run("ps", **theirs)
-    assert "these are the guests of this host" in shown.stderr and "ours" in shown.stdout
+    assert "only this host's guests are available" in shown.stderr and "ours" in shown.stdout
     assert [row["status"] for row in lab.json("ps")] == ["ACTIVE"]
     lab.run("rm", "ours")
 
@@ -183,5 +186,5 @@ def test_a_controller_that_has_just_died_is_not_taken_for_another_cloud(box):
     for pid in pids:  # as when its machine loses power: nobody says goodbye
         os.kill(pid, signal.SIGKILL)
     shown = second.run("ps")
-    assert "the controller one does not answer" in shown.stderr and "there" in shown.stdout
+    assert "the controller one is unreachable" in shown.stderr and "there" in shown.stdout
     assert "there is stopped" in second.run("stop", "there").stdout

@@ -56,7 +56,7 @@ def test_a_root_key_on_the_machine_is_advised_against(tmp_path):
     assert membership.check(look) == []
     create_cluster(tmp_path / "mesh", "lab1")
     advised = of(membership.check(look), "root key")
-    assert advised.level == WARNING and "shred" in advised.remedy
+    assert advised.level == OK and "keep it secret" in advised.found
     me = identity.load(tmp_path / "mesh")
     signer_rotation.rotate_root(
         tmp_path / "mesh",
@@ -65,10 +65,10 @@ def test_a_root_key_on_the_machine_is_advised_against(tmp_path):
         lambda trust: {"took": me.adopt(msgspec.msgpack.decode(trust, type=Trust))},
     )
     found = of(membership.check(look), "root key")
-    assert found.level == WARNING and "of an earlier root, of no use" in found.found
+    assert found.level == WARNING and "is an obsolete root key" in found.found
     (tmp_path / "mesh" / "root.key").unlink()
     found = of(membership.check(look), "root key")
-    assert found.level == OK and "version 2 counts" in found.found
+    assert found.level == OK and "the current root is version 2" in found.found
 
 
 def test_keys_made_on_another_machine_block(tmp_path):
@@ -235,7 +235,9 @@ def test_the_store_is_looked_through_and_held_against_its_witness(tmp_path):
     a_store(tmp_path / "other")
     witness.store_of(tmp_path / "other").rename(path)
     other = of(store.check(look), "store")
-    assert other.level == BLOCKS and "worked with another" in other.found and "--this-store" in other.remedy
+    assert (
+        other.level == BLOCKS and "previously used another database" in other.found and "--this-store" in other.remedy
+    )
 
 
 def test_a_clock_that_was_moved_since_the_store_was_open_is_shown(tmp_path, monkeypatch):

@@ -102,17 +102,17 @@ def test_a_daemon_says_how_to_use_and_to_end_it(start):
 def test_a_port_that_is_taken_is_named():
     with socket.create_server(("127.0.0.1", 0)) as taken:
         done = subprocess.run([*UP[:-1], str(taken.getsockname()[1])], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 1 and "is taken" in done.stderr
+    assert done.returncode == 1 and "is in use" in done.stderr
 
 
 @pytest.mark.parametrize(
     ("words", "named"),
     [
         ("--ephemeral", "needs --fake"),
-        ("--fake --ephemeral --public 10.0.0.1", "takes no --public"),
-        ("--fake --ephemeral --config-file x", "takes no --config-file"),
-        ("--fake --port 0", "--port 0 is for"),
-        ("--fake --json", "--json is for"),
+        ("--fake --ephemeral --public 10.0.0.1", "cannot be combined with --public"),
+        ("--fake --ephemeral --config-file x", "cannot be combined with --config-file"),
+        ("--fake --port 0", "--port 0 requires --ephemeral"),
+        ("--fake --json", "--json requires --ephemeral"),
     ],
 )
 def test_what_does_not_go_together_is_refused(words, named, capsys):

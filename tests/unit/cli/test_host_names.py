@@ -67,12 +67,12 @@ def test_a_renamed_machine_goes_on_under_the_name_it_joined_with(box):
     one.run("down")
     done = called("second", *up)
     assert done.returncode == 0, done.stderr
-    assert "is called second now; in its cluster it stays first" in done.stderr
+    assert "hostname is now second, but this machine's name in the cluster remains first" in done.stderr
     assert {row["host"] for row in one.json("agents")} == {"first"}
     assert called("second", *NOVA0, "token").stdout.startswith("nova0 join --fake - <<< ")
     one.run("down")
     refused = one.run("up", "--fake", "--host", "third", code=2).stderr
-    assert "keeps that name" in refused
+    assert "cannot be renamed" in refused
 
 
 @pytest.mark.full

@@ -23,18 +23,18 @@ def test_what_keeps_a_host_from_starting_is_told_before_the_token_is_spent(first
     for words, more, named in (
         (("--driver", "nosuch.module:Driver"), {}, "nosuch.module:Driver"),
         (("--driver", "vmwareapi"), {}, "use fake, libvirt"),
-        (("--fake",), {"NOVA0_MESH__LISTEN": "192.0.2.9"}, "192.0.2.9 is no address of this machine"),
+        (("--fake",), {"NOVA0_MESH__LISTEN": "192.0.2.9"}, "192.0.2.9 is not an address of this machine"),
         (("--fake",), {"NOVA0_MESH__METRICS_LISTEN": f"127.0.0.1:{first.port}"}, "metrics_listen"),
-        (("--fake",), {"NOVA0_STATE_PATH": str(second.state / ("long" * 25))}, "too long a path"),
+        (("--fake",), {"NOVA0_STATE_PATH": str(second.state / ("long" * 25))}, "too long for a socket path"),
     ):
         said = second.run(*join, *words, code=1, typed=token, **more).stderr
-        assert named in said and "The token is not spent" in said and said.count("\n") == 1, said
+        assert named in said and "The token was not used" in said and said.count("\n") == 1, said
         assert not (second.state / "mesh/node.cert").exists()
     second.run(*join, "--fake", typed=token)
     first.wait(lambda: any(m["node"] == "two/host" and m["status"] == "up" for m in first.json("agents")))
     second.run("down")
     again = second.run(*join, "--fake", code=1, typed=token).stderr
-    assert "`nova0 up` starts it" in again and "`nova0 leave`" in again
+    assert "start it with `nova0 up`" in again and "`nova0 leave`" in again
 
 
 def test_a_member_needs_no_driver(first, box):
@@ -57,6 +57,6 @@ def test_a_start_that_fails_after_the_join_says_how_it_goes_on(first, box):
     token = first.json("token")["token"]
     words = ("join", "-", "--daemon", "--host", "two", "--driver", "broken:Broken")
     said = second.run(*words, code=1, typed=token, PYTHONPATH=str(second.folder)).stderr
-    assert "the disk of this host is gone" in said and "`nova0 up` goes on" in said
+    assert "the disk of this host is gone" in said and "run `nova0 up` to start it" in said
     second.run("up", "--fake", "--daemon")
     first.wait(lambda: any(m["node"] == "two/host" and m["status"] == "up" for m in first.json("agents")))

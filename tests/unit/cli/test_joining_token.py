@@ -42,7 +42,7 @@ def test_it_is_read_from_a_file_and_what_cannot_be_read_is_told(tmp_path):
 @pytest.mark.parametrize("said", ["", "\n", "  \n"])
 def test_nothing_that_came_is_told(said, monkeypatch):
     monkeypatch.setattr(sys, "stdin", io.StringIO(said))
-    with pytest.raises(Failure, match="no token came") as refused:
+    with pytest.raises(Failure, match="no token was given") as refused:
         joining_token.read("-", None)
     assert refused.value.code == 2
 

@@ -22,7 +22,7 @@ def test_the_smallest_flavor_that_fits_is_taken():
     assert choose(FLAVORS, {"name": "i", "min_ram": 0, "min_disk": 0}, None)["name"] == "nano"
     assert choose(FLAVORS, {"name": "i", "min_ram": 128, "min_disk": 0}, None)["name"] == "small"
     assert choose(FLAVORS, {"name": "i"}, "big")["id"] == "3"
-    with pytest.raises(Failure, match="there is big, nano, small"):
+    with pytest.raises(Failure, match="available: big, nano, small"):
         choose(FLAVORS, {"name": "i"}, "huge")
     with pytest.raises(Failure, match="large enough"):
         choose(FLAVORS, {"name": "i", "min_ram": 10**6}, None)
@@ -56,6 +56,9 @@ class Cloud:
             return {"instanceAction": {"events": [{"event": "compute_schedule", "result": "Error"}]}}
         return {"server": self.servers.pop(0) if len(self.servers) > 1 else self.servers[0]}
 
+    def qualify_hints(self, text):
+        return text
+
     def post(self, service, path, body):
         return {"output": self.consoles.pop(0) if len(self.consoles) > 1 else self.consoles[0]}
 
@@ -86,7 +89,7 @@ def test_an_error_tells_the_fault_and_the_step():
 
 def test_a_guest_without_its_address_is_not_called_ready():
     cloud = Cloud([server("ACTIVE", None, ["10.80.0.7"])], ["nova0-tiny ready: demo no-address\r\n"])
-    with pytest.raises(Failure, match="gave it no address"):
+    with pytest.raises(Failure, match="received no address"):
         launching.follow(cloud, "1", {"name": "tiny"}, Progress(quiet=True), timeout_s=10)
     again = "nova0-tiny ready: demo no-address\nnova0-tiny ready: demo 10.80.0.7\n"
     assert not launching.has_no_address(again) and not launching.has_no_address("login: ")
@@ -94,7 +97,7 @@ def test_a_guest_without_its_address_is_not_called_ready():
 
 def test_a_guest_that_is_paused_before_it_is_ready_is_said_with_the_reason():
     cloud = Cloud([server("ACTIVE", None, ["10.80.0.7"]), server("PAUSED")], [""])
-    with pytest.raises(Failure, match="demo is PAUSED before it was ready: its disk is full"):
+    with pytest.raises(Failure, match="demo became PAUSED before it was ready: its disk is full"):
         launching.follow(cloud, "1", {"name": "tiny"}, Progress(quiet=True), timeout_s=10)
 
 
@@ -121,7 +124,7 @@ def test_an_image_that_is_not_there_says_how_to_get_it():
     ]
     with pytest.raises(Failure, match="no image 'debian/12' yet: `nova0 image add debian/12` fetches it"):
         launching.choose_image(images, "debian/12")
-    with pytest.raises(Failure, match=r"no image 'nosuch': there is tiny$"):
+    with pytest.raises(Failure, match=r"no image 'nosuch': available: tiny$"):
         launching.choose_image(images, "nosuch")
     mine = {"id": "7", "name": "debian", "status": "active", "disk_format": "qcow2"}
     assert launching.choose_image([*images, mine], "debian") is mine

@@ -113,9 +113,9 @@ def test_the_bash_completion_works_in_bash(tmp_path):
         (["schedule", "explian"], "did you mean `nova0 schedule explain`?"),
         (["launch", "--flavour", "x"], "did you mean --flavor?"),
         (["top", "--sort", "nodes"], "did you mean node?"),
-        (["up", "--port", "70000"], "--port 70000: it takes 0 to 65535"),
-        (["log", "x", "--lines", "many"], "--lines 'many' is no whole number"),
-        (["launch", "--timeout", "nan"], "--timeout nan: it takes 0 to "),
+        (["up", "--port", "70000"], "--port 70000: must be between 0 and 65535"),
+        (["log", "x", "--lines", "many"], "--lines 'many' is not an integer"),
+        (["launch", "--timeout", "nan"], "--timeout nan: must be between 0 and "),
         (["ssh"], "are required: SERVER"),
     ],
 )

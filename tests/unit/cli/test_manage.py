@@ -15,7 +15,7 @@ from tests.unit.cli.test_up import box as box  # a fixture
 def test_the_store_is_managed_with_the_api_stopped(box):
     one = box("lab1")
     one.up()
-    assert "`nova0 down` stops it" in one.run("manage", "service", "disable", "lab1", code=1).stderr
+    assert "stop it with `nova0 down`" in one.run("manage", "service", "disable", "lab1", code=1).stderr
     one.run("down")
     assert len(set(one.json("manage", "db", "sync").values())) == 1
     one.run("manage", "project", "create", "class")

@@ -50,6 +50,6 @@ def test_it_is_there_for_users_agents_and_answers_no_topic_of_a_host(cloud):
 
 def test_a_token_for_a_topic_of_another_role_is_refused_with_the_role_it_takes(cloud):
     refused = nova0(cloud, "token", "--role", "member", "--topic", "conductor")
-    assert refused.returncode == 2 and "'conductor' is answered by a controller, not by a member" in refused.stderr
+    assert refused.returncode == 2 and "'conductor' is served by a controller, not by a member" in refused.stderr
     given = nova0(cloud, "token", "--topic", "billing", "--topic", "stock", "--json")
     assert json.loads(given.stdout)["topics"] == ["billing", "stock"], given.stderr

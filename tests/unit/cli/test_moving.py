@@ -40,7 +40,7 @@ def test_a_host_is_drained_in_several_goes_and_filled_again(boxes):
     one.run("rescue", "rescued", **ADMIN)
     first = one.run("drain", "two", code=1)
     assert sorted(first.stdout.splitlines()) == ["off is on one", "runs is on one"]
-    for words in ("`nova0 unrescue` first", "With --restart", "2 servers stay"):
+    for words in ("`nova0 unrescue` first", "Use --restart", "2 servers remain"):
         assert words in " ".join(first.stderr.split())
     assert "No valid host" in one.run("launch", "tiny", "new", "--host", "two", code=1, **ADMIN).stderr
     one.run("unrescue", "rescued", **ADMIN)
@@ -50,15 +50,15 @@ def test_a_host_is_drained_in_several_goes_and_filled_again(boxes):
     )
     one.run("resize", "--confirm", "rescued", **ADMIN)
     second = one.run("drain", "two", "--restart").stdout
-    assert "stubborn has booted again on one" in second and "two is empty" in second
+    assert "stubborn was restarted on one" in second and "two is empty" in second
     assert (places(one)["off"], places(one)["stubborn"]) == (("one", "SHUTOFF"), ("one", "ACTIVE"))
 
-    assert one.run("undrain", "two").stdout == "two takes servers again\n"
+    assert one.run("undrain", "two").stdout == "two accepts servers again\n"
     assert one.json("migrate", "off", "two")["host"] == "two"
-    assert "no live migration is under way" in one.run("migrate", "runs", "--abort", code=1).stderr
+    assert "no live migration is in progress" in one.run("migrate", "runs", "--abort", code=1).stderr
     for how, host in (("--abort", "one"), ("--force-complete", "two")):
         one.run("migrate", "runs", "--no-wait")
-        one.wait(lambda: "live migrations are under way" in one.run("upgrade-check").stdout)
+        one.wait(lambda: "live migrations in progress" in one.run("upgrade-check").stdout)
         one.wait(lambda how=how: one.run("migrate", "runs", how, code=None).returncode == 0)
         one.wait(lambda host=host: places(one)["runs"] == (host, "ACTIVE"))
 
@@ -82,7 +82,7 @@ def test_a_storage_box_is_drained_and_then_leaves(box):
     one.run("rescue", "web")
     first = one.run("drain", "two", code=1)
     assert "volume data is in one@fake" in first.stdout
-    assert "which is rescued" in " ".join(first.stderr.split()) and "1 volume stay" in " ".join(first.stderr.split())
+    assert "which is rescued" in " ".join(first.stderr.split()) and "1 volume remain" in " ".join(first.stderr.split())
     one.run("unrescue", "web")
     assert "volume held is in one@fake\ntwo is empty" in one.run("drain", "two").stdout
     two.run("leave", "--yes")
@@ -99,7 +99,7 @@ def test_a_dead_host_is_evacuated_only_when_it_is_fenced_and_a_person_knows_what
     one.wait(lambda: "nova0 fence two" in one.run("evacuate-host", "two", code=1).stderr)
     assert "not up: two/host" in one.run("upgrade-check").stdout
     one.run("fence", "two")
-    assert "all that was on them is lost" in " ".join(one.run("evacuate-host", "two", code=2).stderr.split())
+    assert "losing all data" in " ".join(one.run("evacuate-host", "two", code=2).stderr.split())
     assert one.run("evacuate-host", "two", "--yes").stdout == "web is on one\n"
     two.run("up", "--daemon")
     two.wait(lambda: two.json("ps", "--local") == [])
@@ -118,8 +118,8 @@ def test_doctor_names_the_odd_box_and_what_leaving_it_out_would_gain():
     old = replace(new, host="old", hypervisor_version=7_002_000, hardware=replace(hardware, cpu_features=("sse2",)))
     assert [finding.found for finding in unlike([new, replace(new, host="slow", virt_type="qemu"), old])] == [
         "old: older than QEMU 8.0 of a",
-        "old: without it new servers everywhere would have aes, avx2",
-        "slow: qemu x86_64, unlike most",
+        "old: prevents new servers on all hosts from using aes, avx2",
+        "slow: qemu x86_64, unlike most hosts",
     ]
     stored = [replace(new, host=host, shared_storage=digit * 12) for host, digit in ("a1", "b1", "c2")]
     assert [finding.found for finding in unprotected([*stored, old])] == [

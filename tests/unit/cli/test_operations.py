@@ -33,13 +33,13 @@ def test_a_server_is_changed_and_each_command_says_what_comes_next(lab):
 
 
 def test_a_volume_is_made_changed_and_deleted(lab):
-    assert "data has 2 GiB" in lab.run("volume", "create", "data", "2", "--image", "tiny").stdout
+    assert "created volume data (2 GiB)" in lab.run("volume", "create", "data", "2", "--image", "tiny").stdout
     assert lab.json("volume", "snapshot", "data", "good")["status"] == "available"
     assert lab.json("volume", "extend", "data", "3")["size"] == 3
-    assert lab.run("volume", "revert", "data", "--yes").stdout == "data is as it was at good\n"
+    assert lab.run("volume", "revert", "data", "--yes").stdout == "data is reverted to good\n"
     assert re.search(r"good +available +2 GiB +data", lab.run("volume", "list", "--snapshots").stdout)
     assert "has 1 snapshots" in lab.run("volume", "rm", "data", "--yes", code=1).stderr
-    assert lab.run("volume", "rm", "data", "--cascade", "--yes").stdout == "data is gone\n"
+    assert lab.run("volume", "rm", "data", "--cascade", "--yes").stdout == "data is deleted\n"
     assert lab.json("volume", "list") == []
 
 
@@ -57,7 +57,7 @@ def test_destroy_takes_servers_that_a_delete_would_only_hide(box):
     one.up(NOVA0_RECLAIM_INSTANCE_INTERVAL="3600")
     for name in ("hidden", "shown"):
         one.run("launch", "tiny", name)
-    assert "openstack server restore" in one.run("rm", "hidden").stdout
+    assert "openstack --os-cloud nova0 server restore" in one.run("rm", "hidden").stdout
     assert "deleted: 2 of 2 servers" in one.run("destroy", "--yes").stdout
 
 
@@ -88,9 +88,9 @@ def test_a_domain_is_imported_as_a_copy_after_a_question(lab, tmp_path):
     assert "no such domain" in lab.run(*words, "none", "wiki", "--yes", code=1).stderr
     question = lab.run(*words, "off", "wiki", code=2).stderr
     assert str(base) in question and "m1.medium" in question
-    assert lab.run(*words, "off", "wiki", "--yes").stdout.startswith("wiki runs at ")
+    assert lab.run(*words, "off", "wiki", "--yes").stdout.startswith("wiki is running at ")
     assert disk.read_bytes() == before
-    assert lab.run("import", str(base), "plain", "--yes").stdout.startswith("plain runs at ")
+    assert lab.run("import", str(base), "plain", "--yes").stdout.startswith("plain is running at ")
 
 
 @pytest.mark.skipif(not shutil.which("qemu-img"), reason="needs qemu-img")
@@ -105,12 +105,14 @@ def test_further_disks_become_volumes_which_are_backed_up_and_counted(lab, tmp_p
     server = lab.json("import", "--connect", f"test://{node}", "two", "shop", "--yes")["id"]
     [volume] = lab.json("volume", "list")
     assert (volume["name"], volume["size"], volume["attachments"][0]["server_id"]) == ("shop-2", 2, server)
-    assert "loose has 1 GiB" in lab.run("import", "--volume", str(root), "loose", "--yes").stdout
+    assert "imported volume loose (1 GiB)" in lab.run("import", "--volume", str(root), "loose", "--yes").stdout
     assert "import-" not in lab.run("image", "list").stdout
     lab.run("volume", "backup", "shop-2", "monday")
     assert re.search("monday +available +2 GiB +full +shop-2", lab.run("volume", "backups").stdout)
     assert lab.json("volume", "restore", "monday", "again")["status"] == "available"
-    assert "again holds" in lab.run("volume", "restore", "monday", "--over", "again", "--yes").stdout
+    assert (
+        "restored backup monday to again" in lab.run("volume", "restore", "monday", "--over", "again", "--yes").stdout
+    )
     lab.run("volume", "backups", "--rm", "monday", "--yes")
     plan = lab.json("backup-plan", "add", "--volume", "loose", "--backups")["id"][:8]
     assert "volume loose" in lab.run("backup-plan").stdout

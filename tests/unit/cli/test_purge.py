@@ -71,8 +71,8 @@ def test_an_archive_gets_the_rows_before_they_go(state, capsys):
     def archive(file, days):
         return main.main(["manage", "db", "archive", str(file), "--days", days, "--yes"])
 
-    assert archive(state / "store.sqlite", "0") == 2 and "is no archive" in capsys.readouterr().err
-    assert archive(state / "nowhere/a.jsonl", "0") == 1 and "still in the store" in capsys.readouterr().err
+    assert archive(state / "store.sqlite", "0") == 2 and "is not an archive" in capsys.readouterr().err
+    assert archive(state / "nowhere/a.jsonl", "0") == 1 and "still in the database" in capsys.readouterr().err
     assert images(state) == ["i1", "i100", "i40"]
     file = state / "a.jsonl"
     assert [archive(file, "50"), archive(file, "30")] == [0, 0]

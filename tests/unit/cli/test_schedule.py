@@ -73,8 +73,8 @@ def test_a_load_may_describe_its_hosts_and_be_one_array():
     [
         (["--set", "nope=1"], "nope"),
         (["--set", "ram_weight_multiplier"], "OPTION=VALUE"),
-        (["--hosts", "many"], "write N or N:VCPUS:MIB:GIB"),
-        (["--size", "1:2"], "write VCPUS:MIB:GIB"),
+        (["--hosts", "many"], "expected N or N:VCPUS:MIB:GIB"),
+        (["--size", "1:2"], "expected VCPUS:MIB:GIB"),
         (["--policy", "best"], "there is no driver 'best'"),
         (["--load", "/no/such/file"], "No such file"),
     ],

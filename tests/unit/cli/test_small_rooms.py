@@ -40,7 +40,7 @@ def test_no_range_left_is_said():
         free_range.Network("172.16.0.0/12"),
         free_range.Network("192.168.0.0/16"),
     ]
-    with pytest.raises(Failure, match="openstack network create"):
+    with pytest.raises(Failure, match="openstack --os-cloud nova0 network create"):
         free_range.choose(everything)
 
 

@@ -71,7 +71,7 @@ def test_up_starts_and_down_stops_although_a_stranger_has_the_pid(stranger, box)
     for name in ("up", "controller", "host"):
         left_behind(one.state, name, stranger.pid)
     assert "nova0 is up after" in one.up("--no-seed").stdout
-    assert "stopped: up" in one.run("down").stdout
+    assert "nova0 is stopped" in one.run("down").stdout
     assert stranger.poll() is None
 
 

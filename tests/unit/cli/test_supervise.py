@@ -78,7 +78,7 @@ def test_a_killed_child_is_started_again_and_it_is_said(supervisor, tmp_path):
     wait_until(lambda: len(pids(tmp_path)) == 2)
     process.send_signal(signal.SIGTERM)
     said = process.communicate()[1]
-    assert "thing ended (killed by signal 9" in said and "starting it again in 0.5 s" in said
+    assert "thing exited (killed by signal 9" in said and "starting it again in 0.5 s" in said
 
 
 @pytest.mark.covers("S018")

@@ -167,7 +167,7 @@ def test_a_node_whose_numbers_make_no_sense_leaves_the_table_of_top_to_the_other
     for wrong in ({"buckets": [1]}, {"at_s": "x"}, {"answered": None}, {"at_s": float("nan")}, {}):
         shown = top.row_or_why(member(), {"answer": sound}, {"answer": later | wrong})
         assert len(top.cells(shown)) == len(top.COLUMNS)
-    assert "no sense" in top.row_or_why(member(), {"answer": sound}, {"answer": {"load": 1}})["error"]
+    assert "invalid metrics" in top.row_or_why(member(), {"answer": sound}, {"answer": {"load": 1}})["error"]
 
 
 def test_an_event_is_one_line():

@@ -107,7 +107,7 @@ def test_one_command_and_a_server_boots_end_to_end(lab):
     row = next(row for row in lab.json("ps") if row["name"] == "first")
     assert (row["status"], row["host"], row["host_state"]) == ("ACTIVE", "lab1", "up")
     assert "first" in lab.run("log", "first").stdout
-    assert lab.run("rm", "first").stdout == "first is gone\n"
+    assert lab.run("rm", "first").stdout == "first is deleted\n"
     assert [row for row in lab.json("ps") if row["name"] == "first"] == []
 
 
@@ -115,9 +115,9 @@ def test_one_command_and_a_server_boots_end_to_end(lab):
 def test_ps_says_why_a_server_is_in_error(box):
     one = box("lab9")
     one.up(NOVA0_FAKE__FAIL="start:bad*")
-    assert "fails as ordered" in one.run("launch", "tiny", "bad", code=1).stderr
-    assert re.match(r"bad: lab9: start .*: fails as ordered", one.run("ps").stdout.splitlines()[-1])
-    assert "fails as ordered" in one.json("ps")[0]["reason"]
+    assert "simulated failure" in one.run("launch", "tiny", "bad", code=1).stderr
+    assert re.match(r"bad: lab9: start .*: simulated failure", one.run("ps").stdout.splitlines()[-1])
+    assert "simulated failure" in one.json("ps")[0]["reason"]
 
 
 @pytest.mark.covers("S020")
@@ -141,7 +141,7 @@ def test_the_smoke_script_passes_against_a_live_cloud_and_fails_without(lab, tmp
 def test_it_tells_the_api_the_join_line_and_the_time(lab):
     assert f"http://127.0.0.1:{lab.port}" in lab.said
     assert "nova0 join " in lab.said and " is up after " in lab.said
-    assert lab.said.startswith("guests are fake")  # the driver's note is the first line
+    assert lab.said.startswith("guests are simulated")  # the driver's note is the first line
 
 
 def test_secrets_are_for_their_owner_only(lab):
@@ -159,7 +159,7 @@ def test_secrets_are_for_their_owner_only(lab):
 def test_a_second_up_says_so_and_changes_nothing(lab):
     before = {path: path.stat().st_mtime_ns for path in (lab.clouds, lab.state / "role.json")}
     done = lab.run("up", "--fake")
-    assert "up here already" in done.stdout
+    assert "already running" in done.stdout
     assert before == {path: path.stat().st_mtime_ns for path in before}
 
 
@@ -208,7 +208,7 @@ def test_a_users_own_agent_file_joins_and_answers(lab):
         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
     )  # fmt: skip
     try:
-        assert mine.stdout.readline().strip() == "lab1/user-mine answers user/greeter"
+        assert mine.stdout.readline().strip() == "lab1/user-mine is serving user/greeter"
         lab.wait(lambda: any(m["node"] == "lab1/user-mine" and m["status"] == "up" for m in lab.json("agents")))
         assert lab.run("call", "user/greeter", "hello", "name=Ann").stdout == "hello Ann\n"
     finally:
@@ -225,7 +225,7 @@ def test_a_call_that_is_not_allowed_or_wrong_says_which(lab):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["launch", "nothing", "x"], "there is tiny"),
+        (["launch", "nothing", "x"], "available: tiny"),
         (["launch", "tiny", "x", "--flavor", "huge"], "m1.micro"),
         (["launch", "tiny", "x", "--network", "nowhere"], "private"),
         (["rm", "nobody"], "nova0 ps"),
@@ -241,7 +241,7 @@ def test_what_is_not_there_is_said_with_what_is(lab, words, said):
 def test_a_host_that_is_up_is_not_fenced(lab):
     host = next(row["host"] for row in lab.json("agents") if "host" in row["roles"])
     said = lab.run("fence", host, code=1).stderr
-    assert "switch it off first" in said
+    assert "power it off first" in said
     assert "no host nowhere" in lab.run("fence", "nowhere", code=1).stderr
 
 
@@ -253,7 +253,7 @@ def test_schedule_explain_says_why_a_server_goes_where_it_goes(lab):
     assert "ComputeFilter" in table and shown["order"][0]["host"] in table
     nowhere = lab.run("schedule", "explain", "--flavor", "m1.micro", "--zone", "mars", code=1).stdout
     assert "AvailabilityZoneFilter" in nowhere and "No valid host" in nowhere
-    assert "name a server, or --flavor" in lab.run("schedule", "explain", code=1).stderr
+    assert "specify a server, or --flavor" in lab.run("schedule", "explain", code=1).stderr
     assert "KEY=VALUE" in lab.run("schedule", "explain", "--flavor", "m1.micro", "--hint", "x", code=1).stderr
 
 
@@ -283,7 +283,7 @@ def test_a_killed_process_comes_back_and_servers_stay(lab):
 
     lab.wait(back)
     assert [row["status"] for row in lab.json("ps") if row["name"] == "through"] == ["ACTIVE"]
-    assert "controller ended (killed by signal 9" in (lab.state / "log/up.log").read_text()
+    assert "controller exited (killed by signal 9" in (lab.state / "log/up.log").read_text()
     lab.run("rm", "through")
 
 
@@ -306,7 +306,7 @@ def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
     rows = json.loads(first.run("ps", "--json", OS_CLOUD="nova0-admin").stdout)
     assert [(row["name"], row["host"]) for row in rows] == [("there", "two")]
 
-    assert "1 guest stays as it is" in second.run("down").stdout
+    assert "1 guest is unaffected" in second.run("down").stdout
     first.wait(lambda: json.loads(first.run("ps", "--json", OS_CLOUD="nova0-admin").stdout)[0]["host_state"] == "down")
     assert json.loads(first.run("ps", "--json", OS_CLOUD="nova0-admin").stdout)[0]["status"] == "ACTIVE"
 
@@ -315,9 +315,9 @@ def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
     first.wait(lambda: json.loads(first.run("ps", "--json", OS_CLOUD="nova0-admin").stdout)[0]["host_state"] == "up")
 
     alone = second.run("ps")
-    assert "`nova0 client` on one prints the line" in alone.stderr and "there" in alone.stdout
+    assert "`nova0 client` on one prints the command" in alone.stderr and "there" in alone.stdout
     first.run("down")
-    second.wait(lambda: "the controller one does not answer" in second.run("ps").stderr)
+    second.wait(lambda: "the controller one is unreachable" in second.run("ps").stderr)
     assert [(row["name"], row["host"]) for row in second.json("ps")] == [("there", "two")]
     assert "another.example" in second.run("ps", code=1, OS_CLOUD="another.example").stderr
 
@@ -325,7 +325,7 @@ def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
     local = second.run("ps", "--local")
     assert ("there" in local.stdout, local.stderr) == (True, "")
     for word, state in (("stop", 4), ("start", 1), ("restart", 1), ("stop", 4)):
-        assert "reported to its cloud when that answers" in second.run(word, "there").stdout
+        assert "the controller is notified as soon as it is reachable" in second.run(word, "there").stdout
         assert second.json("ps")[0]["power_state"] == state
     first.run("up", "--daemon")
 
@@ -333,7 +333,7 @@ def test_a_second_box_joins_is_used_and_resumes_as_what_it_was(box):
         return json.loads(first.run("ps", "--json", OS_CLOUD="nova0-admin").stdout)[0]
 
     first.wait(lambda: server()["status"] == "SHUTOFF")
-    assert server()["reason"] == "two: a person there stopped it"
+    assert server()["reason"] == "two: an operator stopped the server directly on the host"
 
 
 def test_in_the_foreground_an_interrupt_ends_it_with_130(box):
@@ -350,7 +350,7 @@ def test_in_the_foreground_an_interrupt_ends_it_with_130(box):
     process.send_signal(signal.SIGINT)
     said = process.communicate(timeout=60)[1]
     assert process.returncode == 130, said
-    assert one.run("agents", code=1).stderr.startswith("nova0: no agent of nova0 runs here")
+    assert one.run("agents", code=1).stderr.startswith("nova0: nova0 is not running on this machine")
 
 
 @pytest.mark.covers("S055")
@@ -371,7 +371,7 @@ def test_a_public_api_speaks_tls_that_clouds_yaml_trusts(box):
     assert [row["name"] for row in other.json("ps")] == ["demo"]
     assert (one.state / "secrets/admin.password").read_text().strip() not in other.clouds.read_text()
     other.clouds.write_text("clouds: {nova0: {auth: {auth_url: 'http://mine', username: me}}}\n")
-    assert "it stays" in other.run("client", "add", typed=line.split()[-1], code=1).stderr
+    assert "already has a different entry" in other.run("client", "add", typed=line.split()[-1], code=1).stderr
     assert "http://mine" in other.clouds.read_text()
 
     Path(entry["cacert"]).write_text((one.state / "tls/server.pem").read_text())
@@ -403,9 +403,9 @@ def test_a_second_box_is_evicted_by_an_operator_and_comes_back_with_a_new_key(bo
     second.run("join", "-", "--fake", "--daemon", "--host", "two", typed=token)
     first.wait(lambda: any(m["node"] == "two/host" and m["status"] == "up" for m in first.json("agents")))
     file = str(first.folder / "ann.key")
-    assert "ann may use" in first.run("operator", "create", "ann", "--out", file).stdout
+    assert "wrote the key for ann" in first.run("operator", "create", "ann", "--out", file).stdout
     assert stat.S_IMODE(os.stat(file).st_mode) == 0o600
-    assert "no signer" in second.run("operator", "list", code=1).stderr
+    assert "no cluster signing key" in second.run("operator", "list", code=1).stderr
 
     (first.folder / "mine.py").write_text(
         "from nova0.mesh.surface import OPERATOR, Surface, call\n"
@@ -420,7 +420,7 @@ def test_a_second_box_is_evicted_by_an_operator_and_comes_back_with_a_new_key(bo
         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
     )  # fmt: skip
     try:
-        assert safe.stdout.readline().strip() == "one/user-mine answers user/safe"
+        assert safe.stdout.readline().strip() == "one/user-mine is serving user/safe"
         second.wait(lambda: any(m["node"] == "one/user-mine" and m["status"] == "up" for m in second.json("agents")))
         assert "needs role operator" in second.run("call", "user/safe", "open", "code=7", code=1).stderr
         assert second.run("call", "user/safe", "open", "code=7", "--key", file).stdout == "open with 7\n"
@@ -434,12 +434,12 @@ def test_a_second_box_is_evicted_by_an_operator_and_comes_back_with_a_new_key(bo
         safe.terminate()
         assert safe.wait(60) == 0
 
-    assert "operators ann have new ones here: `nova0 operator renew`" in first.run("mesh", "rotate").stdout
+    assert "operators ann have new certificates: `nova0 operator renew`" in first.run("mesh", "rotate").stdout
     assert "has a new certificate" in second.run("operator", "renew", "--key", file).stdout
     assert stat.S_IMODE(os.stat(file).st_mode) == 0o600
     assert "no newer one" in second.run("operator", "renew", "--key", file).stdout
 
-    assert "Say --yes" in first.run("evict", "two", code=2).stderr
+    assert "Use --yes" in first.run("evict", "two", code=2).stderr
     assert "only controller" in first.run("evict", "one", "--yes", code=1).stderr
     assert "--key FILE" in second.run("evict", "one", "--yes", code=1).stderr
     said = first.run("evict", "two", "--reason", "stolen", "--key", file, "--yes").stdout
@@ -455,9 +455,9 @@ def test_a_second_box_is_evicted_by_an_operator_and_comes_back_with_a_new_key(bo
     assert "nova0 join -" in second.run("agents", code=1).stderr  # also while nothing runs there
     second.run("join", "-", "--fake", "--daemon", "--host", "two", typed=again)
     first.wait(lambda: any(m["node"] == "two/host" and m["status"] == "up" for m in first.json("agents")))
-    assert "Say --yes" in first.run("operator", "revoke", "ann", code=2).stderr
+    assert "Use --yes" in first.run("operator", "revoke", "ann", code=2).stderr
     assert [(row["name"], row["state"]) for row in first.json("operator", "list")] == [("ann", "may act")]
-    assert first.run("operator", "revoke", "ann", "--yes").stdout == "ann is no operator any more\n"
+    assert first.run("operator", "revoke", "ann", "--yes").stdout == "operator ann is revoked\n"
     assert [(row["name"], row["state"]) for row in first.json("operator", "list")] == [("ann", "revoked")]
 
 

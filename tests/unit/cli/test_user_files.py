@@ -161,7 +161,7 @@ def test_public_keys_are_converted_or_their_form_is_named():
         ("user,ram (MiB)\nkim,512", {"quotas": {"ram": 512}}, ""),
         ("user,RAM (GB)\nkim,2", {"quotas": {"ram": 2048}}, ""),
         ("login,Email address,Group\nkim,k@example.org,red", {"project": "red", "email": "k@example.org"}, ""),
-        ("user,group,project\nkim,red,blue", {"project": "blue"}, "not used: group"),
+        ("user,group,project\nkim,red,blue", {"project": "blue"}, "ignored columns: group"),
         ("user,cores\nkim,1\nlee,2\nTotal,3", {"user": "lee"}, "line 4 was skipped"),
         ("user,cores\nkim,2\nlee,2\nsum,2", {"user": "sum"}, ""),
         ("user,ram\nkim,8", {"quotas": {"ram": 8}}, "too little"),
@@ -183,7 +183,7 @@ def test_class_lists_from_spreadsheets(save, text, last, note):
     [
         ("user\n1.23457E+11", "line 2.*shortened"),
         ("user,project\nkim,Red\nlee,red", "line 3.*differ only in case"),
-        ("user,expires\nkim,6/7/2099", "line 2.*two days"),
+        ("user,expires\nkim,6/7/2099", "line 2.*date is ambiguous"),
         ("First name,Last name\nKim,Lee", "no column is named `user`"),
         ("Kim Lee", "line 1: user 'Kim Lee'"),
     ],

@@ -109,11 +109,11 @@ def test_a_blocked_loop_is_ended_with_its_stack_in_the_log_and_started_again(sup
     again = wait_until(lambda: one.pids()[1:])[0]
     wait_until(lambda: one.turned(again))
     log = one.log()
-    assert re.search(r"nova0 thing: its loop has been blocked for \d+ s of its own running time", log)
+    assert re.search(r"nova0 thing: its event loop has been blocked for \d+ s of running time", log)
     assert f"in {how}" in log.partition("Its threads:")[2]
     said = one.end()
-    assert f"the stacks of its threads are in {one.state_path}/log/thing.log" in said
-    assert "its loop was blocked); starting it again in 0.5 s" in said
+    assert f"its stack traces are in {one.state_path}/log/thing.log" in said
+    assert "its event loop was blocked); starting it again in 0.5 s" in said
 
 
 def test_a_child_that_is_stopped_for_longer_is_not_ended(supervised):
@@ -183,7 +183,7 @@ def test_only_what_the_child_itself_was_run_is_counted(watched):
     assert not threads.later(watch, 300, run=False), "stopped, frozen, or its machine slept"
     assert not threads.later(watch, 300, waited_s=1.0), "no processor was free for it"
     assert not threads.later(watch, 50, waited_s=0.5), "25 s of 50"
-    assert threads.later(watch, 15, waited_s=0.5) == "its loop has been blocked for 30 s of its own running time"
+    assert threads.later(watch, 15, waited_s=0.5) == "its event loop has been blocked for 30 s of running time"
 
 
 def test_a_beat_begins_the_count_again_and_before_the_first_nothing_counts(watched):

@@ -62,7 +62,7 @@ def test_without_room_for_all_none_is_placed_and_each_says_why(cloud):
     uuids = boot(cloud, 5)
     assert states(cloud, uuids) == {"error": 5}
     messages = cloud.store.read(lambda: [f.message for f in FaultRow.select().where(FaultRow.instance_uuid.in_(uuids))])
-    assert len(messages) == 5 and all("room for 4 of 5" in message for message in messages)
+    assert len(messages) == 5 and all("capacity for 4 of 5" in message for message in messages)
     assert nothing_is_taken(cloud)
     assert not any(host for host in (cloud.row(uuid).host for uuid in uuids))
 

@@ -83,7 +83,7 @@ def test_an_operation_of_an_unknown_kind_ends_and_holds_up_nothing(cloud):
     cloud.store.write(signals.work_recorded)
     wait_until(lambda: not unfinished(cloud))
     assert cloud.row(uuid).vm_state == VmState.ERROR
-    assert faults(cloud, uuid) == ["this controller knows no operation 'teleport': a later nova0 recorded it"]
+    assert faults(cloud, uuid) == ["unknown operation 'teleport': it was recorded by a newer version of nova0"]
     cloud.ask("stop", uuid)
     wait_until(lambda: cloud.row(uuid).vm_state == VmState.STOPPED)
 

@@ -177,7 +177,7 @@ def test_a_claim_that_is_lost_again_and_again_ends_the_boot(cloud, monkeypatch):
     assert cloud.settled(uuid).vm_state == VmState.ERROR
     fault = cloud.store.read(lambda: FaultRow.get(FaultRow.instance_uuid == uuid).message)
     assert (
-        fault.startswith("No valid host was found: every host chosen had lost its room")
+        fault.startswith("No valid host was found: every selected host ran out of capacity")
         and len(tries) == 4 * stores.runs()
     )
 

@@ -66,7 +66,7 @@ def test_a_paused_server_that_runs_again_is_active(cloud, told):
     assert (row.vm_state, row.power_state, row.task_state) == (VmState.ACTIVE, PowerState.RUNNING, None)
     actions = ActionRow.select().where(ActionRow.instance_uuid == uuid).order_by(ActionRow.id)
     shown = cloud.store.read(lambda: [(row.action, row.message) for row in actions])
-    assert shown[-1] == ("unpause", "it runs again on lab1")
+    assert shown[-1] == ("unpause", "the server is running again on lab1")
 
 
 def test_a_host_says_nothing_of_a_server_that_is_anothers(cloud):

@@ -55,7 +55,9 @@ def test_a_weigher_of_ones_own_decides(cloud, options):
 
 
 @pytest.mark.covers("S133")
-@pytest.mark.parametrize("name, said", [("RamFlter", "built in are"), ("no.such:Thing", "does not load")])
+@pytest.mark.parametrize(
+    "name, said", [("RamFlter", "the built-in choices are"), ("no.such:Thing", "could not be loaded")]
+)
 def test_an_unknown_name_fails_at_start_and_says_what_there_is(cloud, options, name, said):
     options(enabled_filters=["ComputeFilter", name])
     with pytest.raises(ValueError, match=said):

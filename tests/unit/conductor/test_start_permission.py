@@ -73,7 +73,7 @@ def test_while_a_server_is_stopped_paused_or_deleted_nobody_may_start_it(cloud, 
     ask(cloud, action, uuid)
     wait_until(lambda: answers)
     cloud.settled(uuid)
-    assert answers == [f"lab1: nobody asked to start server {uuid}"]
+    assert answers == [f"lab1: no start was requested for server {uuid}"]
 
 
 @pytest.mark.parametrize("action", ["os-stop", "pause", "forceDelete"], ids=["stop", "pause", "delete"])
@@ -83,7 +83,7 @@ def test_nor_afterwards(cloud, host, uuid, action):
     why = (
         f"server {uuid} is deleted: remove its guest"
         if action == "forceDelete"
-        else f"nobody asked to start server {uuid}"
+        else f"no start was requested for server {uuid}"
     )
     assert leave(cloud, host, uuid) == f"lab1: {why}"
 
@@ -108,12 +108,12 @@ def test_the_target_of_a_move_may_start_it_only_once_the_other_host_says_it_is_o
     target, write = cloud.host("lab2"), cloud.store.write
     write(lambda: start_permission.give_ahead(uuid, "lab2", after="lab1"))
     assert leave(cloud, target, uuid) == f"lab2: server {uuid} may still run on lab1"
-    assert leave(cloud, host, uuid) == f"lab1: server {uuid} may run on lab2 by now"
+    assert leave(cloud, host, uuid) == f"lab1: server {uuid} may already be running on lab2"
     generation = cloud.row(uuid).generation
     with pytest.raises(Stale):  # the answer of an earlier move
         write(lambda: start_permission.went_off(uuid, "lab1", generation - 1))
     write(lambda: start_permission.went_off(uuid, "lab1", generation))
-    assert leave(cloud, host, uuid) == f"lab1: server {uuid} may run on lab2 by now"
+    assert leave(cloud, host, uuid) == f"lab1: server {uuid} may already be running on lab2"
     assert leave(cloud, target, uuid) > 0 and leave(cloud, target, uuid) > 0
     write(lambda: start_permission.withdraw(uuid))
     assert leave(cloud, target, uuid) == f"lab2: server {uuid} is placed on lab1"

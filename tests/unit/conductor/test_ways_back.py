@@ -199,7 +199,7 @@ def test_a_cancel_reaches_what_waits_and_is_refused_where_there_is_no_way_back(c
         patch.setattr(Move, "finish", lambda self: (gone.wait(20), Done())[1])
         confirm(cloud)
         wait_until(lambda: row(cloud, late).step == "finish")
-        with pytest.raises(Conflict, match="any more: it is at finish"):
+        with pytest.raises(Conflict, match="any more: it has reached step finish"):
             engine.cancel(late, "too late")
         gone.set()
     assert wait_for_state(cloud, late, "done", "cancelled").state == "done"

@@ -128,7 +128,7 @@ def test_a_used_up_network_says_so_and_leaves_nothing_behind(store):
     net = store.write(lambda: network("10.3.0.0/30"))
     one, two = store.write(lambda: (server("one"), server("two")))
     store.write(lambda: facade.allocate(one, [{"uuid": net.id}]))
-    with pytest.raises(ApiError, match=r"10\.3\.0\.0/30 is used up"):
+    with pytest.raises(ApiError, match=r"10\.3\.0\.0/30 is exhausted"):
         store.write(lambda: facade.allocate(two, [{"uuid": net.id}]))
     assert store.read(lambda: PortRow.select().count()) == 1
 

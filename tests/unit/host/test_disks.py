@@ -54,7 +54,7 @@ def test_another_base_makes_another_disk(base, tmp_path):
 def test_an_image_larger_than_the_flavor_is_refused_with_both_sizes(tmp_path):
     base = tmp_path / "base"
     subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", str(base), "3G"], check=True)
-    with pytest.raises(DriverError, match=r"needs 3.0 GiB, the flavor gives 1"):
+    with pytest.raises(DriverError, match=r"needs 3.0 GiB, but the flavor allows 1 GiB"):
         overlay.make(tmp_path / "disk.qcow2", base, "qcow2", 1)
     assert not (tmp_path / "disk.qcow2").exists()
 
@@ -81,7 +81,7 @@ def test_an_image_that_points_at_other_files_of_the_host_is_refused(base, tmp_pa
 def test_an_image_of_an_earlier_time_is_looked_into_before_a_disk_is_made_of_it(tmp_path, body):
     base = tmp_path / "base"
     base.write_bytes(body)
-    with pytest.raises(ImageUnusable, match=r"the qcow2 image|the image says"):
+    with pytest.raises(ImageUnusable, match=r"the qcow2 image|the image's virtual size"):
         overlay.make(tmp_path / "disk.qcow2", base, "qcow2", 1)
     assert not (tmp_path / "disk.qcow2").exists()
 

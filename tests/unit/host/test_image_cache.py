@@ -124,7 +124,7 @@ def test_a_controller_away_for_a_moment_costs_only_the_moment(cache, images):
 def test_another_checksum_makes_it_unusable_and_leaves_nothing(cache, images):
     image = images.add("i1", BODY)
     images.held["i1"] = BODY[:-1] + bytes([BODY[-1] ^ 1])
-    with pytest.raises(ImageUnusable, match="another checksum"):
+    with pytest.raises(ImageUnusable, match="does not match its checksum"):
         cache.fetch(image)
     assert list(cache.directory.iterdir()) == []
 
@@ -146,13 +146,13 @@ def test_only_the_damage_of_a_leftover_is_fetched_again(cache, images):
 def test_what_is_here_is_offered_to_the_node_named_and_nothing_else(cache, images, net):
     image = images.add("i1", BODY)
     digest = images.holders("i1").digest
-    with pytest.raises(ImageUnusable, match="image i1 is not here"):
+    with pytest.raises(ImageUnusable, match="image i1 is not cached on this host"):
         cache.offer("i1", digest, "lab2/host")
     cache.fetch(image)
-    with pytest.raises(ImageUnusable, match="another one"):
+    with pytest.raises(ImageUnusable, match="has a different digest"):
         cache.offer("i1", b"of another", "lab2/host")
     for name in ("../_base/i1", "i1.part", "i2"):
-        with pytest.raises(ImageUnusable, match="is not here"):
+        with pytest.raises(ImageUnusable, match="is not cached on this host"):
             cache.offer(name, digest, "lab2/host")
     other, stranger = net.bus("lab2"), net.bus("lab3")
     for bus in (other, stranger):
@@ -199,8 +199,8 @@ def test_a_plain_qcow2_is_taken(cache, images):
     [
         (qcow2(backing=512), "qcow2", "flatten it"),
         (qcow2(incompatible=4), "qcow2", "flatten it"),
-        (b"not a qcow2 at all" * 40, "qcow2", "bytes are not"),
-        (qcow2()[:200], "qcow2", "cut short"),
+        (b"not a qcow2 at all" * 40, "qcow2", "content looks like"),
+        (qcow2()[:200], "qcow2", "truncated"),
         (qcow2(snapshots=1_000_000), "qcow2", "snapshots"),
         (bytes(0x8001) + b"CD001", "raw", "iso"),
     ],
@@ -218,7 +218,7 @@ def test_a_container_that_is_not_the_disk_itself_is_refused(cache, images):
 
 
 def test_an_image_id_cannot_lead_out_of_the_cache(cache, images):
-    with pytest.raises(ImageUnusable, match="cannot name a file"):
+    with pytest.raises(ImageUnusable, match="is not a valid file name"):
         cache.fetch(images.add("../../etc/passwd", BODY))
 
 

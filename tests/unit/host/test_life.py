@@ -175,7 +175,7 @@ def test_nothing_starts_after_the_lease_has_run_out(lab, compute):
     compute.prepare(instance, [in_piece(a_view(instance))])
     lab.conductor.lease_ms = 50
     lab.conductor.before_answer = lambda: gevent.sleep(0.1)  # the answer is on its way longer than it holds
-    with pytest.raises(StartRefused, match="lease of 50 ms ended"):
+    with pytest.raises(StartRefused, match="lease of 50 ms expired"):
         compute.start(instance.uuid, 1)
     assert compute.inspect(instance.uuid).power_state == SHUTDOWN
 

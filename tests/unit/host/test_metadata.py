@@ -247,7 +247,7 @@ def test_a_taken_port_is_told(instance, caplog):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         server = MetadataServer("lab1", lambda network, ip: instance, taken.getsockname()[1], "127.0.0.1")
         server.serve(NETWORK, None)
-    assert "cannot listen on 127.0.0.1" in caplog.text and "tried again" in caplog.text
+    assert "cannot listen on 127.0.0.1" in caplog.text and "retrying" in caplog.text
     server.close()
 
 

@@ -133,13 +133,13 @@ def test_each_writer_refuses_a_value_that_would_be_more_than_one_line(tmp_path):
     with pytest.raises(NetworkError, match="control character"):
         dnsmasq._hosts(a_view(ports=(a_port(mac="fa:16:3e:00:00:01\nx"),)))
     for value in ("10.0.0.9\nlink del dev eth0", "10.0.0.9 # ", "10.0.0.9 \\"):
-        with pytest.raises(NetworkError, match="not run"):
+        with pytest.raises(NetworkError, match="refusing to run"):
             links.change("lab1", "x", "bridge", [f"fdb replace dst {value}"])
-        with pytest.raises(NetworkError, match="not run"):
+        with pytest.raises(NetworkError, match="refusing to run"):
             links.change_where_possible("lab1", "ip", [f"link del dev {value}"])
-    with pytest.raises(NetworkError, match="not loaded"):
+    with pytest.raises(NetworkError, match="refusing to load"):
         fuzz_sinks.rules_of(a_view(ports=(a_port(addresses=(an_address("10.0.0.9\naccept"),)),)))
-    with pytest.raises(NetworkError, match="not loaded"):
+    with pytest.raises(NetworkError, match="refusing to load"):
         fuzz_sinks.rules_of(a_view(gateway_mac="fa:16:3e:00:00:01\naccept"))
     disks = GuestDisks(directory=tmp_path, base=None, base_format="raw")
     machine = HostCapabilities(cluster_id="c1", virt_type="qemu", emulator="/usr/bin/qemu")
@@ -214,7 +214,7 @@ def test_a_report_that_the_controller_does_not_take_is_logged_once_and_guests_ar
         machine.resources.report()
     machine.adoption.adopt_soon()
     wait_until(lambda: len(lab.conductor.compared) > before)
-    told = [line for line in caplog.messages if "refuses this host's report" in line]
+    told = [line for line in caplog.messages if "rejected this host's report" in line]
     assert len(told) == 1 and "metrics" in told[0]
 
 

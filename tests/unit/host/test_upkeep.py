@@ -86,7 +86,7 @@ def test_a_guest_that_has_not_taken_its_address_is_told_until_it_answers(lab, ru
     monkeypatch.setattr(machine.networks, "socket", lambda network_id: link)
     machine.upkeep._addresses._answered.clear()
     ip = instance.ports[0].ip
-    wait_until(lambda: told(lab) == [f"server vm1: it runs, and has not taken its address {ip}"])
+    wait_until(lambda: told(lab) == [f"server vm1: the guest is running but has not acquired its address {ip}"])
     unreachable = None
     wait_until(lambda: told(lab) == [])
     number = len(asked)

@@ -111,7 +111,10 @@ def test_a_guest_whose_disk_finds_no_space_is_shown_paused_and_why_and_goes_on_b
     wait_until(lambda: cloud.row(uuid).vm_state == VmState.PAUSED)
     action, message, finished = last_action(cloud, uuid)
     assert (action, finished) == ("pause", True)
-    assert message == "lab1: paused since its disk found no space: free some on this host, then it goes on by itself"
+    assert message == (
+        "lab1: paused because there is no space for its disk: "
+        "free space on this host, and the guest resumes automatically"
+    )
     cloud.kill(machine)  # who is away meanwhile finds it again
     machine = cloud.machine("lab1")
     free[0] = 1 << 30
@@ -173,7 +176,7 @@ def test_a_guest_paused_by_others_is_shown_paused_and_may_be_unpaused(cloud, mon
     cloud.settled(uuid)
     machine.driver.pause(uuid)
     wait_until(lambda: cloud.row(uuid).vm_state == VmState.PAUSED)
-    assert "nobody asked for it" in last_action(cloud, uuid)[1]
+    assert "paused unexpectedly" in last_action(cloud, uuid)[1]
     gevent.sleep(0.3)
     assert machine.driver.find(uuid).power_state == PowerState.PAUSED  # it does not wait for space: left alone
     cloud.ask("unpause", uuid)
@@ -192,8 +195,8 @@ def test_what_a_person_at_the_host_starts_or_stops_while_the_controller_is_away_
     assert compute.start_here(off).power_state == PowerState.RUNNING
     cloud.open()
     wait_until(lambda: (cloud.row(runs).vm_state, cloud.row(off).vm_state) == (VmState.STOPPED, VmState.ACTIVE))
-    assert last_action(cloud, runs) == ("stop", "lab1: a person there stopped it", True)
-    assert last_action(cloud, off) == ("start", "lab1: a person there started it", True)
+    assert last_action(cloud, runs) == ("stop", "lab1: an operator stopped the server directly on the host", True)
+    assert last_action(cloud, off) == ("start", "lab1: an operator started the server directly on the host", True)
     assert machine.driver.find(off).power_state == PowerState.RUNNING
 
     cloud.ask("stop", off, {"shutdown_timeout_s": 0})  # the controller decides again: the wish is over
@@ -255,7 +258,7 @@ def test_an_image_comes_from_a_host_that_has_it_and_only_for_who_may_have_it(clo
     other = machines["lab2" if first.host == "lab1" else "lab1"]
     with pytest.raises(NotAllowed):
         other.bus.stub(ImagesAPI).ticket(image_id, first.host)
-    with pytest.raises(ImageUnusable, match="asks for its own"):  # it would keep the controller waiting for itself
+    with pytest.raises(ImageUnusable, match="the caller itself"):  # it would keep the controller waiting for itself
         machines[first.host].bus.stub(ImagesAPI).ticket(image_id, first.host)
 
     given = []

@@ -242,10 +242,10 @@ def test_both_spellings_give_the_same_order(option, spread):
 
 
 def test_an_unknown_name_says_what_there_is(option):
-    with pytest.raises(ValueError, match=r"there is no driver 'fliter'; built in are .*FilterScheduler"):
+    with pytest.raises(ValueError, match=r"there is no driver 'fliter'; the built-in choices are .*FilterScheduler"):
         driver("fliter", [])
     option(least_cost_functions=["no.such.thing"])
-    with pytest.raises(ValueError, match="does not load"):
+    with pytest.raises(ValueError, match="could not be loaded"):
         driver("least_cost", [])
 
 

@@ -36,7 +36,7 @@ def copy(source, target, **environment):
     """Its answer, or its complaint."""
     words = [sys.executable, "-m", "nova0.cli.main", "store", "copy", source, target, "--json"]
     done = subprocess.run(words, env=os.environ | environment, capture_output=True, text=True, timeout=120)
-    assert "a fault of nova0" not in done.stderr
+    assert "a bug in nova0" not in done.stderr
     return done.stderr if done.returncode else json.loads(done.stdout)
 
 
@@ -58,7 +58,7 @@ def test_there_and_back_again_changes_no_row(source, target, tmp_path):
 @pytest.mark.full
 def test_a_copy_that_was_killed_serves_nobody_and_goes_on_though_its_source_changed(source, target, tmp_path):
     assert isinstance(copy(source, target, NOVA0_CRASH_AT="copy.outbox"), str)
-    with pytest.raises(witness.StoreRefused, match="not finished"):
+    with pytest.raises(witness.StoreRefused, match="unfinished copy"):
         witness.check(tmp_path / "lab1", "", target)
     stores.sql(source, "UPDATE aggregate SET id = id + 7")  # another row with the same unique name
     stores.sql(source, "UPDATE instance SET tags = '[\"new\"]'")
@@ -83,8 +83,8 @@ def test_a_row_that_arrives_otherwise_is_named_and_a_nul_blocks_nothing(source, 
 def test_nothing_is_copied_over_what_is_there(source, tmp_path):
     before = everything(source)
     (tmp_path / "letter").write_text("dear reader")
-    assert "holds a store already" in copy(source, source)
-    assert "name a new file" in copy(source, tmp_path / "letter")
+    assert "already contains a nova0 database" in copy(source, source)
+    assert "choose a new file" in copy(source, tmp_path / "letter")
     assert "there is no file" in copy(tmp_path / "none", tmp_path / "new")
     assert (everything(source), (tmp_path / "letter").read_text()) == (before, "dear reader")
     assert not (tmp_path / "new").exists()

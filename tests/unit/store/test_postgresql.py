@@ -111,7 +111,7 @@ def test_nobody_waits_for_a_silent_server_beyond_the_bound(server, url, opened, 
 
     def refused(ask):
         began = time.monotonic()
-        with pytest.raises(StoreUnavailable, match="does not answer"):
+        with pytest.raises(StoreUnavailable, match="database is unreachable"):
             ask(lambda: add("never"))
         return time.monotonic() - began
 
@@ -228,11 +228,11 @@ def test_a_database_that_cannot_be_used_is_named_with_the_remedy_and_no_password
 def test_a_database_that_is_somebody_elses_is_refused(url, tmp_path):
     with closing(backends.open_store(url)) as store:
         store.write(lambda: facts.opened("aa"))
-        with pytest.raises(witness.StoreRefused, match="a database of its own"):  # both had found it empty
+        with pytest.raises(witness.StoreRefused, match="a separate database"):  # both had found it empty
             store.write(lambda: facts.opened("bb", take_over=False))
-    with pytest.raises(witness.StoreRefused, match=r"of another cluster.*a database of its own"):
+    with pytest.raises(witness.StoreRefused, match=r"belongs to another cluster.*a separate database"):
         witness.check(tmp_path, "bb", url)
     shop = stores.location(tmp_path / "shop", "postgresql", "template0")
     stores.sql(shop, "CREATE TABLE orders (id int)")
-    with pytest.raises(witness.StoreRefused, match="no store of nova0's"):
+    with pytest.raises(witness.StoreRefused, match="not a nova0 database"):
         witness.check(tmp_path, "bb", shop)

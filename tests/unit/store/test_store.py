@@ -166,13 +166,13 @@ def test_a_full_store_says_so_undoes_all_and_goes_on_without_a_restart(store, ca
     for _ in range(3):
         with pytest.raises(StoreUnavailable) as told:
             store.write(big)
-        assert told.value.full and "its disk is full" in told.value.message and "free space" in told.value.message
+        assert told.value.full and "the disk is full" in told.value.message and "free space" in told.value.message
         assert str(store.path) not in told.value.message and str(store.path) in str(told.value)
     assert names(store) == ["before"] and store.commit_mark() == mark
     full(store)
     store.write(big)
     assert names(store) == ["before", "big"] and store.commit_mark() == mark + 1
-    assert caplog.text.count("takes nothing down") == 1 and caplog.text.count("takes writes again") == 1
+    assert caplog.text.count("is not writable") == 1 and caplog.text.count("is writable again") == 1
 
 
 def test_what_fits_is_written_beside_what_does_not(store):
@@ -233,7 +233,7 @@ def test_the_journal_is_emptied_again_once_a_full_disk_has_room(store, monkeypat
 def test_a_store_taken_away_while_it_is_open_takes_nothing_more(store, done):
     store.write(lambda: add("kept"))
     done(store.path)
-    with pytest.raises(StoreDamaged, match=r"while nova0 runs.*put a backup back"):
+    with pytest.raises(StoreDamaged, match=r"while nova0 was running.*restore a backup"):
         store.write(lambda: add("would be lost"))
 
 

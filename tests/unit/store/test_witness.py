@@ -61,7 +61,7 @@ def another(path):
 
 LOST = {
     "emptied": (lambda path: path.write_bytes(b""), "is empty"),
-    "removed": (lambda path: path.unlink(), "is gone"),
+    "removed": (lambda path: path.unlink(), "is missing"),
     "without tables": (no_tables, "is empty"),
     "garbage": (lambda path: path.write_bytes(os.urandom(8192)), "is damaged"),
     "zeroed": (lambda path: path.write_bytes(bytes(8192)), "is damaged"),
@@ -72,8 +72,8 @@ LOST = {
         lambda path: path.write_bytes(path.read_bytes()[:4096] + bytes(4096) + path.read_bytes()[8192:]),
         "is damaged",
     ),
-    "a folder": (folder, "is a folder"),
-    "another program's": (another, "no store of nova0's"),
+    "a folder": (folder, "is a directory"),
+    "another program's": (another, "not a nova0 database"),
 }
 
 
@@ -95,7 +95,7 @@ def test_a_lost_store_is_refused_with_the_remedy_and_left_as_it_is(state, how):
 def test_a_lost_store_is_noticed_without_a_witness_too(tmp_path, left):
     (tmp_path / left).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / left).write_text("1")
-    with pytest.raises(StoreRefused, match="is gone, but this cloud had a store"):
+    with pytest.raises(StoreRefused, match="is missing, but this cloud had a database"):
         witness.check(tmp_path, CLUSTER)
 
 
@@ -126,7 +126,7 @@ def test_the_store_of_another_cluster_or_another_store_needs_a_word(state, tmp_p
     again = tmp_path_factory.mktemp("again")
     run(again)
     shutil.copy(again / "store.sqlite", state / "store.sqlite")
-    with pytest.raises(StoreRefused, match=r"another store.*--this-store"):
+    with pytest.raises(StoreRefused, match=r"a different database.*--this-store"):
         witness.check(state, CLUSTER)
     witness.want_this(state)
     note, _ = run(state)
@@ -210,12 +210,14 @@ def test_a_copy_put_back_beside_the_journal_of_the_store_that_was_there_is_refus
     before = {path.name: path.read_bytes() for path in crashed.glob("store.sqlite*")}
     witness.want_this(crashed)
     for _ in range(2):
-        with pytest.raises(StoreRefused, match=r"store.sqlite-wal is of another store: .* remove .*-wal and .*-shm"):
+        with pytest.raises(
+            StoreRefused, match=r"store.sqlite-wal belongs to another database: .* remove .*-wal and .*-shm"
+        ):
             witness.check(crashed, CLUSTER)
     assert {path.name: path.read_bytes() for path in crashed.glob("store.sqlite*")} == before
     for side in ("-wal", "-shm"):
         (crashed / f"store.sqlite{side}").unlink()
-    assert "as the operator said" in witness.check(crashed, CLUSTER)
+    assert "as requested" in witness.check(crashed, CLUSTER)
 
 
 def test_what_a_killed_controller_left_in_its_journal_is_taken(crashed):

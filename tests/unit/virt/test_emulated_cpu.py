@@ -55,7 +55,7 @@ def test_an_existing_server_keeps_its_cpu_when_it_moves(emulating):
 def test_only_an_existing_server_migrates_live_to_a_host_of_the_previous_release(emulating):
     old = host("old", Hardware(machine_types=emulating.hardware.machine_types))
     assert compatibility.refusal(EXISTING, emulating, old) == compatibility.refusal(EXISTING, old, emulating) == ""
-    assert "old has no qemu64" in compatibility.refusal(placed(INSTANCE, emulating), emulating, old)
+    assert "old does not support qemu64" in compatibility.refusal(placed(INSTANCE, emulating), emulating, old)
 
 
 def test_a_host_does_not_offer_the_foreign_architectures_that_libvirt_lists():

@@ -98,7 +98,7 @@ def test_an_operation_takes_the_time_ordered(tmp_path, option):
 
 def test_an_unknown_operation_in_the_options_is_refused(tmp_path, option):
     option("delays", {"launch": "1"})
-    with pytest.raises(DriverError, match="no operation launch: use define"):
+    with pytest.raises(DriverError, match=r"unknown operation launch in .*: use define"):
         opened(tmp_path)
 
 

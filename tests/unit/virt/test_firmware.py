@@ -191,7 +191,7 @@ def test_doctor_finds_arm64_firmware_by_its_descriptor(tmp_path, monkeypatch):
     monkeypatch.setattr(machine.kvm_probe, "answers", lambda state_dir: (True, ""))
 
     def is_missing():
-        return any("arm64 guests boot with it" in repr(one) for one in machine.check(Look(tmp_path, root=tmp_path)))
+        return any("required to boot arm64 guests" in repr(one) for one in machine.check(Look(tmp_path, root=tmp_path)))
 
     assert is_missing()
     (tmp_path / "firmware.fd").touch()

@@ -47,7 +47,7 @@ def test_a_guest_that_freezes_late_is_thawed_when_it_answers_again(copy):
 
 
 def test_of_one_that_never_answers_its_user_learns_what_to_do(copy):
-    with pytest.raises(DriverError, match="may have frozen its file systems: reboot"):
+    with pytest.raises(DriverError, match="may have frozen the file systems: reboot"):
         copy(Silent(""))
 
 

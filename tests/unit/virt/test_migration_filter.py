@@ -51,11 +51,11 @@ def target():
 def test_only_the_procedures_of_one_migration_pass_and_each_once(target):
     harmless = {2, 60, 66, 70, 360, 361}
     for procedure in {*range(500)} - harmless - {PREPARE}:
-        with pytest.raises(NotAllowed, match="not due"):
+        with pytest.raises(NotAllowed, match="not expected at this point"):
             target(call(procedure, arguments()))
     for procedure in (PREPARE, FINISH):
         target(call(procedure, arguments()))
-        with pytest.raises(NotAllowed, match="not due"):
+        with pytest.raises(NotAllowed, match="not expected at this point"):
             target(call(procedure, arguments()))
 
 
@@ -68,7 +68,7 @@ def test_no_other_program_passes_and_no_stream_or_descriptor(target, change):
 
 @pytest.mark.parametrize("flags", [FLAGS & ~rpc.PAUSED, FLAGS | 1 << 3, FLAGS | 1 << 10, FLAGS | 1 << 15])
 def test_a_guest_comes_paused_and_defines_nothing(target, flags):
-    with pytest.raises(NotAllowed, match="that was ordered"):
+    with pytest.raises(NotAllowed, match="do not match the requested migration"):
         target(call(PREPARE, arguments(flags)))
 
 
@@ -77,7 +77,7 @@ def test_by_post_copy_it_runs_at_its_finish_only_after_the_sources_word_and_a_sh
     mode = MigrationMode(block=False, post_copy=True)
     flags, checks = rpc.flags_of(mode), rpc.TargetFilter("i", lambda *_: ({}, b""), bytes, mode, lambda: may_run)
     checks._due = [PREPARE, FINISH]
-    with pytest.raises(NotAllowed, match="that was ordered"):
+    with pytest.raises(NotAllowed, match="do not match the requested migration"):
         checks(call(PREPARE, arguments(flags | rpc.NON_SHARED_DISK)))
     passed, _ = struct.unpack(">II", checks(call(FINISH, arguments(flags))).body[-8:])
     assert bool(passed & rpc.PAUSED) != may_run
@@ -117,7 +117,7 @@ def test_messages_are_cut_by_their_lengths_however_they_come_and_none_is_endless
     one, seen = call(66).encoded(), []
     end = rpc.Filtered(Pieces(one * 2 + b"\xff" * 4), lambda message: seen.append(message) or message)
     assert [end.recv(), end.recv(), len(seen)] == [one, one, 2]
-    with pytest.raises(NotAllowed, match="bytes is none"):
+    with pytest.raises(NotAllowed, match="invalid length"):
         end.recv()
 
 
@@ -154,17 +154,17 @@ def test_what_names_anything_of_the_host_is_the_targets_own(old, new):
 @pytest.mark.parametrize(
     ("old", "new", "words"),
     [
-        ("instance-0000002a", "instance-00000001", "its name"),
-        (">512<", ">9999<", "its memory"),
+        ("instance-0000002a", "instance-00000001", "the guest's name"),
+        (">512<", ">9999<", "the guest's memory"),
         ("fa:16:3e:00:00:05", "fa:16:3e:00:00:06", "device"),
         ("</devices>", '<hostdev mode="subsystem" type="pci"/></devices>', "hostdev"),
         ("</devices>", '<filesystem type="mount"><source dir="/"/></filesystem></devices>', "filesystem"),
         ("</devices>", '<controller type="ccid"/></devices>', "controller"),
         ("</disk>", '<address type="dimm"/></disk>', "address"),
-        ('machine="pc"', 'machine="pc,dumpdtb=/etc/passwd"', "does not belong"),
-        ("<clock", "<cpu><model>a,b=c</model></cpu><clock", "does not belong"),
-        ("<domain", '<!DOCTYPE d [<!ENTITY e SYSTEM "/etc/shadow">]><domain', "declares"),
-        ("<clock", "<a>" * 5000 + "</a>" * 5000 + "<clock", "deeper"),
+        ('machine="pc"', 'machine="pc,dumpdtb=/etc/passwd"', "is not allowed in the migration XML"),
+        ("<clock", "<cpu><model>a,b=c</model></cpu><clock", "is not allowed in the migration XML"),
+        ("<domain", '<!DOCTYPE d [<!ENTITY e SYSTEM "/etc/shadow">]><domain', "declarations"),
+        ("<clock", "<a>" * 5000 + "</a>" * 5000 + "<clock", "too deeply nested"),
     ],
     ids=lambda value: value[:20],
 )

@@ -41,7 +41,7 @@ def test_only_its_header_is_looked_at_and_that_names_no_other_file(tmp_path, mad
     subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", *made.split(), "disk", "1M"], cwd=tmp_path, check=True)
     os.truncate(tmp_path / "disk", 1024)  # as to a reader that its guest overtakes
     if made:
-        with pytest.raises(ImageUnusable, match="stands alone"):
+        with pytest.raises(ImageUnusable, match="not a standalone qcow2"):
             disk_files.check_header(tmp_path / "disk")
     else:
         disk_files.check_header(tmp_path / "disk")

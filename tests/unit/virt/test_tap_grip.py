@@ -20,6 +20,6 @@ def test_another_users_process_that_names_the_guest_gets_no_tap_of_it():
     with other:
         other.stdout.readline()
         tap_grip.hold(UUID, os.getuid(), {"tap-none": True})  # it has no interface to give one to
-        with pytest.raises(OSError, match="QEMU is not found"):
+        with pytest.raises(OSError, match="QEMU process was not found"):
             tap_grip.hold(UUID, os.getuid() + 1, {"tap-none": True})
         other.stdin.close()

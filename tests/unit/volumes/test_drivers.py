@@ -72,6 +72,6 @@ def test_doctor_names_what_a_pool_lacks(option, tmp_path):
     option("volume_backends", [f"ssd:file:{tmp_path}/none"])
     found = backends.findings("lab1", False, Look(tmp_path, path=str(tmp_path)))
     assert {one.level for one in found} == {WARNING}
-    assert "qemu-system-common" in found[0].remedy and "is no folder" in found[-1].found
+    assert "qemu-system-common" in found[0].remedy and "is not a directory" in found[-1].found
     option("volume_backends", ["ssd"])
     assert [one.level for one in backends.findings("lab1", False, Look(tmp_path))] == [BLOCKS]

@@ -91,7 +91,7 @@ def test_its_snapshots_clones_and_extension_need_no_key_and_keep_its_bytes(lab, 
     assert start_of(unlocked(lab, encrypted(lab, source=Source(volume_id=volume.id)), key)) == second
     copy = unlocked(lab, encrypted(lab, source=Source(volume_id=volume.id, snapshot_id=snapshot)), key, read_only=True)
     assert start_of(copy) == first and qemu_io(copy, "write 0 512").returncode
-    with pytest.raises(VolumeError, match="encrypted if its source is"):
+    with pytest.raises(VolumeError, match="must both be encrypted"):
         lab.create(2, source=Source(volume_id=volume.id))
     lab.export(volume)
     volume = lab.next(volume, size_gb=2)
@@ -114,7 +114,7 @@ def test_an_image_reaches_the_pool_as_ciphertext_with_its_zeroes(lab, key, tmp_p
     subprocess.run(["qemu-img", "convert", "-O", "qcow2", tmp_path / "raw", tmp_path / "small"], check=True)
     subprocess.run(["qemu-img", "create", "-qf", "qcow2", tmp_path / "large", str(GIB + 512)], check=True)
     small, large = (lab.images.add(name, (tmp_path / name).read_bytes(), "qcow2") for name in ("small", "large"))
-    with pytest.raises(VolumeError, match="with a key"):
+    with pytest.raises(VolumeError, match="a key is required"):
         lab.api.reimage(lab.next(volume), small)
     with pytest.raises(ImageUnusable, match="needs 2 GiB"):
         lab.api.reimage(lab.next(volume), large, key)
@@ -127,14 +127,14 @@ def test_an_image_reaches_the_pool_as_ciphertext_with_its_zeroes(lab, key, tmp_p
 def test_a_connector_takes_no_other_header_than_that_of_its_key(lab, key, tmp_path):
     volume = encrypted(lab, key=key)
     marker = write_marker(unlocked(lab, volume, key), tmp_path)
-    with pytest.raises(VolumeError, match="does not begin with the header of its key"):
+    with pytest.raises(VolumeError, match="LUKS header does not match its key"):
         unlocked(lab, volume, VolumeKey(secret=bytes(32)))
     fields, endless = luks.fields(key), struct.pack(">I", 2**32 - 1)
     for hostile in (fields.replace(b"xts-plain64", b"ecb".ljust(11, b"\0")), fields[:212] + endless + fields[216:]):
         (tmp_path / "fields").write_bytes(hostile)
         does(lab.attach(volume), f"write -s {tmp_path / 'fields'} 0 4k")
         before = lab.machines["store"].connectors.connected()
-        with pytest.raises(VolumeError, match="does not begin with the header of its key"):
+        with pytest.raises(VolumeError, match="LUKS header does not match its key"):
             unlocked(lab, volume, key)
         assert lab.machines["store"].connectors.connected() == before
     (tmp_path / "fields").write_bytes(fields)

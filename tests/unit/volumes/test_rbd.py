@@ -173,7 +173,7 @@ def test_another_host_goes_on_and_the_first_does_no_harm(lab, cluster):
         target = target_of(new, heir.set_exports(lab.next(volume), (new,)))
         assert not guest.does("write -P 2 0 4k")
     for call in (lambda: lab.api.set_exports(late, (old,)), lambda: lab.api.delete_snapshot(late, snapshot_id)):
-        with pytest.raises(Stale, match="which Ceph has"):
+        with pytest.raises(Stale, match="which is recorded in Ceph"):
             call()
     does(target, "read -P 1 0 4k")
     heir.delete(lab.next(volume))

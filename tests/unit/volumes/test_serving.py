@@ -279,7 +279,7 @@ def test_no_close_is_acknowledged_while_a_program_we_do_not_know_may_write(lab):
     lab.kill("store")
     moved = (lab.directory / "store").rename(lab.directory / "moved")  # its daemon is not known there
     lab.host("store", state_dir=moved)
-    with pytest.raises(VolumeError, match="another program has it open for writing"):
+    with pytest.raises(VolumeError, match="another program has the volume open for writing"):
         lab.export(volume)
     lab.kill_daemons("")
     lab.export(volume)
@@ -293,11 +293,11 @@ def test_a_host_with_a_good_certificate_gets_only_what_is_exported_to_it(lab):
     assert connection.export.name in listed(lab, "lab1", connection.target).stdout
     found = listed(lab, "lab2", connection.target)
     assert found.returncode and connection.export.name not in found.stdout
-    with pytest.raises(VolumeError, match=r"lab2: .* not reached"):  # though it knows the name
+    with pytest.raises(VolumeError, match=r"lab2: .* host is unreachable"):  # though it knows the name
         lab.connect(replace(connection, export=replace(connection.export, host="lab2")))
     plain = f"nbd://{connection.target.address}:{connection.target.port}/{connection.export.name}"
     assert subprocess.run(["qemu-io", "-f", "raw", "-c", "read 0 512", plain], capture_output=True).returncode
-    with pytest.raises(VolumeError, match="not reached"):  # nor is one host taken for another
+    with pytest.raises(VolumeError, match="host is unreachable"):  # nor is one host taken for another
         lab.connect(replace(connection, target=replace(connection.target, host="lab2")))
     assert lab.machines["lab1"].connectors.connected() == []
 
