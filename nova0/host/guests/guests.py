@@ -184,7 +184,7 @@ class Guests:
             )
             found.append(
                 Trouble(
-                    what=f"{kept} guests that the database no longer places here are kept in doubt (not deleted "
+                    what=f"{kept} guests that the database no longer places here are orphaned (not deleted "
                     "automatically)",
                     remedy=remedy,
                 )
