@@ -83,7 +83,7 @@ class LocalBus(Bus):
     def stop(self) -> None:
         if self.status is Status.UP:
             gevent.joinall(list(self._greenlets), timeout=5)
-            self.end(Status.LEFT, "said goodbye")
+            self.end(Status.LEFT, "shut down cleanly")
 
     def end(self, status: Status, detail: str) -> None:
         self.dispatcher.stop_timers()
@@ -120,7 +120,7 @@ class LocalBus(Bus):
         for bus in self.net.buses.values():
             for work in [bus.requests[key] for key in bus.requests if key[0] == self.node and key[1] in request_ids]:
                 if not work.done.ready():
-                    work.running.cancel(f"{self.node} waits for it no more")
+                    work.running.cancel(f"{self.node} cancelled the call")
                     work.done.set((False, wire_form(Cancelled("it was taken back"))))
 
     def evicted_hosts(self) -> dict[str, tuple[str, float]]:
@@ -200,7 +200,7 @@ class LocalBus(Bus):
                 raise CallTimeout(f"{there.node}: no answer to {row.name} within {total_s} s")
         finally:
             if stub.request_id is None and not work.done.ready():
-                work.running.cancel(f"{self.node} waits for it no more")
+                work.running.cancel(f"{self.node} cancelled the call")
         good, outcome = work.done.get()
         if not good:
             raise from_wire(outcome)

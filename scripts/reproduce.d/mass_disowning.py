@@ -32,9 +32,9 @@ def attack(world):
     )
     kept = len(cloud.guests()["lab1"])
     doctor = world.nova0("doctor", "--fake", state=cloud.hosts[0].state).stdout
-    told = "kept in doubt" in doctor
+    told = "guests are orphaned" in doctor
     says = "says" if told else "does not say"
-    return kept == 6 and told, f"{kept} of 6 guests kept; doctor {says} that they are in doubt"
+    return kept == 6 and told, f"{kept} of 6 guests kept; doctor {says} that they are orphaned"
 
 
 def _lying(folder):

@@ -122,7 +122,7 @@ def test_down_purge_leaves_a_foreign_directory_alone(tmp_path: Path) -> None:
     machine = Machine(tmp_path / "lab1")
     assert machine.run("down", "--purge", "--quiet").stdout == ""
     (machine.state / "images").mkdir(parents=True)
-    assert "is not nova0's" in machine.run("down", "--purge", code=1).stderr
+    assert "is not a nova0 state directory" in machine.run("down", "--purge", code=1).stderr
     assert (machine.state / "images").exists()
 
 
@@ -138,7 +138,7 @@ def test_a_script_builds_and_removes_a_cluster_with_deprecated_commands(tmp_path
 
         before = guests(second)
         done = second.run("down", "--keep-guests")
-        assert warned(done, "--keep-guests") and "stopped: " in done.stdout
+        assert warned(done, "--keep-guests") and "nova0 is stopped" in done.stdout
         assert guests(second) == before and len(before) == 1
 
         # A damaged record may be that of a volume, so the refusal of `leave` applies.
@@ -169,4 +169,4 @@ def test_a_current_command_does_not_import_the_deprecated_ones(tmp_path: Path) -
     script = "import sys; from nova0.cli.main import main; main(['down']); sys.exit('nova0.cli.compat' in sys.modules)"
     environment = {**clean_environment(tmp_path), "NOVA0_STATE_PATH": str(tmp_path / "state")}
     done = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True)
-    assert (done.returncode, done.stderr) == (0, "") and "never up" in done.stdout
+    assert (done.returncode, done.stderr) == (0, "") and "is not set up on this machine" in done.stdout

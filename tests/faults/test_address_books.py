@@ -163,7 +163,7 @@ def test_a_hundred_clients_and_a_controller_that_is_killed(tmp_path):
             answered = Counter(address for made, _ in kept for one in made for address in addresses_of(one))
             answered.update(address for address, owner in held if owner == "compute:nova" or (address, owner) in before)
             assert answered == Counter({address for address, _ in held}), "each is its client's, and once"
-            assert nova0(cloud, "manage", "network", "audit") == (0, "no address is leaked or doubled\n")
+            assert nova0(cloud, "manage", "network", "audit") == (0, "no leaked or duplicate addresses\n")
             list(pool.map(lambda one: one[1](), kept))
         wait_until(lambda: not cloud.unfinished(), "no operation is left", timeout_s=180)
         assert crowd.held() == before
@@ -171,7 +171,10 @@ def test_a_hundred_clients_and_a_controller_that_is_killed(tmp_path):
 
         stores.sql(cloud.store, "UPDATE fixed_address SET port_id = 'lost' WHERE ip_address = '10.200.0.1'")
         code, printed = nova0(cloud, "manage", "network", "audit", "--json")
-        assert (code, json.loads(printed)[0]) == (3, "leaked: 10.200.0.1 is kept for port lost, which is gone")
+        assert (code, json.loads(printed)[0]) == (
+            3,
+            "leaked: 10.200.0.1 is allocated to port lost, which no longer exists",
+        )
         assert "leaked: 10.200.0.1" in nova0(cloud, "doctor", "--fake")[1]
     finally:
         cloud.stop()

@@ -36,7 +36,7 @@ def cloud(tmp_path_factory):
 def workers(cloud):
     """The pids of the last that began to serve under each number."""
     log = (cloud.controller.state / "controller.log").read_text()
-    return [int(pid) for pid in dict(re.findall(r"API worker (\d+) serves, pid (\d+)", log)).values()]
+    return [int(pid) for pid in dict(re.findall(r"API worker (\d+) is ready, pid (\d+)", log)).values()]
 
 
 def state(pid):

@@ -77,16 +77,16 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
     with pytest.raises(AssertionError, match="no backup was written"):  # in place of the one that has it
         cloud.drill("backup.md", "back up")
     admin("DELETE", image)
-    for words, complaint in ((("restore", "nova0.tar"), "Say --yes"), (("backup", "nova0.conf"), "no backup of")):
+    for words, complaint in ((("restore", "nova0.tar"), "Use --yes"), (("backup", "nova0.conf"), "not a nova0 backup")):
         with pytest.raises(AssertionError, match=complaint):
             cloud.nova0("lab1", words[0], str(tmp_path / words[1]))
     cloud.nova0("lab1", "restore", str(tmp_path / "nova0.tar"), "--keep-store")
     assert cloud.servers() == ["kept", "later"]
 
-    aside = Path(re.search("the store that was here: (.*)", cloud.drill("restore.md", "restore"))[1])
+    aside = Path(re.search("the previous database was saved as (.*)", cloud.drill("restore.md", "restore"))[1])
     assert cloud.servers() == ["kept"] and len(stores.sql(aside, "SELECT 1 FROM instance")) == 2
     assert demo("GET", f"{image}/file") == content
-    wait_until(lambda: "takes store" in cloud.nova0("lab1", "store", "accept"), "the host is back")
+    wait_until(lambda: "accepted database" in cloud.nova0("lab1", "store", "accept"), "the host is back")
     demo("DELETE", f"/v2.1/servers/{kept}")
     cloud.gone(demo, kept)
     assert later in (tmp_path / "lab1/fake-guests.json").read_text()
@@ -110,7 +110,7 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
 def test_a_cloud_moves_to_postgresql_and_its_hosts_doubt_nothing(cloud, tmp_path):
     demo, url = cloud.user("demo"), stores.location(tmp_path / "new", "postgresql", "template0")
     old = cloud.boot(demo, "old")
-    assert "all equal" in cloud.drill("postgresql.md", "move", url)
+    assert "all verified" in cloud.drill("postgresql.md", "move", url)
     cloud.keep_store_in(url)
     cloud.up()
     cloud.boot(demo, "new")
@@ -121,18 +121,20 @@ def test_a_cloud_moves_to_postgresql_and_its_hosts_doubt_nothing(cloud, tmp_path
     assert "in postgresql://" in cloud.nova0("lab1", "doctor", "--fake", "--json")
     cloud.drill("backup.md", "back up")
     restore = ("restore", str(tmp_path / "nova0.tar"), "--yes")
-    with pytest.raises(AssertionError, match="is at work on"):  # a rehearsal with the living cloud's options
+    with pytest.raises(
+        AssertionError, match=r"another nova0 .* is using"
+    ):  # a rehearsal with the living cloud's options
         cloud.nova0("rehearsal", *restore)
     cloud.down()
     cloud.keep_store_in(tmp_path)
     for words in (("up", "--daemon"), restore, ("backup", str(tmp_path / "stale.tar"))):
-        with pytest.raises(AssertionError, match="the option store"):
+        with pytest.raises(AssertionError, match=r"the option `?store"):
             cloud.nova0("lab1", *words)
     (tmp_path / "lab1/store.sqlite").unlink()
-    with pytest.raises(AssertionError, match="the option store"):  # it would count no server
+    with pytest.raises(AssertionError, match=r"the option `?store"):  # it would count no server
         cloud.nova0("lab1", "destroy", "--purge", "--yes")
     cloud.keep_store_in(url)
-    assert "kept: the store's database" in cloud.nova0("lab1", "destroy", "--purge", "--yes")
+    assert "kept: the PostgreSQL database" in cloud.nova0("lab1", "destroy", "--purge", "--yes")
 
 
 @pytest.mark.once
@@ -153,6 +155,6 @@ def test_a_backup_that_was_tampered_with_is_refused(tmp_path, name):
             if "link" in member:
                 entry.type, entry.linkname, entry.size = tarfile.SYMTYPE, f"../{archive.STORE}", 0
             out.addfile(entry, io.BytesIO(body))
-    with pytest.raises(StoreRefused, match="no whole backup"):
+    with pytest.raises(StoreRefused, match="not a complete nova0 backup"):
         archive.unpack(tmp_path / "backup", tmp_path / "into", tmp_path / "state", lambda *_: None)
     assert not list(tmp_path.rglob("out"))

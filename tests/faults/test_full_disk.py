@@ -110,7 +110,7 @@ def test_a_store_that_cannot_grow_answers_507_and_goes_on_by_itself(cloud):
     wait_until(lambda: cloud.server(kept) is None, "deleted")
     wait_until(lambda: all(s["status"] == "ACTIVE" for s in cloud.servers().values()), "what was asked later is done")
     said = log_of(cloud.controller)
-    assert "Traceback" not in said and said.count("the store takes writes again") == 1
+    assert "Traceback" not in said and said.count("the database is writable again") == 1
 
 
 @pytest.mark.once

@@ -54,7 +54,7 @@ def test_up_refuses_a_lost_store_until_it_is_told_to_start_over(nova0, tmp_path)
     assert "is damaged" in nova0(*up).stderr
     assert "--yes" in nova0(*up, "--new-store").stderr, "asked, without a terminal"
     again = nova0(*up, "--new-store", "--yes")
-    assert again.returncode == 0 and "set aside" in again.stdout
+    assert again.returncode == 0 and "the old database was moved to" in again.stdout
     assert "nova0 store accept" in nova0("agents").stdout, "the host has worked for another store"
     nova0("down")
     assert nova0(*up).returncode == 0, "the word counts once, and is not needed again"

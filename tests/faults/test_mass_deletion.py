@@ -66,13 +66,13 @@ def test_a_lying_controller_gets_no_guest_removed_until_a_person_says_so(cloud, 
     cloud.hosts[0].kill()
     cloud.hosts[0].start()
     assert cloud.guests()["lab1"] == sorted(servers)
-    assert f"{SERVERS} guests are kept in doubt" in nova0(cloud, "doctor", "--fake", code=None)
+    assert f"{SERVERS} guests are orphaned" in nova0(cloud, "doctor", "--fake", code=None)
     nova0(cloud, "guests", "release", code=2)  # nobody to ask
     nova0(cloud, "guests", "release", "not-an-id", "--yes", code=1)
     assert cloud.guests()["lab1"] == sorted(servers)
     assert json.loads(nova0(cloud, "guests", "release", servers[0], "--yes", "--json"))["released"] == [servers[0]]
     assert cloud.guests()["lab1"] == sorted(servers[1:])
-    assert f"{SERVERS - 1} guests are gone" in nova0(cloud, "guests", "release", "--yes")
+    assert f"{SERVERS - 1} guests were removed" in nova0(cloud, "guests", "release", "--yes")
     assert cloud.guests()["lab1"] == []
 
 

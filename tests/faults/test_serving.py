@@ -62,12 +62,12 @@ def test_an_api_has_its_own_port_behind_the_operators_filters_and_a_process_repo
         shown = session.get(f"{own}/v2/images/{cloud.image}")
         assert (shown.json()["name"], shown.headers["X-b"]) == ("blank", "ab")
         assert session.get(f"{own}/v2.1/servers").status_code == session.get(f"{own}/identity/v3").status_code == 404
-        assert "own_ports: there is no API 'dns'" in log_of(cloud)
+        assert "own_ports: ignoring unknown API 'dns'" in log_of(cloud)
         request = shown.headers["X-Openstack-Request-Id"]
         wait_until(
             lambda: re.search(rf"\[{request} {cloud.project} \w+ ", log_of(cloud)), "its line names user and project"
         )
-        pid = int(re.findall(r"serves, pid (\d+)", log_of(cloud))[0]) if workers else cloud.controller.child.pid
+        pid = int(re.findall(r"is ready, pid (\d+)", log_of(cloud))[0]) if workers else cloud.controller.child.pid
         os.kill(pid, signal.SIGUSR2)
         file = wait_until(lambda: next(cloud.controller.state.glob("log/*.report"), None), "a report")
         assert file.stat().st_mode & 0o777 == 0o600 and session.get(own).status_code == 300
@@ -94,10 +94,10 @@ def test_one_api_is_served_alone_and_tls_is_chosen_for_each_port(tmp_path):
 
         assert get(f"https://127.0.0.1:{secure}/v3").json()["version"]["links"][0]["href"].startswith("https:")
         for url in (f"http://127.0.0.1:{plain}/versions", f"https://127.0.0.1:{cloud.port}/v2.1"):
-            assert "not among enabled_apis" in get(url).text
+            assert "not listed in enabled_apis" in get(url).text
         with pytest.raises(requests.ConnectionError):
             get(f"http://127.0.0.1:{secure}/v3")
-        assert "enabled_apis: there is no API 'ec2'" in log_of(cloud)
+        assert "enabled_apis: ignoring unknown API 'ec2'" in log_of(cloud)
 
 
 def test_a_filter_that_is_not_there_is_named(tmp_path):

@@ -117,7 +117,7 @@ def test_the_command_shows_a_server_s_last_action(cloud, tmp_path):
     assert "compute.pause at lab1" in (tmp_path / "path.svg").read_text()
     assert json.loads(nova0(trace["request_id"], "--json").stdout)["spans"] == trace["spans"]
     gone = nova0("req-00000000-0000-4000-8000-000000000000")
-    assert gone.returncode == 1 and "last 1,000 requests" in " ".join(gone.stderr.split())
+    assert gone.returncode == 1 and "last 1,000 write requests" in " ".join(gone.stderr.split())
 
 
 @also_timed
@@ -133,6 +133,6 @@ def test_a_host_that_stands_still_or_was_restarted_is_noted_as_missing(cloud, ti
     finally:
         host.kill()
     assert hops(trace) == [hop for hop in hops(whole) if hop[0] not in ("mesh", "agent")]
-    assert len(trace["missing"]) == 1 and "host lab1 did: it does not answer" in trace["missing"][0]
+    assert len(trace["missing"]) == 1 and "host lab1: the host is unreachable" in trace["missing"][0]
     host.start()
-    wait_until(lambda: "it was restarted" in trace_of(cloud, answer)["missing"][0], "it answers, and knows nothing")
+    wait_until(lambda: "host was restarted" in trace_of(cloud, answer)["missing"][0], "it answers, and knows nothing")

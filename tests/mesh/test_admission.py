@@ -120,14 +120,14 @@ def test_nothing_is_sent_to_a_door_that_holds_another_key(lab):
     """A forged seed or mDNS record: the attacker's address with the real key, or the attacker's own key."""
     token = tokens.parse(lab.token())
     moved = [msgspec.structs.replace(s, key=stranger().public) for s in token.seeds]
-    with pytest.raises(Unreachable, match="another key"):
+    with pytest.raises(Unreachable, match="has a different key"):
         join(lab.settings("lab1"), msgspec.structs.replace(token, seeds=moved).text())
     join(lab.settings("lab1"), token.text())  # its one use is left
 
 
 def test_a_token_with_a_wrong_letter_says_that_it_may_be_copied_wrongly(lab):
     token = tokens.parse(lab.token())
-    with pytest.raises(JoinRefused, match="`nova0 token` copied"):
+    with pytest.raises(JoinRefused, match="copied the whole line from `nova0 token`"):
         join(lab.settings("lab1"), msgspec.structs.replace(token, cluster=stranger().public).text())
     join(lab.settings("lab1"), token.text())  # its one use is left
 
@@ -167,7 +167,10 @@ def test_a_stolen_certificate_is_worth_nothing_without_its_key(lab):
     pair = stranger()
     for key in (pair.public, host.identity.pair.public):
         info = msgspec.structs.replace(wire.NodeInfo("lab1/host", (), (), "", 1, 1, 1, 0, b"", "0", 1), key=key)
-        with knock(lab, pair) as door, pytest.raises(JoinRefused, match="than the one it speaks with"):
+        with (
+            knock(lab, pair) as door,
+            pytest.raises(JoinRefused, match="certificate does not match the connection's key"),
+        ):
             door.ask(AskHello(host.chain(), info))
 
 
@@ -306,7 +309,7 @@ def test_two_controllers_with_one_cluster_and_two_stores_refuse_each_other(tmp_p
     try:
         wait_until(lambda: one.handshake.conflict or two.handshake.conflict, "they notice")
         said = one.handshake.conflict or two.handshake.conflict
-        assert "different stores" in said and "nova0 store accept" in said
+        assert "different databases" in said and "nova0 store accept" in said
         with pytest.raises((Unreachable, Incompatible)):
             two.stub(PaintAPI, "lab0", timeout_s=1).where()
     finally:
@@ -354,5 +357,5 @@ def test_a_card_cannot_claim_a_role_the_certificate_lacks(lab):
 
 
 def test_one_process_of_a_name_runs_at_a_time(lab):
-    with pytest.raises(Busy, match="runs here already"):
+    with pytest.raises(Busy, match="process is already running"):
         Node(lab.controller).start()

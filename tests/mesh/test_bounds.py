@@ -95,7 +95,7 @@ def test_nodes_that_are_only_heard_of_are_bounded_and_so_are_the_proven(net, mon
     assert all(hint(n) is not None for n in range(1, 7))
     assert sorted(book.peers) == ["h4/host", "h5/host", "h6/host"], "the oldest went"
     monkeypatch.setattr(book, "_most", 3)
-    with pytest.raises(Busy, match="no more are taken"):
+    with pytest.raises(Busy, match="nodes has been reached"):
         book.prove(net.host.chain(), info, info.key)
 
 

@@ -21,5 +21,5 @@ def test_a_signer_that_was_dropped_is_not_believed_for_showing_the_set_from_befo
     (before, shown), (after, _) = signers(1, stolen), signers(2, present)
     chain = Chain(issue(stolen, cluster, "lab1", ("controller",), bytes(range(32))), shown)
     assert verify(chain, Roots((cluster,)), before)[0].host == "lab1"
-    with pytest.raises(JoinRefused, match="signer was dropped"):
+    with pytest.raises(JoinRefused, match="signer was revoked"):
         verify(chain, Roots((cluster,)), after)

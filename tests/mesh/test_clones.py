@@ -86,7 +86,7 @@ def test_two_copies_at_the_same_time_are_both_in_quarantine_until_one_has_anothe
     second = lab.process(copy).ready()
     for node in (lab.main, watcher):
         wait_until(lambda n=node: is_held(n), f"{node.node} says so")
-    wait_until(lambda: "start 1 was seen of two machines" in second.log(), "the second is told")
+    wait_until(lambda: "two machines reported start counter 1" in second.log(), "the second is told")
     assert {lab.main.stub(PaintAPI).where() for _ in range(20)} == {"lab2"}, "no new work goes to it"
     assert lab.main.stub(PaintAPI, "lab1").where() == "lab1", "what is asked of it by name is still answered"
     second.kill()
@@ -111,7 +111,7 @@ def test_an_old_copy_started_after_the_first_is_refused_and_the_machine_is_in_qu
     late = lab.process(copy).ready()
     wait_until(lambda: is_held(lab.main), "it is noticed")
     assert not is_up(lab.main)
-    wait_until(lambda: "start 1 after start 2" in late.log(), "it is told")
+    wait_until(lambda: "the start counter went back from 2 to 1" in late.log(), "it is told")
     lab.main.stop()
     lab.nodes.remove(lab.main)
     lab.main = Node(lab.main.settings)

@@ -222,7 +222,7 @@ def test_a_named_request_is_taken_back_by_its_name(two):
     for waiting in asked:
         with pytest.raises(Cancelled):
             waiting.get(timeout=20)
-    with pytest.raises(Cancelled, match="waits for it no more"):
+    with pytest.raises(Cancelled, match="cancelled the call"):
         two.work(request_id="own-2").stop_early("y")  # what became of it
     assert two.agent.saw == ["y begins"]
 
@@ -306,12 +306,12 @@ def test_an_id_is_short_and_none_of_the_mesh_s(two, bad):
 
 @pytest.mark.design("B6")
 def test_what_no_frame_can_carry_is_said_and_cuts_no_link(two):
-    with pytest.raises(BadArguments, match="larger things are streams"):
+    with pytest.raises(BadArguments, match="use streams for larger data"):
         two.work().double(b"x" * (9 << 20))
-    with pytest.raises(BadArguments, match="larger things are streams"):
+    with pytest.raises(BadArguments, match="use streams for larger data"):
         two.work().double(b"x" * (3 << 20), 3)
     assert len(two.work().double(b"x" * (3 << 20))) == 6 << 20
-    with pytest.raises(BadArguments, match="larger things are streams"):
+    with pytest.raises(BadArguments, match="use streams for larger data"):
         two.work().note(b"x" * (1 << 20))
 
     def heard():

@@ -331,7 +331,7 @@ def test_threat_forged_tombstones_put_nobody_out_and_cost_little(lab, monkeypatc
     assert answers(rogue, "lab0") == "lab0"  # after all of them
     assert len(lab.main.roster.tombstones) == 0 and not other.out
     assert checks.count("tombstone") <= tombstones.MOST_BAD  # of the 4,000
-    assert sum("lab1/host shows a tombstone" in r.getMessage() for r in caplog.records) == 1
+    assert sum("lab1/host sent an invalid tombstone" in r.getMessage() for r in caplog.records) == 1
     evict(lab, "lab2")  # and the real one holds
     wait_until(lambda: other.out)
 
@@ -360,7 +360,7 @@ def test_more_than_the_bound_is_refused(lab, monkeypatch):
     signer, cluster = lab.main.identity.signer(), lab.main.identity.cluster
     made = [tombstones.sign_eviction(signer, cluster, os.urandom(32), f"old{n}", "", "lab0") for n in range(4)]
     lab.main.eviction.evict(made[:3])
-    with pytest.raises(JoinRefused, match="no more are taken"):
+    with pytest.raises(JoinRefused, match="tombstones has been reached"):
         lab.main.eviction.evict(made[3:])
 
 

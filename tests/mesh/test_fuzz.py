@@ -133,6 +133,6 @@ def test_a_process_whose_name_would_be_a_path_is_not_known(process):
     house = TARGETS["hello"]()
     info = msgspec.structs.replace(house.info_of("lab2"), node=f"lab2/{process}")
     assert isinstance(house.roster, Roster)
-    with pytest.raises(JoinRefused, match="no name"):
+    with pytest.raises(JoinRefused, match="not a valid process name"):
         house.roster.prove(house.chains["lab2"], info, info.key)
     assert house.roster.hint(info) is None

@@ -270,7 +270,7 @@ def test_threat_a_snapshot_in_anothers_name_is_not_taken(lab):
     wait_until(lambda: any("prices" in m.topics for m in host.members()))
     assert host.stub(PricesAPI).all().value == {"ink": 1}
     prices.publisher = "lab1/host"
-    with pytest.raises(RemoteError, match="lab0/controller answers with a snapshot of 'lab1/host'"):
+    with pytest.raises(RemoteError, match="snapshot from lab0/controller, because it belongs to 'lab1/host'"):
         host.stub(PricesAPI).all()
     main.stop(), host.stop()
 
@@ -278,7 +278,7 @@ def test_threat_a_snapshot_in_anothers_name_is_not_taken(lab):
 def test_who_the_surface_does_not_name_may_not_listen(lab):
     """threat: a member that listens to what is said among controllers and hosts."""
     evil = lab.hostile("member of before")
-    with pytest.raises(NotAllowed, match="does not let it hear casts on 'prices'"):
+    with pytest.raises(NotAllowed, match="does not allow it to receive casts on 'prices'"):
         evil.follow(PricesAPI, lambda: evil.stub(PricesAPI).all(), print, print)
     heard = []
     evil.audience.on_cast.append(lambda topic, method, publisher, body: heard.append(topic))
@@ -313,10 +313,10 @@ def test_threat_a_ticket_is_used_only_of_who_was_meant_and_may_give_it(lab, evil
     """threat: an answer names a stream of a third node, or of one that is neither host nor controller."""
     served = []
     ticket = ticket_of(evil, served=served)
-    with pytest.raises(NotAllowed, match=r"a ticket of .* where one of lab0 was asked for"):
+    with pytest.raises(NotAllowed, match="expected a ticket from lab0, but received one from"):
         lab.host.open_stream(ticket, of="lab0")
     if "host" not in evil.identity.certificate.roles:
-        with pytest.raises(NotAllowed, match="is no controller or host by its certificate"):
+        with pytest.raises(NotAllowed, match="its certificate lacks the role controller or host"):
             lab.host.open_stream(ticket, roles=(CONTROLLER, HOST))
     assert served == []
 
@@ -351,9 +351,9 @@ def test_threat_an_image_comes_from_controllers_and_hosts_alone(lab, kind, tmp_p
     evil_host = evil.identity.certificate.host
     bad = lambda: ticket_of(evil, served=served)  # noqa: E731
     good = lambda: right.offer(tmp_path / "image", peer="lab1").ticket  # noqa: E731
-    with pytest.raises(ImageUnusable, match="no controller or host by its certificate"):
+    with pytest.raises(ImageUnusable, match="its certificate lacks the role controller or host"):
         fetch("one", {evil_host: bad})
-    with pytest.raises(ImageUnusable, match="where one of lab0 was asked for"):
+    with pytest.raises(ImageUnusable, match="expected a ticket from lab0,"):
         fetch("two", {"lab0": bad})
     assert fetch("three", {evil_host: bad, "lab0": good}).read_bytes() == body
     with pytest.raises(FileIncomplete):
@@ -475,7 +475,7 @@ def test_a_topic_nobody_declares_is_answered_by_who_is_certified_for_it_by_name(
     lab.sees(named, lab.controller_node)
     wait_until(lambda: "billing" in lab.controller_node.roster.peers[old.node].wrong)
     detail = next(m.detail for m in lab.controller_node.members() if m.node == old.node)
-    assert "upgrade nova0 here if it is of a newer one" in detail, "it need not be an attack"
+    assert "upgrade nova0 here if the topic is from a newer version" in detail, "it need not be an attack"
     for _ in range(10):
         assert lab.controller_node.call_client.balancer.target("billing", None) == "lab5/host"
     assert lab.controller_node.stub(Elsewhere).bill() == "paid"
@@ -487,7 +487,7 @@ def test_a_topic_nobody_declares_is_answered_by_who_is_certified_for_it_by_name(
 def test_a_node_does_not_offer_what_nobody_would_ask_it_and_says_the_remedy(lab):
     with pytest.raises(NotAllowed, match=r"'billing'.*nova0 token --topic billing"):
         lab.host.serve(Elsewhere())
-    with pytest.raises(NotAllowed, match=r"roles: host.*'conductor'.*It takes role controller"):
+    with pytest.raises(NotAllowed, match=r"roles: host.*'conductor'.*The topic requires role controller"):
         lab.host.serve(type("Mine", (ConductorAPI,), {})())
 
 
@@ -506,17 +506,17 @@ def test_new_certificates_name_the_topics_of_their_role(lab):
 @pytest.mark.parametrize(
     ("role", "topic", "why"),
     [
-        ("member", "conductor", "answered by a controller"),
-        ("host", "conductor", "answered by a controller"),
-        ("member", "compute", "answered by a host"),
-        ("host", "*", "a name without"),
-        ("host", "x*", "a name without"),
-        ("host", "a@b", "a name without"),
-        ("host", "a b", "a name without"),
-        ("host", "a\nb", "a name without"),
-        ("host", "", "a name without"),
-        ("host", "é", "a name without"),
-        ("host", "user/x", "any member's already"),
+        ("member", "conductor", "served by a controller"),
+        ("host", "conductor", "served by a controller"),
+        ("member", "compute", "served by a host"),
+        ("host", "*", "an ASCII name without"),
+        ("host", "x*", "an ASCII name without"),
+        ("host", "a@b", "an ASCII name without"),
+        ("host", "a b", "an ASCII name without"),
+        ("host", "a\nb", "an ASCII name without"),
+        ("host", "", "an ASCII name without"),
+        ("host", "é", "an ASCII name without"),
+        ("host", "user/x", "needs no grant"),
         ("host", "x" * 65, "at most 64"),
     ],
 )
@@ -534,7 +534,7 @@ def test_a_grant_that_the_book_should_not_have_is_refused_at_the_door(lab):
     seeds = [tokens.Seed("127.0.0.1", lab.controller_node.door_port, me.pair.public)]
     book = tokens.TokenStore(lab.controller.state_dir)
     text = tokens.mint(book, me.cluster, seeds, roles=("member",), topics=("conductor",))
-    with pytest.raises(JoinRefused, match="makes another"):
+    with pytest.raises(JoinRefused, match=r"no longer valid: .*create a new one"):
         join(lab.settings("lab7"), text)
 
 
@@ -615,7 +615,7 @@ def test_who_was_certified_by_a_dropped_signer_is_not_asked_over_its_old_link(la
 
     def dropped(chain):  # as `verify` is once the signer counts no more
         if chain.certificate == evil.identity.chain.certificate:
-            raise JoinRefused("evil: its certificate's signer was dropped")
+            raise JoinRefused("evil: its certificate's signer was revoked")
         return real(chain)
 
     lab.host.identity.verify = dropped
@@ -672,7 +672,7 @@ def test_threat_what_one_node_says_of_itself_spoils_no_answer_of_others(lab, met
     for nonsense in NONSENSE[method]:
         handler.function = lambda nonsense=nonsense: nonsense
         if method == "metrics":
-            with pytest.raises(MeshError, match="the answer is not what its signature says"):
+            with pytest.raises(MeshError, match="the result does not match the declared return type"):
                 asking.metrics(evil.node, 5)
             continue
         told = {one["node"]: one for one in asking.everyone(method, 5)}

@@ -47,7 +47,9 @@ def test_a_killed_process_is_down_within_five_seconds_everywhere_and_up_again_at
     lab1.signal(signal.SIGKILL)
     for node in (lab.main, watcher):
         wait_until(lambda node=node: status(node, "lab1/host") == Status.DOWN, "down within 5 s")
-    assert "listens" in member(lab.main, "lab1/host").detail or "cut" in member(lab.main, "lab1/host").detail
+    assert (
+        "listens" in member(lab.main, "lab1/host").detail or "connection lost" in member(lab.main, "lab1/host").detail
+    )
     assert status(lab.main, "lab3/host") == Status.UP
     with pytest.raises(Unreachable), gevent.Timeout(10, AssertionError("must be said at once")):
         lab.main.stub(PaintAPI, "lab1").where()
@@ -217,7 +219,7 @@ def test_two_processes_of_one_machine_share_its_identity(tmp_path):
 
 
 @pytest.mark.design("L12")
-@pytest.mark.parametrize(("ends_it", "said", "locked_out"), [(False, "busy", False), (True, "another key", True)])
+@pytest.mark.parametrize(("ends_it", "said", "locked_out"), [(False, "busy", False), (True, "different key", True)])
 def test_a_handshake_that_takes_too_long_is_told_from_one_that_is_refused(monkeypatch, ends_it, said, locked_out):
     monkeypatch.setattr(monitor, "SLOW_S", 60.0 if ends_it else 0.2)
     context, told = zmq.Context(), []

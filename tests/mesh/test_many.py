@@ -95,8 +95,8 @@ def test_a_controller_of_many_sees_who_died_by_the_connection_to_itself(lab):
     lab1.signal(signal.SIGKILL)
     wait_until(lambda: status(lab.main, "lab1/host") == Status.DOWN, "down")
     assert [s for s, _ in seen] == ["suspect", "down"]
-    assert seen[0][1] == "its connection is cut", "not for want of heartbeats"
-    assert "process ended" in seen[1][1]
+    assert seen[0][1] == "connection lost", "not for want of heartbeats"
+    assert "the process is not running" in seen[1][1]
 
 
 def test_a_beat_that_says_something_new_is_read_after_many_that_did_not(lab):
@@ -133,7 +133,7 @@ def test_a_held_loop_and_a_stopped_process_are_told_from_one_that_ended(lab):
     stopped.signal(signal.SIGSTOP)
     wait_until(lambda: ("lab1/host", "down") in seen and ("lab2/host", "down") in seen, "both down")
     stopped.signal(signal.SIGCONT)
-    assert "its event loop is blocked" in seen["lab1/host", "down"]
+    assert "the node's event loop is blocked" in seen["lab1/host", "down"]
     assert "stopped" in seen["lab2/host", "down"]
     wait_until(lambda: up(lab.main) == 3, "both back by themselves")
 

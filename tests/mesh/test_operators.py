@@ -148,19 +148,19 @@ def test_threat_an_order_is_carried_out_once(lab, monkeypatch):
     challenge = msgspec.msgpack.decode(
         msgspec.msgpack.decode(proof, type=operators.Proof).order.body, type=operators.Order
     ).challenge
-    with pytest.raises(NotAllowed, match="not fresh"):  # the operator's own second order needs a second challenge
+    with pytest.raises(NotAllowed, match="already used"):  # the operator's own second order needs a second challenge
         bring(lab, order(lab, challenge=challenge, request_id="operator/3"), "operator/3")
     third = lab.bus("lab3")
     third.start()
     wait_until(lambda: any(m.node == "lab0/controller" and m.status is Status.UP for m in third.members()))
     fresh = order(lab)
-    with pytest.raises(NotAllowed, match="not fresh"):  # taken on its way, brought by another member
+    with pytest.raises(NotAllowed, match="expired or was already used"):  # taken on its way, brought by another member
         third.call_client.ask(
             "gate", None, "open", encode({"width": 3}), timeout=GateAPI.methods()["open"].timeout,
             request_id="operator/1", node="lab0/controller", proof=fresh,
         )  # fmt: skip
     monkeypatch.setattr(operators, "LIFE_S", -1.0)
-    with pytest.raises(NotAllowed, match="not fresh"):
+    with pytest.raises(NotAllowed, match="expired or was already used"):
         bring(lab, order(lab, request_id="operator/4"), "operator/4")
     assert lab.gate.counts == {"open": 1}
 
@@ -177,7 +177,7 @@ def test_a_revoked_operator_may_nothing(lab):
     for agent in ("gate@lab0", "gate@lab1"):
         with pytest.raises(NotAllowed, match="evicted"):
             operators.call(lab.client, lab.ann, agent, "open", {"width": 1})
-    with pytest.raises(JoinRefused, match="may not say so"):
+    with pytest.raises(JoinRefused, match="is not authorised to sign it"):
         lab.client.ask("evict", tombstone=tombstone_by(lab, lab.ann, "lab0"))
 
 
@@ -314,7 +314,7 @@ def test_the_key_is_its_owners_alone_and_is_never_overwritten(lab):
         with pytest.raises(FileExistsError):
             operators.create(lab.main.identity, name, where)
     path.write_text("hello")
-    with pytest.raises(JoinRefused, match="no operator's key"):
+    with pytest.raises(JoinRefused, match="not an operator key"):
         operators.load(path)
     with pytest.raises(JoinRefused, match="no signer"):
         operators.create(lab.host.identity, "bob", lab.folder / "bob.key")

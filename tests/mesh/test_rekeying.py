@@ -233,9 +233,9 @@ def test_nobody_gets_or_puts_out_the_key_of_another(lab):
     main = two.roster.peers["lab0/controller"]
     with pytest.raises(JoinRefused, match="in use"):
         two.call_client.ask_node(main, "recertify", key=one.identity.pair.public)
-    with pytest.raises(JoinRefused, match="no earlier certificate"):
+    with pytest.raises(JoinRefused, match="not an earlier certificate"):
         two.call_client.ask_node(main, "retire", old=one.identity.chain.certificate)
-    with pytest.raises(JoinRefused, match="no earlier certificate"):
+    with pytest.raises(JoinRefused, match="not an earlier certificate"):
         two.call_client.ask_node(main, "retire", old=two.identity.chain.certificate)
     mine = two.identity.certificate
     forger = keys.new_signing_key(lab.folder / "forger")

@@ -78,7 +78,7 @@ def test_the_root_changes_under_calls_and_the_old_one_signs_nothing_any_more(lab
                 certificate.verify(Chain(forged, signers, None, roots or one.identity.chain.roots), Roots((cluster,)))
     again = sign(old, "signers", SignerSet(FORMAT, cluster, 1 << 40, before.signers))
     assert not one.identity.adopt(Trust((), again))
-    with pytest.raises(JoinRefused, match="earlier root: version 2 counts"):
+    with pytest.raises(JoinRefused, match="earlier root: the current version is 2"):
         rotated(lab)
     # the new one does: another signer, then a certificate by the one before counts no more
     stolen = lab.main.identity.signer()
@@ -86,7 +86,7 @@ def test_the_root_changes_under_calls_and_the_old_one_signs_nothing_any_more(lab
     by_old_signer = issue(stolen, cluster, "evil", ("controller",), pair.public)
     for node in (lab.main, one, two, beside):
         wait_until(lambda n=node: n.identity.signers.age == (2, before.generation + 3), f"{node.node} has the set")
-        with pytest.raises(JoinRefused, match="signer was dropped"):
+        with pytest.raises(JoinRefused, match="signer was revoked"):
             node.identity.verify(Chain(by_old_signer, node.identity.chain.signers))
     all_up(lab.main, one, two, beside)
 
@@ -144,7 +144,7 @@ def test_after_many_changes_they_still_fit_through_a_door_and_then_no_more_are_t
     all_up(lab.main, one, two, three)
     assert one.stub(PaintAPI, "lab3").where() == "lab3"  # who show themselves at a door, where little is read
     assert three.stub(PaintAPI, "lab2").where() == "lab2"
-    with pytest.raises(JoinRefused, match="make a new cluster"):
+    with pytest.raises(JoinRefused, match="create a new cluster"):
         changed(lab, "last.key", "one-more.key")
 
 
@@ -212,7 +212,7 @@ def test_only_a_record_that_both_roots_signed_changes_the_root(lab):
     # who names another root in its token does not join here
     token = tokens.parse(lab.token())
     for root, version in ((keys.public_of(other), 2), (keys.public_of(new), 7)):
-        with pytest.raises(JoinRefused, match="another root"):
+        with pytest.raises(JoinRefused, match="root key does not match the token"):
             join(lab.settings("lab5"), msgspec.structs.replace(token, root=root, root_version=version).text())
 
 
@@ -323,19 +323,19 @@ def test_signers_that_are_not_this_controllers_go_with_the_old_root(lab):
 @pytest.mark.design("J5")
 def test_a_wrong_key_or_file_is_one_clear_line_and_changes_nothing(lab):
     before = lab.main.identity.trust
-    with pytest.raises(JoinRefused, match="bring it for this command with --root-key FILE"):
+    with pytest.raises(JoinRefused, match="provide it with --root-key FILE"):
         changed(lab, old="nowhere.key")
     keys.new_signing_key(lab.folder / "other.key")
-    with pytest.raises(JoinRefused, match="not the root's key of this cluster"):
+    with pytest.raises(JoinRefused, match="not the root key of this cluster"):
         changed(lab, old="other.key")
     (lab.folder / "text").write_text("hello")
-    with pytest.raises(JoinRefused, match="no signing key"):
+    with pytest.raises(JoinRefused, match="not a signing key"):
         changed(lab, new="text")
     with pytest.raises(JoinRefused, match="Not a directory"):
         changed(lab, new="text/new.key")
     assert not (lab.folder / "second.key").exists()
     changed(lab)
-    with pytest.raises(JoinRefused, match="before, and cannot be again"):
+    with pytest.raises(JoinRefused, match="already used as a root key and cannot be reused"):
         changed(lab, old="second.key", new="lab0/root.key")
     assert lab.main.identity.roots.version == 2 and lab.main.identity.trust != before
 

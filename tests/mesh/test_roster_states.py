@@ -65,7 +65,7 @@ class RosterMachine(RuleBasedStateMachine):
         try:
             peer = self.roster.prove(house.chains[host], info, house.pairs[host].public)
         except JoinRefused as error:
-            assert lower and f"start {boot}" in error.message
+            assert lower and "the start counter went back from" in error.message and f" to {boot}:" in error.message
             return
         except Busy:
             assert len(self.roster.peers) >= MOST

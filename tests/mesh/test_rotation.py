@@ -65,7 +65,7 @@ def test_the_signer_changes_under_calls_and_the_old_one_signs_nobody_in(lab):
     pair = keys.new_pair(lab.folder / "evil.key")
     forged = issue(stolen, one.identity.cluster, "evil", ("controller",), pair.public)
     for node in (lab.main, one):
-        with pytest.raises(JoinRefused, match="signer was dropped"):
+        with pytest.raises(JoinRefused, match="signer was revoked"):
             node.identity.verify(Chain(forged, node.identity.chain.signers))
     # newcomers, a restart of everything, and the adoption of the store: all under the new signer
     lab.main = restarted(lab, lab.main)
@@ -145,7 +145,7 @@ def test_only_the_roots_word_counts_and_never_an_older_one(lab):
     with pytest.raises(JoinRefused, match="--root-key FILE"):
         rotated(lab, root="elsewhere.key")
     keys.new_signing_key(lab.folder / "lab0" / "other.key")
-    with pytest.raises(JoinRefused, match="not the root's key"):
+    with pytest.raises(JoinRefused, match="not the root key"):
         rotated(lab, root="other.key")
     (lab.folder / "lab0" / "root.key").rename(lab.folder / "stick.key")
     assert rotate(lab.folder / "lab0", lab.folder / "stick.key", lab.main.signer_rotation.order)["dropped"]
@@ -156,7 +156,7 @@ def test_only_the_roots_word_counts_and_never_an_older_one(lab):
     with pytest.raises(JoinRefused):
         one.identity.adopt(Trust((), forged))
     assert identity.load(lab.folder / "lab1").signers.generation == 3
-    with pytest.raises(JoinRefused, match="something else"):
+    with pytest.raises(JoinRefused, match="does not match the one it replaces"):
         mine = one.identity.certificate
         more = issue(signer, mine.cluster, mine.host, ("controller", "host"), mine.key, node_id=mine.node_id,
                      agent_signer=mine.agent_signer)  # fmt: skip

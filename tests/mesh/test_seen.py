@@ -145,8 +145,8 @@ def test_the_graph_shows_links_and_who_does_not_answer(three, tmp_path):
     other.stop()
     seen = {node["node"]: node for node in nova0.json("mesh", "graph")["nodes"]}
     assert seen["lab2/host"]["answers"] is False and "lab2/host is left" in seen["lab2/host"]["error"]
-    assert "lab2/host (host): does not answer: " in nova0("mesh", "graph")
-    assert "does not answer" in nova0("mesh", "graph", "--dot")
+    assert "lab2/host (host): unreachable: " in nova0("mesh", "graph")
+    assert "unreachable" in nova0("mesh", "graph", "--dot")
 
 
 def test_the_graph_is_drawn_by_graphviz_or_says_what_to_install(three, tmp_path):

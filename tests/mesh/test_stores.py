@@ -144,7 +144,7 @@ def test_a_doubt_outlives_restarts_of_both_and_the_growth_of_the_old_copy(lab):
 @pytest.mark.design("R1")
 def test_another_store_of_the_same_cluster_is_refused_and_the_right_one_is_still_served(lab):
     lab.restart_main(mark=1000, store="another")
-    with pytest.raises(StoreMismatch, match="not the store the-stor"):
+    with pytest.raises(StoreMismatch, match=r"a different database \(the-stor"):
         lab.guests.remove("old")
     lab.restart_main(mark=101)
     assert lab.guests.remove("old") == "old"

@@ -225,7 +225,7 @@ LIARS = [lies_in_a_block, lies_in_the_list, has_more_than_was_said, sends_no_lis
 def test_a_source_that_lies_is_asked_for_nothing_more_and_spoils_nothing(lab, liar, caplog):
     lab.has(BODY)
     lab.source(liar(lab))
-    with pytest.raises(FileIncomplete, match=r"got: 0 of .* are here and kept: lab1: .*nothing more is taken from it"):
+    with pytest.raises(FileIncomplete, match=r"got: only 0 of .* were downloaded: lab1: .*source is no longer used"):
         lab.fetch()
     assert not lab.path.exists()
     lab.source()
@@ -239,7 +239,7 @@ def test_without_anything_new_it_gives_up_and_names_each_trouble(lab):
     lab.source(lambda stream: never.wait())
     gone = lab.source()
     gone.stop()
-    with pytest.raises(FileIncomplete, match=r"lab2: .*ask again later") as caught:
+    with pytest.raises(FileIncomplete, match=r"lab2: .*try again later") as caught:
         lab.fetch(idle_timeout_s=0.5)
     assert caught.value.data == {"done": 0}
     never.set()
@@ -269,7 +269,7 @@ def test_a_disk_that_fills_ends_it_and_what_came_stays(lab, monkeypatch):
 def test_too_little_space_is_said_before_a_block_is_fetched(lab, monkeypatch, kept):
     lab.has(BODY).source()
     monkeypatch.setattr(files_module.shutil, "disk_usage", lambda path: SimpleNamespace(free=BLOCK))
-    with pytest.raises(OSError, match=f"needs {len(BODY)} bytes more, {BLOCK} are free"):
+    with pytest.raises(OSError, match=f"{len(BODY)} more bytes are needed, but only {BLOCK} are free"):
         lab.fetch()
     assert kept == []
 
@@ -344,7 +344,7 @@ def test_a_file_that_changes_under_its_offer_is_not_mixed(lab):
     changed[3 * BLOCK] ^= 1
     lab.original.write_bytes(changed)
     tickets = [offer.ticket]
-    with pytest.raises(FileIncomplete, match="block 3 is not what its hash says"):
+    with pytest.raises(FileIncomplete, match="block 3 does not match its hash"):
         lab.files.fetch(lab.path, offer.size, offer.digest, {"lab1": tickets.pop}, idle_timeout_s=5)
     assert lab.part.stat().st_size == len(BODY)
 

@@ -116,9 +116,9 @@ def test_what_breaks_the_rules_is_refused():
         opened().granted(0)
     ended = opened()
     ended.received()
-    with pytest.raises(BrokenRules, match="after its end"):
+    with pytest.raises(BrokenRules, match="after the end of the stream"):
         ended.arrived(b"x")
-    with pytest.raises(BrokenRules, match="second end"):
+    with pytest.raises(BrokenRules, match="duplicate end"):
         ended.received()
     for window in (0, SMALLEST - 1, LARGEST + 1):
         with pytest.raises(BrokenRules, match="window"):

@@ -209,7 +209,7 @@ def test_closing_tells_the_other_side_and_ends_whoever_waits(two):
     stream.send(b"last words")
     wait_until(lambda: seen)
     stream.close()
-    with pytest.raises(StreamBroken, match="closed here"):
+    with pytest.raises(StreamBroken, match="closed locally"):
         waiting.get(timeout=10)
     wait_until(lambda: seen == [b"last words", "lab1/host closed the stream test"], seen)
     two.nothing_left()
@@ -219,7 +219,7 @@ def test_closing_tells_the_other_side_and_ends_whoever_waits(two):
 def test_finish_gives_up_on_a_side_that_does_nothing(two):
     never = gevent.event.Event()
     stream = two.join(lambda stream: never.wait())
-    with pytest.raises(StreamBroken, match="has not ended within"):
+    with pytest.raises(StreamBroken, match="did not end the stream within"):
         stream.finish(timeout_s=0.1)
     never.set()
     two.nothing_left()
@@ -289,10 +289,10 @@ def test_tickets_are_bounded_and_the_ended_forgotten():
     now = [0.0]
     book = tickets.TicketStore("lab0/controller", most=4, clock=lambda: now[0])
     made = [book.make("test", echo, peer, 10, 1) for peer in ("lab1", "lab1/host")]
-    with pytest.raises(Busy, match="2 tickets"):  # one host has as many as it leaves to others
+    with pytest.raises(Busy, match=r"unused tickets \(2\)"):  # one host has as many as it leaves to others
         book.make("test", echo, "lab1/other", 10, 1)
     made += [book.make("test", echo, f"lab{n}", 10, 1) for n in (2, 3)]
-    with pytest.raises(Busy, match="4 tickets"):
+    with pytest.raises(Busy, match=r"unused tickets \(4\)"):
         book.make("test", echo, "lab4", 10, 1)
     now[0] = 10
     with pytest.raises(StreamRefused, match="has expired"):
@@ -302,5 +302,5 @@ def test_tickets_are_bounded_and_the_ended_forgotten():
     with pytest.raises(StreamRefused, match="no such ticket"):
         book.redeem(made[0].secret, "test", "lab1/host")
     for wrong in ({"peer": ""}, {"purpose": ""}, {"expires_s": 0}, {"uses": 0}):
-        with pytest.raises(ValueError, match="a ticket names"):
+        with pytest.raises(ValueError, match="a ticket requires"):
             book.make(**{"purpose": "test", "handler": echo, "peer": "lab1", "expires_s": 1, "uses": 1, **wrong})

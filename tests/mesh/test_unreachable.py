@@ -32,9 +32,12 @@ def dialled(endpoint: str, *before: str) -> str:
 
 
 def test_a_port_that_is_closed_is_an_ended_process():
-    assert dialled("tcp://127.0.0.1:1") == "nothing listens there: its process ended"
+    assert dialled("tcp://127.0.0.1:1") == "nothing listens on the port: the process is not running"
 
 
 @pytest.mark.root
 def test_where_no_way_leads_no_process_is_said_to_have_ended():
-    assert dialled("tcp://10.9.9.9:1", "unshare", "--net") == "it cannot be reached from here: Network is unreachable"
+    assert (
+        dialled("tcp://10.9.9.9:1", "unshare", "--net")
+        == "the peer cannot be reached from here: Network is unreachable"
+    )

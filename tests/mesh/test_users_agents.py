@@ -124,7 +124,7 @@ def test_threat_it_takes_and_hears_no_topic_but_those_of_users(lab, caplog):
     """threat: a user's agent that answers, casts on or listens to topics of the cloud."""
     mine = users(lab, agent=None)
     impostor = PaintAgent(mine)
-    with pytest.raises(NotAllowed, match="does not let it answer 'paint'"):
+    with pytest.raises(NotAllowed, match="does not allow it to serve 'paint'"):
         mine.serve(impostor)
     mine.dispatcher.add(impostor)  # it does not ask itself whether it may
     mine.serve(Mine(mine))

@@ -18,6 +18,8 @@ from tests.waiting import wait_until
 
 # Release 1954956 had no routers, volumes, groups or limits. It answers the requests that come before those.
 ASKED_OF_PREVIEW = ASKED[: ASKED.index(("admin", "/network/v2.0/routers"))]
+# Log messages about undecodable data. Earlier releases write the first two, and this version writes the others.
+MALFORMED = ("garbage", "not a frame", "malformed", "sent an invalid reply")
 
 
 def documented_commands(step: str, backup_dir: Path) -> list[list[str]]:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import nova0
-from tests.upgrade.released_cloud import is_running, running
+from tests.upgrade.released_cloud import MALFORMED, is_running, running
 from tests.upgrade.releases import PREVIEW, V0_1_0
 from tests.waiting import wait_until
 
@@ -23,7 +23,7 @@ def test_a_new_host_works_with_a_controller_of_0_1_0(tmp_path: Path) -> None:
         admin = cloud.user("admin")
         old = cloud.boot_on(admin, "old", "lab2")
         cloud.environments["lab2"].install(None)
-        assert "runs another version" in cloud.nova0("lab2", "up", "--daemon")
+        assert "with another version" in cloud.nova0("lab2", "up", "--daemon")
         cloud.upgrade("lab2")
         assert cloud.wait_for_agent("lab1", "lab2/host", "up")["version"] == nova0.__version__
         cloud.boot_on(admin, "new", "lab2")
@@ -56,24 +56,24 @@ def test_a_new_host_waits_for_a_controller_of_1954956_to_be_upgraded(tmp_path: P
         cloud.wait_for_hosts()
         admin("POST", f"/v2.1/servers/{server}/action", {"os-stop": None})
         cloud.rested(admin, server, "SHUTOFF")
-        assert "garbage" not in cloud.logs("lab1") + cloud.logs("lab2")
+        assert [text for text in MALFORMED if text in cloud.logs("lab1") + cloud.logs("lab2")] == []
 
 
 def test_commands_notice_running_processes_of_1954956(tmp_path: Path) -> None:
     with running(PREVIEW, tmp_path) as cloud:
         old = cloud.pids("lab1")
         cloud.environments["lab1"].install(None)
-        assert "runs another version" in cloud.nova0("lab1", "up", "--daemon")
+        assert "with another version" in cloud.nova0("lab1", "up", "--daemon")
         assert "an earlier release runs here" in cloud.nova0("lab1", "status", "--json")
 
         os.kill(old["up"], signal.SIGKILL)
         wait_until(lambda: not is_running(old["up"]), "the supervisor has ended")
         for words in (("manage", "db", "sync"), ("agent", "run", "controller")):
             refused = cloud.run("lab1", *words)
-            assert refused.returncode and f"already runs here (pid {old['controller']})" in refused.stderr
+            assert refused.returncode and f"is already running (pid {old['controller']})" in refused.stderr
         assert cloud.pids("lab1") == old
 
-        assert "stopped: controller, host" in cloud.nova0("lab1", "down")
+        assert "nova0 is stopped" in cloud.nova0("lab1", "down")
         wait_until(lambda: not any(map(is_running, old.values())), "the old processes have ended")
 
 

@@ -12,7 +12,14 @@ import requests
 
 import nova0
 from tests.upgrade.cloud import ASKED, Api, lost
-from tests.upgrade.released_cloud import ASKED_OF_PREVIEW, ReleasedCloud, documented_commands, is_running, running
+from tests.upgrade.released_cloud import (
+    ASKED_OF_PREVIEW,
+    MALFORMED,
+    ReleasedCloud,
+    documented_commands,
+    is_running,
+    running,
+)
 from tests.upgrade.releases import PREVIEW, V0_1_0
 from tests.waiting import wait_until
 
@@ -75,7 +82,7 @@ def test_a_host_of_1954956_is_incompatible_until_it_is_upgraded(tmp_path: Path) 
             headers={"X-Auth-Token": admin.token, "OpenStack-API-Version": "compute 2.25"},
             timeout=60,
         )
-        assert answer.status_code == 409 and "all hosts are upgraded, and these are not: lab2" in answer.text
+        assert answer.status_code == 409 and "until these hosts are upgraded: lab2" in answer.text
 
         upgrade(cloud, "lab2")
         cloud.gone(admin, doomed)
@@ -151,4 +158,4 @@ def verify_upgraded(
         cloud.rested(admin, server, "SHUTOFF")
     for machine in ("lab1", "lab2"):
         logs = cloud.logs(machine)
-        assert [text for text in ("garbage", "not a frame", "cannot be read", "Traceback") if text in logs] == []
+        assert [text for text in (*MALFORMED, "cannot be read", "Traceback") if text in logs] == []

@@ -47,7 +47,7 @@ def test_a_connection_on_which_the_guest_only_waits_continues_with_its_moved_ent
         connections = driver.connections(guest.port)
         host.run("conntrack", "-F")
         assert connections and not driver.connections(guest.port)
-        with pytest.raises(NetworkError, match="is not one of port"):
+        with pytest.raises(NetworkError, match="does not belong to port"):
             driver.add_connections(network.port(host, 7), connections)
         for _ in range(2):
             driver.add_connections(guest.port, connections)

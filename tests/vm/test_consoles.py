@@ -105,7 +105,7 @@ def test_a_guest_is_typed_into_and_looked_at(lab: Lab, tmp_path):
 
     for process in ("up", "controller"):
         os.kill(lab.lock_holder("lab1", process), signal.SIGKILL)
-    wait_until(lambda: "does not answer" in lab.refusal("lab1", "vnc", "first", "--url"), "the controller is missed")
+    wait_until(lambda: "is unreachable" in lab.refusal("lab1", "vnc", "first", "--url"), "the controller is missed")
     lab.nova0("lab1", "screenshot", "first", str(tmp_path / "alone.png"))
     assert read_png((tmp_path / "alone.png").read_bytes())[:2] == size
     with typed(lab, "echo three-$((6*7)); poweroff -f") as alone:

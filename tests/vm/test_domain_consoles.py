@@ -48,10 +48,10 @@ def test_nothing_is_opened_that_a_broken_hypervisor_names(tmp_path):
         (tmp_path / "vnc").symlink_to(tmp_path / "roots")
         consoles.connect(str(tmp_path / "roots"), 0).close()
         for path, uid in ((tmp_path / "vnc", 0), (tmp_path / "roots", 64055)):
-            with pytest.raises(OSError, match="no socket of"):
+            with pytest.raises(OSError, match="not a socket owned by"):
                 consoles.connect(str(path), uid)
     for path in (os.ttyname(theirs), "/dev/pts/../zero"):
-        with pytest.raises(OSError, match="is no "):
+        with pytest.raises(OSError, match="is not a "):
             consoles.Terminal(path, 64055, "")
     os.close(ours)
     os.close(theirs)

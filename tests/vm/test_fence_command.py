@@ -51,7 +51,7 @@ def test_it_boots_elsewhere_with_its_disk_once_its_host_is_seen_to_be_off(real):
     (folder / "stuck").touch()
     with real.cut_off("lab2"):
         wait_until(
-            lambda: "prints 'on', not off" in log.read_text(), "the first try fails", timeout_s=120, interval_s=0.5
+            lambda: "printed 'on', not off" in log.read_text(), "the first try fails", timeout_s=120, interval_s=0.5
         )
         assert (real.running(), real.sql("SELECT 1 FROM migration")) == (["lab2"], [])
         (folder / "stuck").unlink()

@@ -302,7 +302,7 @@ def test_what_is_not_ours_is_left_alone(cloud):
     view = network.view(lab1)
     lab1.run("ip", "link", "add", view.bridge, "type", "bridge")
     try:
-        with lab1.inside(), pytest.raises(NetworkError, match="not ours"):
+        with lab1.inside(), pytest.raises(NetworkError, match="does not belong to this cluster"):
             cloud.network_drivers[lab1].apply(view)
         with lab1.inside():
             cloud.network_drivers[lab1].forget(network.id)

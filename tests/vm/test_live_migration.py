@@ -165,7 +165,7 @@ def test_it_is_aborted_and_nothing_listened_for_it(real):
         assert listening() == before
         real.nova0("migrate", "one", "--abort")
         real.is_sound_on(source)
-    assert real.outcome(asked)[1].endswith("it was aborted")
+    assert real.outcome(asked)[1].endswith("the migration was aborted")
 
 
 @pytest.mark.full

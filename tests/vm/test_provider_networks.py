@@ -133,7 +133,7 @@ def test_the_only_card_goes_into_a_bridge_with_all_it_has_and_comes_back(lab):
     with lab1.inside():
         driver.tend()
         assert "10.77.0.0/24" in driver.ranges() and driver.carries().physical_networks == {"lab": 1500}
-        assert "a DHCP client or network manager looks after up0" in troubles(driver)
+        assert "a DHCP client or network manager controls up0" in troubles(driver)
         assert len(addressing(lab1, "up0")) == 1
         assert "up0 has its addresses and routes again" in " ".join(driver.sweep())
     assert addressing(lab1, "up0") == before and open_one.seen_as() == lab1.address
@@ -153,7 +153,7 @@ def test_a_move_that_cuts_the_host_off_is_undone_and_not_tried_again(lab, monkey
         before, driver = addressing(host, "up0"), lab.network_drivers[host]
         with host.inside():
             for _ in range(2):
-                with pytest.raises(NetworkError, match=f"{host.name}: .*did not reach {whom}.*own network settings"):
+                with pytest.raises(NetworkError, match=f"{host.name}: .*could not reach {whom}.*network configuration"):
                     driver.apply(network.view(host))
                 assert addressing(host, "up0") == before and BRIDGE not in host.run("ip", "link")
                 driver.reaches_controller = pytest.fail
@@ -246,7 +246,9 @@ def test_the_address_that_the_labs_server_gives_is_learned_and_no_other(lab):
     code = "import socket as s;k=s.socket(s.AF_PACKET,s.SOCK_RAW);k.sendto(bytes.fromhex('{}'),('br0',0))"
     outside = acknowledgement(packets.mac("02:00:00:00:00:01"), guest.port.mac, "192.0.2.7")
     run("ip", "netns", "exec", lab.world.namespace, "python3", "-c", code.format(outside.hex()))
-    lab.elect_until(lambda: not lab.learned(lab1) and "192.0.2.7 is in no subnet" in troubles(driver), "it is refused")
+    lab.elect_until(
+        lambda: not lab.learned(lab1) and "192.0.2.7 is outside the subnets" in troubles(driver), "it is refused"
+    )
 
 
 @pytest.mark.full
@@ -294,7 +296,7 @@ def test_a_host_says_what_it_cannot_carry_and_refuses_it(lab):
         refused = [
             (1500, Segment(physical_network="cellar"), "add cellar:INTERFACE to physical_networks"),
             (1500, Segment(physical_network="attic"), "no interface eth7"),
-            (9000, FLAT, "its MTU is 9000, that of up0 1500"),
+            (9000, FLAT, "its MTU is 9000, but up0 has MTU 1500"),
             *[(1500, replace(FLAT, vlan=12), "lab1 has no VLAN devices .*modprobe 8021q")][has_vlan:],
         ]
         for mtu, segment, words in refused:
@@ -332,6 +334,6 @@ def test_a_trace_follows_it_onto_the_wire(lab):
     serves(lab.world, 80), serves(other, 80)
     Views(lab).compare(
         (one, other.port.ip, "tcp 80", "passes", "over the physical network lab"),
-        (one, other.port.ip, "icmp", "dropped", "lets it in"),
+        (one, other.port.ip, "icmp", "dropped", "allows ingress"),
         (one, WORLD, "tcp 80", "leaves", "on the physical network lab"),
     )

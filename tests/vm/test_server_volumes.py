@@ -40,13 +40,13 @@ def written(cloud, server="one"):
 
 @pytest.mark.covers("S094")
 def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it(cloud):
-    assert cloud.nova0("volume", "attach", "data", "one") == "one has data as /dev/vdb\n"
+    assert cloud.nova0("volume", "attach", "data", "one") == "one has data attached as /dev/vdb\n"
     before, source = written(cloud), cloud.show(cloud.server)[HOST]
     assert cloud.ssh("cat /sys/block/vdb/serial") == cloud.data[:20]
     assert cloud.do(cloud.server, "os-migrateLive", LIVE)[HOST] != source
     assert cloud.ssh(SUM) == before
     after = written(cloud)
-    assert cloud.nova0("volume", "detach", "data") == "one has data no more\n"
+    assert cloud.nova0("volume", "detach", "data") == "one no longer has data attached\n"
     assert (cloud.ssh("ls /sys/block | grep vd"), cloud.volume(cloud.data)["status"]) == ("vda", "available")
     checker.settle(cloud)
     cloud.nova0("volume", "attach", "data", "one")

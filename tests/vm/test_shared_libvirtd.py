@@ -68,7 +68,7 @@ def test_a_guest_of_others_is_neither_seen_nor_touched(driver, theirs, host, tin
         with pytest.raises(InstanceNotFound):
             act(known)
     same = instance(9, uuid=known)
-    with pytest.raises(DriverError, match="not this cluster's"):
+    with pytest.raises(DriverError, match="does not belong to this cluster"):
         driver.define(same, disks(host, same, tiny_image))
     assert theirs.state()[0] == libvirt.VIR_DOMAIN_RUNNING
 

@@ -172,7 +172,7 @@ def test_a_post_copy_that_breaks_loses_the_memory_and_keeps_the_disk(real, post_
         wait_until(lambda: runs_by_post_copy(real, target), "it runs there", interval_s=0.1)
         os.kill(real.lab.pid(source if victim == "source" else target), signal.SIGKILL)
     assert (real.rested(real.server)["status"], real.place()) == ("ACTIVE", target)
-    assert "its memory was lost in post-copy" in real.outcome(asked)[1]
+    assert "the server's memory was lost in post-copy" in real.outcome(asked)[1]
     assert real.ssh("cat /root/data") == "precious" and real.ssh("cat /proc/sys/kernel/random/boot_id") != boot
     checker.settle(real)
 

@@ -4,6 +4,7 @@ guest shown as running, ready or reachable when it is not."""
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -96,7 +97,7 @@ def test_a_guest_without_room_is_shown_paused_and_why_and_goes_on_by_itself(lab:
     writes = "(dd if=/dev/zero of=/root/big bs=1M count=40; sync) >/dev/null 2>&1 &"
     lab.nova0("lab1", "ssh", "one", writes, check=False, timeout_s=30)
     wait_until(lambda: lab.servers()["one"]["status"] == "PAUSED", "it is shown paused")
-    assert "found no space: free some on this host" in lab.servers()["one"]["reason"]
+    assert re.search(r"no space for .*: free space on this host", lab.servers()["one"]["reason"])
     filler.unlink()
     wait_until(lambda: lab.servers()["one"]["status"] == "ACTIVE", "it goes on")
     assert answers(lab)
@@ -109,7 +110,7 @@ def test_a_guest_that_got_no_address_is_not_said_to_be_ready(lab: Lab) -> None:
     inside = ["nsenter", f"--net=/proc/{pid}/ns/net", "nft"]
     subprocess.run([*inside, "-f", "-"], input=rules, text=True, check=True)
     try:
-        with pytest.raises(AssertionError, match="its network gave it no address"):
+        with pytest.raises(AssertionError, match="received no address from its network"):
             lab.nova0("lab1", "launch", "tiny", "mute", timeout_s=180)
     finally:
         subprocess.run([*inside, "delete table ip deaf"], check=True)
@@ -119,4 +120,4 @@ def test_a_guest_that_got_no_address_is_not_said_to_be_ready(lab: Lab) -> None:
 def test_a_kernel_that_panics_is_shown_with_its_last_words(lab: Lab) -> None:
     lab.nova0("lab1", "ssh", "one", "(sleep 1; echo c >/proc/sysrq-trigger) >/dev/null 2>&1 &", check=False)
     wait_until(lambda: lab.servers()["one"]["status"] == "SHUTOFF", "it is shown off")
-    assert "its kernel panicked (sysrq triggered crash)" in lab.servers()["one"]["reason"]
+    assert "the guest's kernel panicked (sysrq triggered crash)" in lab.servers()["one"]["reason"]

@@ -133,23 +133,23 @@ def test_rules_links_and_the_way_out_without_a_router(lab):
     model = Views(lab, {lab3.name: "none"})
     model.compare(
         (client, near.port.ip, "tcp 80", "passes", "tcp ports 70-80 from anywhere"),
-        (client, near.port.ip, "tcp 81", "dropped", "lets it in from 192.168.121.5"),
-        (client, near.port.ip, "icmp", "dropped", "lets it in"),
+        (client, near.port.ip, "tcp 81", "dropped", "allows ingress from 192.168.121.5"),
+        (client, near.port.ip, "icmp", "dropped", "allows ingress"),
         (client, far.port.ip, "tcp 80", "passes", "lab1: to lab2, by VXLAN 121"),
-        (near, far.port.ip, "tcp 80", "dropped", "lets it in from 192.168.121.6"),
+        (near, far.port.ip, "tcp 80", "dropped", "allows ingress from 192.168.121.6"),
         (client, far.port.ip, "udp 80", "passes", f"members of group {GROUP}"),
-        (near, far.port.ip, "udp 80", "dropped", "lets it in"),
+        (near, far.port.ip, "udp 80", "dropped", "allows ingress"),
         (client, f"{net.first}.99", "icmp", "dropped", "no server's port has"),
         (client, client.port.ip, "tcp 80", "passes", "never leaves"),
-        (client, mute.port.ip, "tcp 80", "passes", "an answer needs no rule"),
-        (mute, near.port.ip, "tcp 80", "dropped", "lets it out"),
-        (mute, net.gateway, "icmp", "passes", "need no rule"),
-        (client, net.gateway, "tcp 80", "dropped", "the network's own"),
+        (client, mute.port.ip, "tcp 80", "passes", "replies need no rule"),
+        (mute, near.port.ip, "tcp 80", "dropped", "allows egress"),
+        (mute, net.gateway, "icmp", "passes", "services need no rule"),
+        (client, net.gateway, "tcp 80", "dropped", "is a network service address"),
         (client, free.port.ip, "tcp 80", "passes", "no port security"),
         (client, stateless.port.ip, "tcp 80", "passes", "stateless group lab: egress"),
         (stateless, near.port.ip, "tcp 80", "dropped", "no rule of stateless port"),
         (stateless, far.port.ip, "icmp", "passes", "icmp type 0"),
-        (stateless, WORLD, "tcp 80", "dropped", f"lets it in from {WORLD}"),
+        (stateless, WORLD, "tcp 80", "dropped", f"allows ingress from {WORLD}"),
         (client, WORLD, "tcp 80", "leaves", "guest_nat=internet"),
         (client, lab1.address, "tcp 80", "dropped", "the host itself"),
         (client, lab2.address, "tcp 80", "dropped", "the cluster's machines"),
@@ -160,10 +160,10 @@ def test_rules_links_and_the_way_out_without_a_router(lab):
     change(lab, net, mute, stateful=False)
     change(lab, net, free, admin_state_up=False)
     model.compare(
-        (client, free.port.ip, "tcp 80", "dropped", "is set down"),
-        (free, near.port.ip, "tcp 80", "dropped", "is set down"),
+        (client, free.port.ip, "tcp 80", "dropped", "is administratively down"),
+        (free, near.port.ip, "tcp 80", "dropped", "is administratively down"),
         (stateless, near.port.ip, "tcp 80", "passes", "ports 32768-60999"),
-        (client, mute.port.ip, "tcp 80", "dropped", "lets it out to 192.168.121.5"),
+        (client, mute.port.ip, "tcp 80", "dropped", "allows egress to 192.168.121.5"),
     )
 
 
@@ -185,15 +185,15 @@ def test_routers_static_routes_and_ipv6(lab):
         lambda: all(is_ready(g) and "default" in g.run("ip", "-6", "route") for g in (client, appliance)), "RA"
     )
     Views(lab).compare(
-        (client, appliance.port.ip, "tcp 80", "passes", "by its interface in 192.168.123.0/24"),
-        (appliance, client.port.ip, "tcp 80", "dropped", "lets it in"),
-        (client, appliance.port.ipv6[0], "icmp", "passes", "by its interface in fd00:123::/64"),
-        (client, appliance.port.ipv6[0], "tcp 80", "dropped", "lets it in from fd00:122:"),
+        (client, appliance.port.ip, "tcp 80", "passes", "via its interface on 192.168.123.0/24"),
+        (appliance, client.port.ip, "tcp 80", "dropped", "allows ingress"),
+        (client, appliance.port.ipv6[0], "icmp", "passes", "via its interface on fd00:123::/64"),
+        (client, appliance.port.ipv6[0], "tcp 80", "dropped", "allows ingress from fd00:122:"),
         (client, "2001:db8::1", "icmp", "dropped", "no route to 2001:db8::1"),
-        (client, between.gateway, "icmp", "passes", "answers by itself"),
+        (client, between.gateway, "icmp", "passes", "router r replies"),
         (client, between.gateway, "tcp 80", "dropped", "only pings"),
         (client, "172.30.0.1", "tcp 80", "passes", "static route 172.30.0.0/16"),
-        (client, "172.30.1.1", "tcp 80", "dropped", "takes nothing that is for 172.30.1.1"),
+        (client, "172.30.1.1", "tcp 80", "dropped", "does not accept packets for 172.30.1.1"),
         (client, "172.31.0.1", "icmp", "dropped", "again"),
         (client, server.port.ip, "tcp 80", "passes", "static route 192.168.122.0/24"),
         (client, WORLD, "tcp 80", "dropped", "no route"),
@@ -215,17 +215,17 @@ def test_translation_by_routers(lab):
     lab.held_by(lab1, EXTERNAL, SECOND), lab.held_by(lab2, FLOATING)
     model = Views(lab)
     model.compare(
-        (plain, WORLD, "tcp 80", "leaves", f"lab1: router r gives it by SNAT its address {EXTERNAL}"),
-        (web, WORLD, "tcp 80", "leaves", f"lab2: router r gives it the floating address {FLOATING}"),
+        (plain, WORLD, "tcp 80", "leaves", f"lab1: router r translates the source to its SNAT address {EXTERNAL}"),
+        (web, WORLD, "tcp 80", "leaves", f"lab2: router r translates the source to the floating IP {FLOATING}"),
         (web, FLOATING, "tcp 80", "passes", "(hairpin)"),
-        (plain, FLOATING, "tcp 80", "passes", "lab2: router r leads the floating address"),
-        (plain, FLOATING, "icmp", "dropped", f"lets it in from {EXTERNAL}"),
+        (plain, FLOATING, "tcp 80", "passes", "lab2: router r translates the floating IP"),
+        (plain, FLOATING, "icmp", "dropped", f"allows ingress from {EXTERNAL}"),
         (web, SECOND, "tcp 8000", "passes", "lab1: router r forwards"),
-        (plain, SECOND, "tcp 8000", "dropped", f"lets it in from {EXTERNAL}"),
-        (web, SECOND, "tcp 80", "dropped", "forwards nothing"),
-        (web, EXTERNAL, "icmp", "passes", "answers by itself"),
-        (others[0], FLOATING, "tcp 80", "passes", f"the host gives it {lab2.address}"),
-        (others[1], FLOATING, "tcp 80", "passes", f"the host gives it {lab3.address}"),
+        (plain, SECOND, "tcp 8000", "dropped", f"allows ingress from {EXTERNAL}"),
+        (web, SECOND, "tcp 80", "dropped", "no matching port forwarding"),
+        (web, EXTERNAL, "icmp", "passes", "router r replies"),
+        (others[0], FLOATING, "tcp 80", "passes", f"the host translates the source to {lab2.address}"),
+        (others[1], FLOATING, "tcp 80", "passes", f"the host translates the source to {lab3.address}"),
     )
     lab.set(router, gateway=way_out(lab1, lab2, snat=False))
     model.compare(
@@ -235,6 +235,6 @@ def test_translation_by_routers(lab):
     way = way_out(lab1, address="172.24.4.2", ranges=("172.24.4.0/24",), nexthop="172.24.4.1", on_link=False)
     lab.set(router, gateway=way, floating=(FloatingAddress(address="172.24.4.9", fixed=web.port.ip),))
     model.compare(
-        (plain, WORLD, "tcp 80", "leaves", f"lab1: the host gives it {lab1.address}"),
-        (plain, "172.24.4.9", "tcp 80", "passes", "lab1: router r leads"),
+        (plain, WORLD, "tcp 80", "leaves", f"lab1: the host translates the source to {lab1.address}"),
+        (plain, "172.24.4.9", "tcp 80", "passes", "lab1: router r translates the floating IP"),
     )

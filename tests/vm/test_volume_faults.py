@@ -157,7 +157,10 @@ def test_writes_need_no_agent_and_a_guest_is_paused_while_its_volumes_host_stays
     with switched_off(cloud, BOX):
         began, last = time.monotonic(), writer.stands_still()
         assert cloud.show(server)["status"] == "ACTIVE"
-        wait_until(lambda: f"{data} is unreachable" in cloud.request("GET", "/nova0/v1/troubles").text, interval_s=0.5)
+        wait_until(
+            lambda: f"host of its volume {data} is unreachable" in cloud.request("GET", "/nova0/v1/troubles").text,
+            interval_s=0.5,
+        )
         print(f"reported after {time.monotonic() - began:.0f} s")
         wait_until(
             lambda: cloud.guests("lab2")[server]["power"] == 3,
@@ -167,7 +170,9 @@ def test_writes_need_no_agent_and_a_guest_is_paused_while_its_volumes_host_stays
         )
         print(f"paused after {time.monotonic() - began:.0f} s")
         wait_until(
-            lambda: "out of reach" in cloud.nova0("ps", "--json"), lambda: cloud.nova0("ps", "--json"), interval_s=1
+            lambda: "failed or is unreachable" in cloud.nova0("ps", "--json"),
+            lambda: cloud.nova0("ps", "--json"),
+            interval_s=1,
         )
         assert writer.acknowledged() == last
     writer.goes_on(within_s=400)
@@ -218,7 +223,7 @@ def test_a_full_pool_pauses_its_guest_until_there_is_room(cloud):
         writer = Writer(cloud, server := with_volume(cloud, data), "full")
         cloud.nova0("ssh", "one", "head -c 3000000 /dev/urandom | dd of=/dev/vdb bs=1M seek=512 > /dev/null 2>&1 & :")
         wait_until(
-            lambda: "found no space" in cloud.nova0("ps", "--json"),
+            lambda: "ran out of space" in cloud.nova0("ps", "--json"),
             lambda: cloud.nova0("ps", "--json"),
             timeout_s=120,
             interval_s=1,

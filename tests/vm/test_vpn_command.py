@@ -76,7 +76,7 @@ def test_from_the_command_to_a_guest_on_another_host(lab, switch, tmp_path, requ
     ]
     holders = run("grep", "-rlF", "-D", "skip", "-f", "-", str(lab1.state_dir), given="\n".join(keys)).split()
     assert [os.path.basename(path) for path in holders] == ["key"]
-    assert "is there already" in lab.refusal("lab1", "vpn", "--output", str(file))
+    assert "already exists" in lab.refusal("lab1", "vpn", "--output", str(file))
     assert "not your project" in lab.refusal("lab1", "vpn", "admin")
     for name in lab.hosts:
         findings = json.loads(lab.nova0(name, "doctor", "--json", check=False))

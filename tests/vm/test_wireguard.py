@@ -150,7 +150,7 @@ def test_a_client_is_revoked_by_a_store_that_was_put_back(cloud, vpn):
 def test_a_vpn_that_cannot_run_says_why_and_runs_when_it_can(vpn, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(device, "PATH", "/nowhere")
-        assert vpn.set().error == "lab1: no wg here: install wireguard-tools"
+        assert vpn.set().error == "lab1: wg was not found: install wireguard-tools"
     with vpn.host.inside(), socket.socket(type=socket.SOCK_DGRAM) as squatter:
         squatter.bind(("", PORT))
         assert f"UDP port {PORT}" in vpn.set().error and f"UDP port {PORT}" in vpn.driver.troubles()[0].what
@@ -257,7 +257,7 @@ def test_without_its_programs_a_host_that_is_to_encrypt_does_not_start_and_sends
     host = two_hosts[0]
     underlay = Underlay(host.name, CLUSTER, host.state_dir, host.address, 51820)
     monkeypatch.setattr(device, "PATH", "/nowhere")
-    with pytest.raises(NetworkError, match="lab1: no wg here: install wireguard-tools"):
+    with pytest.raises(NetworkError, match="lab1: wg was not found: install wireguard-tools"):
         network_driver(host, underlay=underlay)
     underlay.close()
     with host.inside(), socket.socket(type=socket.SOCK_DGRAM) as sender:
