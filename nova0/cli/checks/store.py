@@ -81,7 +81,7 @@ def _room(path: Path) -> Finding:
     place = next(folder for folder in path.parents if folder.exists())
     free_mb = shutil.disk_usage(place).free >> 20
     inodes = os.statvfs(place)
-    found, remedy = f"{free_mb} MB free in {place}", "free space there, or give state_path a larger disk"
+    found, remedy = f"{free_mb} MB free in {place}", "free space there, or move state_path to a larger disk"
     if inodes.f_files and not inodes.f_favail:
         return Finding("store's disk", BLOCKS, f"no inode is free in {place}", "remove files there")
     if inodes.f_flag & os.ST_RDONLY:

@@ -51,7 +51,7 @@ def test_every_fault_has_a_remedy(tmp_path):
         assert finding.level == OK or finding.remedy, finding
 
 
-def test_a_root_key_on_the_machine_is_advised_against(tmp_path):
+def test_only_an_obsolete_root_key_causes_a_warning(tmp_path):
     look = Look(tmp_path)
     assert membership.check(look) == []
     create_cluster(tmp_path / "mesh", "lab1")
