@@ -246,6 +246,7 @@ def changes(switch: Switch, ended: ExitStack) -> Figures:
             rest()
             times.append(max(arrived, Agent.fetched_at) - began)
             undo(made)
+            real.networks.refresh()  # rest() waits until hosts have fetched a change, not until they have applied it.
         sending.kill()
         what = f"{name}: time to apply on {HOSTS} hosts, s"
         yield f"{what}: median", "", median(times)
