@@ -2,7 +2,6 @@
 
 import gc
 import logging
-import re
 import socket
 import subprocess
 import sys
@@ -112,7 +111,7 @@ def test_a_screen_that_takes_nothing_holds_no_session(cloud, server, stack, monk
     with Viewer(address(cloud.demo, server, "novnc")) as viewer:
         for _ in range(3000):  # more than a stream has under way
             viewer.send(bytes(100))
-        assert re.search("the server is not (accepting|reading) console input", viewer.why_it_ends())
+        assert "the server is not accepting console input" in viewer.why_it_ends()
 
 
 def test_a_token_of_another_project_leads_to_its_own_server_alone(cloud, compute, server, stack):

@@ -132,4 +132,4 @@ def test_a_routers_interface_takes_a_floating_ip_and_its_gateway_one_address(clo
     gone = cloud.demo.put(path + "/remove_router_interface", {"port_id": port_id})
     refused_as(gone, 409, "RouterInterfaceInUseByFloatingIP")
     gateway = {"network_id": outside["id"], "external_fixed_ips": [{}, {}]}
-    refused(cloud.admin.put(path, {"router": {"external_gateway_info": gateway}}), 400, "nova0 does not support")
+    refused(cloud.admin.put(path, {"router": {"external_gateway_info": gateway}}), 400, "only one gateway address")

@@ -45,7 +45,7 @@ class ConsoleSocket:
 
     def send(self, data: bytes) -> None:
         try:
-            with gevent.Timeout(self._within_s, DriverError("the server is not reading console input")):
+            with gevent.Timeout(self._within_s, DriverError("console: the server is not accepting console input")):
                 self._socket.sendall(data)
         except OSError as error:
             raise DriverError(self._ended) from error
