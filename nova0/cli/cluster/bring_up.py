@@ -180,7 +180,7 @@ class FrontDoor:
 def _seed(role: Role, state_path: Path, demo: Cloud, admin_entry: dict[str, Any], progress: Progress) -> bool:
     """Create the first key, network and image. Return False, after a warning, if the image could not be built."""
     person = caller()
-    progress.stage("key, network, rules")
+    progress.stage("SSH key and network")
     key_file = ssh_key.path_of(person, state_path)
     if not seed.keypair(demo, ssh_key.ensure(key_file, person, state_path)):
         progress.end()

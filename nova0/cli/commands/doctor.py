@@ -12,7 +12,7 @@ afterwards.
 Example:
     $ nova0 doctor
     CHECK    STATE    DETAIL
-    KVM      warning  KVM does not answer; emulating
+    KVM      warning  the KVM test timed out; emulating
         guests run emulated, which is slower; enable virtualisation in the firmware ...
     dnsmasq  blocks   not installed (DHCP)
         apt-get install --no-install-recommends dnsmasq-base

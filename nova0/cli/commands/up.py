@@ -13,7 +13,7 @@ or its parent process exits or, with --daemon, when the daemon is terminated.
 
 Example:
     $ sudo nova0 up --daemon
-    KVM does not answer; emulating
+    the KVM test timed out; emulating
     nova0 is up after 9.1 s: http://127.0.0.1:8774
     second host: nova0 join - <<< lQGsYzc4...
     $ nova0 up --fake --port 18774     # no root, no libvirt: simulated servers

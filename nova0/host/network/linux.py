@@ -329,7 +329,9 @@ class LinuxNetworkDriver(Builder):
             kept = [path.name for path in self.directory.glob("*") if path.is_dir()]
             networks = sorted({device.id for device in here if device.kind != "port"} | set(kept))
             strays = Dhcp.strays(self.directory)
-            removed = [f"{device.kind} {device.name}" for device in here] + underlay
+            removed = [
+                f"{'gateway' if device.kind == 'door' else device.kind} {device.name}" for device in here
+            ] + underlay
             rules = nft.loaded(self.cluster_id)
             for network_id in networks:
                 if self._dhcp(network_id).pid() is not None:

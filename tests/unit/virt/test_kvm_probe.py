@@ -32,7 +32,7 @@ def test_a_kvm_that_hangs_is_not_used(probe, monkeypatch, start):
     monkeypatch.setattr(kvm_probe, "ANSWER_S", 0.2)
     if start != READY:
         monkeypatch.setattr(kvm_probe, "STARTUP_TIMEOUT_S", 0.2)
-    assert probe(f"{start}; exec sleep 600") == (False, "KVM does not answer; emulating")
+    assert probe(f"{start}; exec sleep 600") == (False, "the KVM test timed out; emulating")
 
 
 def test_a_slow_start_of_qemu_does_not_count(probe):

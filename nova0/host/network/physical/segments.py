@@ -30,7 +30,9 @@ def mapping(host: str, entries: Iterable[str]) -> dict[str, str]:
     for entry in entries:
         name, _, interface = (part.strip() for part in entry.partition(":"))
         if not (_NAME.fullmatch(name) and _INTERFACE.fullmatch(interface)):
-            raise NetworkError(f"{host}: physical_networks: {entry!r} is not NAME:INTERFACE (for example, lab:eth0)")
+            raise NetworkError(
+                f"{host}: physical_networks: {entry!r} is not NAME:INTERFACE: use a value such as lab:eth0"
+            )
         if name in found or interface in found.values():
             raise NetworkError(
                 f"{host}: physical_networks: {entry}: each network and each interface may appear only once"

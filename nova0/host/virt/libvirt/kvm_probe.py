@@ -39,7 +39,7 @@ EMULATOR_PACKAGE = "qemu-system-arm" if platform.machine() == AARCH64 else "qemu
 NO_DEVICE = "/dev/kvm does not exist; emulating (load kvm_intel or kvm_amd, or turn virtualisation on in the firmware)"
 NO_RIGHTS = "/dev/kvm exists, but this user may not use it; emulating (sudo adduser $USER kvm, then log in again)"
 NOT_GIVEN = "/dev/kvm exists, but not even root may use it; emulating (give this container the device)"
-NO_ANSWER = "KVM does not answer; emulating"
+NO_ANSWER = "the KVM test timed out; emulating"
 
 
 def find_emulator(root: Path = Path("/"), path: str | None = None) -> str | None:

@@ -88,7 +88,8 @@ function Account({ user, project }) {
         ${projects.map((one) => html`<option key=${one.id} value=${one.id}>${one.name}</option>`)}
       </select>
     </label>
-    <button class="user" title=${t("Change password")} onClick=${changePassword}>${t("Signed in as {name}", user)}</button>
+    <span class="muted">${t("User")}</span>
+    <button class="user" title=${t("Change password")} onClick=${changePassword}>${user.name}</button>
     <button onClick=${leave}>${t("Sign out")}</button>
   </header>`;
 }

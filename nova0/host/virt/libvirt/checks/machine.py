@@ -41,7 +41,7 @@ def _kvm(look: Look) -> Finding:
 
 def _python(look: Look) -> Finding:
     if importlib.util.find_spec("libvirt"):
-        return Finding("python libvirt", OK, "there")
+        return Finding("python libvirt", OK, "installed")
     remedy = f"{install_hint('python3-libvirt', look.root)}, then link it as docs/how-to/install.md describes"
     return Finding("python libvirt", BLOCKS, "not installed", remedy)
 

@@ -34,7 +34,7 @@ def cpu_set(text: str) -> set[int]:
     for part in filter(None, text.replace(" ", "").split(",")):
         found = re.fullmatch(r"(\^?)([0-9]{1,4})(?:-([0-9]{1,4}))?", part)
         if not found:
-            raise DriverError(f"cpu_dedicated_set: {text!r} is not a valid CPU set (for example, 2-7,^4)")
+            raise DriverError(f"cpu_dedicated_set: {text!r} is not a valid CPU set: use a value such as 2-7,^4")
         these = set(range(int(found[2]), int(found[3] or found[2]) + 1))
         chosen = chosen - these if found[1] else chosen | these
     return chosen
