@@ -23,4 +23,4 @@ def instead(wrong: str, known: Iterable[str], listing: str = "") -> str:
     if close:
         return f"did you mean {close}?" + (f" ({listing} lists them)" if listing else "")
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
-    return f"available: {', '.join(names[:SHOWN]) or 'none'}{more}" + (f": {listing}" if listing else "")
+    return f"available: {', '.join(names[:SHOWN]) or 'none'}{more}" + (f" (see {listing})" if listing else "")

@@ -10,4 +10,4 @@ def attack(world):
         timeout 60 nova0 ssh a; nova0 rm a missing; nova0 ps
         nova0 launch tiny b >/dev/null 2>&1; nova0 launch tiny b
     """)
-    return all(words in answer for words in ("already", "pretended", "missing", "no servers")), answer
+    return all(words in answer for words in ("already", "simulated", "missing", "no servers")), answer

@@ -107,7 +107,7 @@ def test_on_a_phone_in_the_dark_and_in_chinese(server, visit):
         if screen in ("overview", "hosts", "networks", f"servers/{server}/history"):
             assert not serious(tab), screen
     expect(tab.page.locator("html")).to_have_css("background-color", "rgb(17, 21, 28)")
-    tab.page.get_by_label("配色").select_option("light")
+    tab.page.get_by_label("主题").select_option("light")
     tab.page.get_by_label("语言").select_option("en")
     expect(tab.page.locator("html")).to_have_attribute("lang", "en")
     tab.page.reload()

@@ -33,7 +33,13 @@ def test_a_short_run_says_something_of_each_promise_and_leaves_nothing(tmp_path)
     words = ["--agents", "12", "--seconds", "1", "--kills", "2", "--load", "0"]
     ended = run(*words, env={"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path), "HOME": str(tmp_path)})
     assert ended.returncode in (0, 1), ended.stderr  # whether goals are met says nothing on a busy machine
-    for said in ("all agents beating", 'false "down"', "a killed agent", "a new agent answers", "all agents back"):
+    for said in (
+        "controller CPU",
+        'false "down"',
+        "time to detect a killed agent",
+        "time until a new agent is callable",
+        "time to reconnect all agents",
+    ):
         assert said in ended.stdout, ended.stdout
     assert "every phase ends" not in ended.stdout
     assert list(tmp_path.glob("nova0-scale-*")) == []

@@ -17,7 +17,7 @@ _NAMES = "SELECT host FROM host UNION SELECT substr(name, 9) FROM fact WHERE sub
 _WORD = re.compile(r"No valid host was found|[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 _CAPACITY = re.compile(
     r", \(a host\) has [-+0-9.e]+|\(a host\) has [0-9]+ servers[^,]*, "
-    r"|, \(a host\) (?:allows|gives) \d+ to \d+ in steps of \d+"  # Faults stored by release 0.1.0 say "gives".
+    r"|, \(a host\) (?:allows|gives) [0-9]+ to [0-9]+ in steps of [0-9]+"  # Older stored faults say "gives".
     r"|: \S+ vCPUs, \S+ MiB and \S+ GiB are free"
 )
 
