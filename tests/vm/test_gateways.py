@@ -707,7 +707,7 @@ def test_a_sweep_finds_what_lost_its_records(cloud):
     with lab1.inside():
         removed = its.sweep()
     assert Dhcp.strays(networks) == []
-    assert {"door", "uplink", "network", "tunnel", "port"} == {
+    assert {"gateway", "uplink", "network", "tunnel", "port"} == {
         line.split()[0] for line in removed if line.split()[0] not in ("firewall", "forwarding", "DHCP")
     }
     assert "n0" not in lab1.run("ip", "-br", "link")
