@@ -42,8 +42,8 @@ from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters, HostSpa
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
 from nova0.objects.network.connections import TrackedConnection
+from nova0.objects.network.topology import NetworkPiece, NetworkView, Port, whole
 from nova0.objects.recovery import ServerCopy
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import Mirror

@@ -12,8 +12,10 @@ from typing import TypeVar
 import msgspec
 
 from nova0.config import CONF
-from nova0.controller import backup_plans, timeouts
 from nova0.controller.assembly import Controller
+from nova0.controller.compute import backup_plans, timeouts
+from nova0.controller.compute.expiry import servers as expired_servers
+from nova0.controller.compute.operations import shelve, soft_delete  # noqa: F401  (they declare what is read here)
 from nova0.controller.conductor import departure, reports, start_permission
 from nova0.controller.conductor.instance_view import instance_of, page_for
 from nova0.controller.conductor.reports import Reported
@@ -21,24 +23,21 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.expiry import servers as expired_servers
-from nova0.controller.exposure import exposed_ports
 from nova0.controller.hosts import auto_evacuation, fitting
 from nova0.controller.hosts.fitting import fitting_piece
+from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
 from nova0.controller.network.physical import leases
+from nova0.controller.network.routing import reconcile
+from nova0.controller.network.routing import views as routers
+from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.notifications import usage
-from nova0.controller.operations import shelve, soft_delete  # noqa: F401  (they declare what is read here)
-from nova0.controller.routing import tending
-from nova0.controller.routing import views as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import authority
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
-from nova0.controller.wireguard import underlay, vpns
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.surface import every
-from nova0.native import let_others
 from nova0.objects.diagnostics import Nics
 from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
 from nova0.objects.fields import checked, one_line
@@ -53,14 +52,15 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, NetworkPieces
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
+from nova0.objects.network.topology import NetworkPiece, NetworkPieces
 from nova0.objects.states import PowerState, VmState
 from nova0.objects.volume import Connection, HostCertificate
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import MOST_PASSWORD, ConductorAPI
 from nova0.rpcapi.network import NetworkAPI
+from nova0.system.threads import let_others
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -225,7 +225,7 @@ class ConductorAgent(ConductorAPI):
 
     def exposed_after(self, after: str | None) -> ExposedPorts:
         host = self._host()
-        return self.store.read(lambda: exposed_ports.page_for(host, after))
+        return self.store.read(lambda: exposure.page_for(host, after))
 
     def host_leaves(self) -> list[str]:
         host = self._host()
@@ -324,7 +324,7 @@ class ConductorAgent(ConductorAPI):
     def tend_routers(self) -> str:
         """Routers get candidates in place of hosts that are down or have left their external network."""
         settled = time.monotonic() - self._started_at > SETTLED_S
-        return f"changed: {tending.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
+        return f"changed: {reconcile.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
 
     @every(5)
     def close_volume_exports(self) -> str:

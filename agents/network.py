@@ -10,7 +10,7 @@ from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.exposure.tunnels import Tunnels
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
-from nova0.objects.network import NetworkView
+from nova0.objects.network.topology import NetworkView
 from nova0.rpcapi.network import NetworkAPI
 
 

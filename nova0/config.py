@@ -16,7 +16,7 @@ from oslo_config.sources import _environment
 
 from nova0 import config_file
 from nova0.deprecation import warn_user
-from nova0.places import absolute, config_files, state_home
+from nova0.system.paths import absolute, config_files, state_home
 
 CONF = config_file.Options()
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from oslo_config import cfg, iniparser
 
-from nova0 import user_text
+from nova0.system import user_text
 
 _ASSIGNMENT = re.compile(r"([A-Za-z0-9_.-]+)\s*[=:]\s*(.*)")
 _STATEMENT = re.compile(r"[A-Za-z0-9_-]+\s*=|\[[A-Za-z0-9_]+\]")

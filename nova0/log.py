@@ -16,7 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from nova0 import trace
+from nova0.trace import propagation
 
 LOG = logging.getLogger(__name__)
 request: ContextVar[dict[str, Any] | None] = ContextVar("nova0_request", default=None)
@@ -39,7 +39,7 @@ class _Context(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         about = request.get() or {}
         words = [str(about[key]) for key in ("request_id", "project_id", "user_id") if about.get(key)]
-        words += filter(None, [trace.shown(about.get(trace.KEY))])
+        words += filter(None, [propagation.shown(about.get(propagation.KEY))])
         record.about = f"[{' '.join(words)}] " if words else ""
         return True
 

@@ -15,7 +15,6 @@ import gevent
 from gevent.event import AsyncResult
 
 import nova0
-from nova0 import trace
 from nova0.mesh.bus import Bus
 from nova0.mesh.calls import dispatcher as dispatch
 from nova0.mesh.calls.stub import Stub
@@ -26,6 +25,7 @@ from nova0.mesh.streams.service import Service
 from nova0.mesh.streams.stream import Stream, StreamHandler, pair
 from nova0.mesh.streams.tickets import Ticket, check_roles
 from nova0.mesh.surface import Role, Surface
+from nova0.trace import propagation
 
 LOG = logging.getLogger(__name__)
 
@@ -182,7 +182,7 @@ class LocalBus(Bus):
             host=self.host,
             roles=dispatch.effective_roles(self.roles, self.host, there.host),
             request_id=stub.request_id or uuid.uuid4().hex,
-            context=trace.onward(stub.context),
+            context=propagation.onward(stub.context),
         )
 
     def _send_call(self, stub: Stub, codec: MethodCodec, body: bytes) -> Any:

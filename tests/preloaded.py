@@ -97,7 +97,7 @@ def _can_fork(environment):
 
 def _server(name, environment):
     """Return the socket of the server for these settings, and start that server if it does not run."""
-    from nova0 import atomic_file
+    from nova0.system import atomic_file
     from tests.waiting import wait_until
 
     inherited = (
@@ -163,8 +163,8 @@ def _monitor(connection, wait_readable, name):
 def _run(environment, log, name):
     import gevent
 
-    from nova0 import clock, crashpoints
     from nova0.cli.main import main
+    from nova0.system import clock, crashpoints
 
     for stream in (1, 2):
         os.dup2(log, stream)

@@ -14,9 +14,10 @@ from typing import Any
 
 import pytest
 
-from nova0 import atomic_file
-from nova0.controller.db import backends, migrations
+from nova0.controller.db.backends import factory
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
+from nova0.system import atomic_file
 from tests import postgresql
 
 KINDS = ("sqlite", "postgresql")
@@ -43,12 +44,12 @@ def new_server(**settings: str) -> postgresql.Server:
 @cache
 def server() -> postgresql.Server:
     made = new_server(**SETTINGS)
-    with closing(backends.connect(made.database("migrated"), write=True)) as connection:
-        migrations.run(connection)
+    with closing(factory.connect(made.database("migrated"), write=True)) as connection:
+        runner.run(connection)
     return made
 
 
-def location(file: Path, of_kind: str = "", template: str = "migrated") -> backends.Location:
+def location(file: Path, of_kind: str = "", template: str = "migrated") -> factory.Location:
     """The same for the same file, until the tests of this module are over."""
     if (of_kind or kind()) == "sqlite":
         return file
@@ -58,7 +59,7 @@ def location(file: Path, of_kind: str = "", template: str = "migrated") -> backe
     return server().url(_names[file])
 
 
-def options(where: backends.Location) -> dict[str, str]:
+def options(where: factory.Location) -> dict[str, str]:
     """The environment of a controller's process."""
     return {} if isinstance(where, Path) else {"NOVA0_STORE": where}
 
@@ -67,11 +68,11 @@ def options(where: backends.Location) -> dict[str, str]:
 def _sqlite_template() -> bytes:
     with tempfile.TemporaryDirectory() as directory:
         file = Path(directory, "store.sqlite")
-        backends.open_store(file).close()
+        factory.open_store(file).close()
         return file.read_bytes()
 
 
-def create(where: backends.Location) -> None:
+def create(where: factory.Location) -> None:
     """Give a new SQLite store the current schema by copying a template, which is much faster than migrating."""
     if isinstance(where, Path) and not where.exists():
         atomic_file.create(where, _sqlite_template())
@@ -79,7 +80,7 @@ def create(where: backends.Location) -> None:
 
 def open_store(file: Path) -> Store:
     create(where := location(file))
-    return backends.open_store(where)
+    return factory.open_store(where)
 
 
 def duplicate(file: Path, to: Path) -> None:
@@ -90,9 +91,9 @@ def duplicate(file: Path, to: Path) -> None:
         location(to, template=_names[file])
 
 
-def sql(where: backends.Location, statement: str, *values: Any) -> list[Any]:
+def sql(where: factory.Location, statement: str, *values: Any) -> list[Any]:
     """Ask a store, or change it, behind its controller's back."""
-    with closing(backends.connect(where, write=not statement.startswith("SELECT"))) as connection:
+    with closing(factory.connect(where, write=not statement.startswith("SELECT"))) as connection:
         return connection.rows(statement, values)
 
 

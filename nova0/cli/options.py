@@ -10,7 +10,7 @@ from typing import Any
 
 from nova0 import config
 from nova0.config import CONF
-from nova0.places import state_home
+from nova0.system.paths import state_home
 
 SECRET = "********"  # noqa: S105  (what is shown in place of one)
 

@@ -13,11 +13,12 @@ import peewee
 from gevent.event import Event
 
 from nova0.controller.changes.batch import ADMINS, change
+from nova0.controller.compute.consoles.streams import ConsoleStreams
+from nova0.controller.compute.metrics import ServerMetrics
 from nova0.controller.conductor.engine import Engine
 from nova0.controller.conductor.instance_view import instance_of
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.removals import Removals
-from nova0.controller.consoles.streams import ConsoleStreams
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.store import Store, Topic
@@ -27,11 +28,10 @@ from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import imports, storage
+from nova0.controller.network.routing import changes as routers
 from nova0.controller.notifications.publisher import Publisher
-from nova0.controller.routing import changes as routers
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
-from nova0.controller.server_metrics.samples import ServerMetrics
 from nova0.controller.services import Services
 from nova0.controller.traces.collector import Collector
 from nova0.controller.upkeep import Upkeep
@@ -39,13 +39,13 @@ from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
-from nova0.native import Mailbox
 from nova0.objects import fields
 from nova0.objects.diagnostics import Check, Diagnostics
 from nova0.objects.instance import Instance
 from nova0.objects.states import ConsoleKind
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.network import NetworkAPI
+from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 

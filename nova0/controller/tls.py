@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from nova0 import atomic_file
+from nova0.system import atomic_file
 
 CA_DAYS = 3650
 SERVER_DAYS = 825  # what the strictest clients accept

@@ -18,7 +18,7 @@ from nova0.controller.db.store import Store, Topic
 from nova0.controller.image import cache, catalogue, copies, imports
 from nova0.controller.notifications import outbox
 from nova0.controller.volume.backups import kept
-from nova0.native import Mailbox, offload
+from nova0.system.threads import Mailbox, offload
 
 log = logging.getLogger(__name__)
 DAY_S = 86_400.0

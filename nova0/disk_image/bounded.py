@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 
-from nova0 import programs
+from nova0.system import programs
 
 MOST_S = 60.0  # of the clock
 MOST_CPU_S = 30

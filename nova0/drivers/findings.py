@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0.system_packages import install_hint
+from nova0.system.packages import install_hint
 
 OK, WARNING, BLOCKS = "ok", "warning", "blocks"
 

@@ -23,7 +23,7 @@ from nova0.objects.fields import (
 )
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from nova0.objects.volume import AttachedVolume
 
 MOST_BLANK_DISKS = 8  # of one server

@@ -17,7 +17,7 @@ from typing import Any
 from nova0.objects import numa
 from nova0.objects.devices import device_path
 from nova0.objects.instance import Instance
-from nova0.objects.network import FixedIpv4, FixedIpv6, Port
+from nova0.objects.network.topology import FixedIpv4, FixedIpv6, Port
 
 MOST_VCPUS = 4096  # more than a hypervisor gives a guest
 

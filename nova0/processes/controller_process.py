@@ -17,9 +17,10 @@ from nova0.controller import assembly
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
-from nova0.controller.db import backends, facts, witness
+from nova0.controller.compute.flavors import seed_flavors
+from nova0.controller.db import facts, witness
+from nova0.controller.db.backends import factory
 from nova0.controller.db.witness import Witness
-from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
 from nova0.controller.recovery.catalog import StoreCatalog
@@ -37,10 +38,10 @@ class ControllerProcess:
     def __init__(self) -> None:
         state_dir = node_options.state_dir()
         cluster = cluster_key()
-        self.location = backends.configured(state_dir)
+        self.location = factory.configured(state_dir)
         with witness.kept_closed(state_dir):  # a restore under way ends first
             self.note = witness.check(state_dir, cluster, self.location)
-            self.store = backends.open_store(self.location)
+            self.store = factory.open_store(self.location)
         if self.note:
             log.warning("%s", self.note)
         taken = (witness.read(state_dir) or Witness()).this_wanted

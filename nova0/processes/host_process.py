@@ -10,7 +10,6 @@ from typing import Any
 
 import gevent
 
-from nova0 import atomic_file
 from nova0.agents.capture import CaptureAgent
 from nova0.config import CONF, value_of
 from nova0.host.backup.catalog import HostCatalog
@@ -20,6 +19,7 @@ from nova0.host.network.none import NoopNetworkDriver
 from nova0.host.virt import driver_loader
 from nova0.mesh.node import Node
 from nova0.processes import node_options
+from nova0.system import atomic_file
 
 log = logging.getLogger(__name__)
 

@@ -20,11 +20,12 @@ import gevent
 import msgspec
 from gevent.event import Event
 
-from nova0 import __version__, atomic_file, log
+from nova0 import __version__, log
 from nova0.config import CONF
 from nova0.mesh.errors import MeshError
 from nova0.processes import legacy_lock, report, watchdog
 from nova0.processes.node_options import state_dir
+from nova0.system import atomic_file
 
 logger = logging.getLogger(__name__)
 

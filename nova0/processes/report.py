@@ -16,9 +16,10 @@ from types import SimpleNamespace
 import gevent
 from greenlet import greenlet
 
-from nova0 import __version__, atomic_file
+from nova0 import __version__
 from nova0.config import CONF
 from nova0.processes.node_options import state_dir
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 LIBRARIES = ("gevent", "pyzmq", "peewee", "bottle", "msgspec")

@@ -16,9 +16,9 @@ import gevent
 from gevent import monkey
 from oslo_config import cfg
 
-from nova0.clock import until_next
 from nova0.config import CONF, declare
-from nova0.native import thread
+from nova0.system.clock import until_next
+from nova0.system.threads import thread
 
 PIPE = "NOVA0_WATCHDOG_FD"  # the environment's name of the pipe; not there: nobody watches
 HEARTBEAT_S = 1.0

@@ -26,10 +26,10 @@ from nova0.config import CONF
 from nova0.controller.api.application import WsgiApp
 from nova0.controller.db.store import Store
 from nova0.controller.identity.tokens import GENERATION_BYTES
-from nova0.native import is_patched
 from nova0.processes.api_workers import worker
 from nova0.processes.api_workers.channel import Channel, is_own_user
 from nova0.processes.api_workers.shared import SOCKET
+from nova0.system.threads import is_patched
 
 LOG = logging.getLogger(__name__)
 ANSWER_S = 10.0

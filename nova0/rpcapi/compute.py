@@ -25,8 +25,8 @@ from nova0.objects.fields import (
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, Port
 from nova0.objects.network.connections import TrackedConnections
+from nova0.objects.network.topology import NetworkPiece, Port
 from nova0.objects.recovery import ServerCopies
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import DeviceName, Mirror, Percent

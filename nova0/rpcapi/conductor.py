@@ -23,9 +23,9 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPieces
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
+from nova0.objects.network.topology import NetworkPieces
 from nova0.objects.states import PowerState
 from nova0.objects.volume import Connection, HostCertificate, PublicKey
 

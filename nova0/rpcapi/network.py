@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, NORMAL, Surface, call, cast
 from nova0.objects.fields import Generation, HostName, Ipv4, Line, PathPart, PortNumber, Uuid
-from nova0.objects.network import NetworkView
+from nova0.objects.network.topology import NetworkView
 
 
 class NetworkAPI(Surface):

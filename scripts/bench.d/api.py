@@ -34,7 +34,7 @@ sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
 from crowd import fill
 from served import PASSWORD, login, served
 
-from nova0.controller.flavors.flavors import seed_flavors
+from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from tests import stores
 from tests.unit.conductor.conftest import ScriptedHost

@@ -55,7 +55,7 @@ CLIENTS, WARM_UP = 64, 10
 SPARE = 3500  # descriptors of the controller that are not for connections of hosts to it
 PARTS = (  # of the controller's Python, by the innermost of these that stands in a sampled stack
     ("scheduler", ("nova0/controller/scheduler/",)),
-    ("store", ("nova0/controller/db/", "peewee.py", "nova0/native.py")),
+    ("store", ("nova0/controller/db/", "peewee.py", "nova0/system/threads.py")),
     ("API", ("nova0/controller/api/", "nova0/controller/identity/", "gevent/pywsgi")),
     ("conductor", ("nova0/controller/conductor/", "nova0/controller/", "nova0/agents/", "agents/")),
     ("mesh", ("nova0/mesh/", "zmq/")),

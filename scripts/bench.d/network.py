@@ -43,7 +43,7 @@ from nova0.controller.network import facade
 from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
-from nova0.objects.network import Rule
+from nova0.objects.network.topology import Rule
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.network import NetworkAPI
 from tests import stores

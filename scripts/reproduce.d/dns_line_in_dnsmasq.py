@@ -5,7 +5,7 @@ import msgspec
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.mesh.codec import codecs_of
 from nova0.mesh.errors import MeshError
-from nova0.objects.network import NetworkPieces, NetworkView, Subnet, in_piece
+from nova0.objects.network.topology import NetworkPieces, NetworkView, Subnet, in_piece
 from nova0.rpcapi.conductor import ConductorAPI
 
 BEFORE = "dhcp-script=/x.sh stood in dnsmasq.conf, and dnsmasq ran it as root"

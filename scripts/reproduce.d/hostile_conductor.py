@@ -19,7 +19,7 @@ import gevent, sys
 from nova0.mesh.membership.joining import join
 from nova0.mesh.node import Node
 from nova0.mesh.settings import MeshSettings
-from nova0.objects.network import NetworkPieces
+from nova0.objects.network.topology import NetworkPieces
 from nova0.rpcapi.conductor import ConductorAPI
 def unassigned(guest):
     try:

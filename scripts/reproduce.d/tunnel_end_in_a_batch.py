@@ -6,7 +6,7 @@ from nova0.host.network import bridge, links
 from nova0.mesh.codec import codecs_of
 from nova0.mesh.errors import MeshError
 from nova0.objects.host import HostState
-from nova0.objects.network import Neighbour, NetworkView, Subnet
+from nova0.objects.network.topology import Neighbour, NetworkView, Subnet
 from nova0.rpcapi.conductor import ConductorAPI
 
 BEFORE = "the commands were run as root by other hosts; any other garbage kept them from building the network"

@@ -4,5 +4,5 @@ import importlib
 from pathlib import Path
 
 HERE = Path(__file__).parent
-for name, folder in {"nova0.controller.operations": "operations", "nova0.cli.commands": "commands"}.items():
+for name, folder in {"nova0.controller.compute.operations": "operations", "nova0.cli.commands": "commands"}.items():
     importlib.import_module(name).__path__.append(str(HERE / folder))

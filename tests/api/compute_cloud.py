@@ -10,7 +10,7 @@ from gevent.event import Event
 from network_requests import make_network, make_subnet
 from served import Cloud, Http, image_row
 
-from nova0.controller.flavors.flavors import seed_flavors
+from nova0.controller.compute.flavors import seed_flavors
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.virt.fake import FAIL_KEY
 from nova0.objects.instance import Instance

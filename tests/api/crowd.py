@@ -10,7 +10,7 @@ import json
 import random
 import uuid
 
-from nova0.controller.db import backends
+from nova0.controller.db.backends import factory
 from nova0.controller.db.sql.connection import Connection
 
 FLAVOR = {
@@ -25,13 +25,11 @@ STATE = {
 BORN = 1_780_000_000.0
 
 
-def fill(
-    where: backends.Location, *, servers: int, hosts: list[str], images: int = 250, projects: int = 1
-) -> list[str]:
+def fill(where: factory.Location, *, servers: int, hosts: list[str], images: int = 250, projects: int = 1) -> list[str]:
     """Into a store that a controller has made, and that no process has open. The first project is demo; hosts that
     are not there yet are made. The servers' uuids, in order."""
     chance = random.Random(8)
-    base = backends.connect(where, write=True)
+    base = factory.connect(where, write=True)
     [first_vni] = base.execute_sql("SELECT coalesce(max(vni), 1000) + 1 FROM network").fetchone()
     [demo] = base.execute_sql("SELECT id FROM project WHERE name = 'demo'").fetchone()
     owners = [demo, *(uuid.UUID(int=chance.getrandbits(128)).hex for _ in range(projects - 1))]

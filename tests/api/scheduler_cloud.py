@@ -11,7 +11,7 @@ import gevent
 from served import PASSWORD, Http, image_row, served
 
 from nova0 import config
-from nova0.controller.flavors.flavors import seed_flavors
+from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.objects.host import HostState
 from tests import stores

@@ -8,7 +8,7 @@ import pytest
 from network_requests import V2, make_external, make_floating, make_inside, make_port, make_router, make_subnet
 
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.routing import audit
+from nova0.controller.network.routing import audit
 
 
 class Undone(Exception):

@@ -27,13 +27,13 @@ from stretches import Stretches
 from nova0.controller.api.application import make_app
 from nova0.controller.api.compute.server_create import ITEMS_MOST, SERVERS_MOST
 from nova0.controller.assembly import Controller
+from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.db.compute_tables import FlavorRow, InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import Store
-from nova0.controller.flavors.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.quota import limits
 from nova0.controller.scheduler.hosts import claims

@@ -9,12 +9,12 @@ from types import SimpleNamespace
 import pytest
 from served import PASSWORD, FakeGuests, FakeHosts, Http
 
-from nova0 import clock
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
 from nova0.controller.db.identity_tables import RevokedTokenRow
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.services import Services
+from nova0.system import clock
 from tests import stores
 
 V3, DAY, HOUR = "/identity/v3", 86400.0, 3600.0

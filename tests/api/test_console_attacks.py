@@ -16,7 +16,7 @@ from test_consoles import server as server
 from test_consoles import stack as stack
 
 from nova0 import websocket
-from nova0.controller.consoles import access
+from nova0.controller.compute.consoles import access
 from nova0.host.consoles import screenshot
 from nova0.host.virt import consoles as virt_consoles
 from nova0.host.virt import fake_consoles

@@ -18,7 +18,7 @@ from nova0 import config, websocket
 from nova0.config import CONF
 from nova0.controller import tls
 from nova0.controller.api.http.server import listen
-from nova0.controller.consoles import streams, tokens
+from nova0.controller.compute.consoles import streams, tokens
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.host.consoles import serial
 from nova0.host.virt import fake_consoles

@@ -9,9 +9,9 @@ import pytest
 import yaml
 from served import login
 
+from nova0.controller.compute.expiry import servers as expired_servers
+from nova0.controller.compute.expiry.times import EXPIRES_AT, written
 from nova0.controller.db.operation_tables import FactRow
-from nova0.controller.expiry import servers as expired_servers
-from nova0.controller.expiry.times import EXPIRES_AT, written
 
 DAY_S = 86_400
 
@@ -49,7 +49,7 @@ def test_a_server_is_stopped_at_its_time_and_deleted_later_but_not_by_a_wrong_cl
     assert cloud.demo.delete(f"/v2.1/servers/{prolonged}/metadata/{EXPIRES_AT}").status_code == 204
     compute.act(prolonged, "os-start")
     compute.wait(prolonged, "ACTIVE")
-    for module in ("nova0.controller.expiry.servers", "nova0.controller.db.slow_clock"):
+    for module in ("nova0.controller.compute.expiry.servers", "nova0.controller.db.slow_clock"):
         monkeypatch.setattr(f"{module}.now", lambda: time.time() + 365 * DAY_S)
     assert states() == ["SHUTOFF"] * 2 + ["ACTIVE"] * 3
     believe(cloud, expired_servers.CONF.delete_expired_after + 1)

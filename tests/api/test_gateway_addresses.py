@@ -12,7 +12,7 @@ from network_requests import (
     refused,
 )
 
-from nova0.controller.routing import views
+from nova0.controller.network.routing import views
 from nova0.objects import fields
 
 

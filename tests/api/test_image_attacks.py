@@ -15,9 +15,9 @@ from test_image_import import options as options
 from test_image_import import web as web
 from test_image_quotas import MIB
 
-from nova0 import atomic_file
 from nova0.controller import tls
 from nova0.controller.image import storage
+from nova0.system import atomic_file
 from tests.waiting import wait_until
 
 

@@ -5,8 +5,8 @@ import pytest
 from served import Http
 
 from nova0.controller.api.application import make_app
-from nova0.controller.api.compute import long_poll
 from nova0.controller.api.http.server import serve
+from nova0.controller.compute import long_poll
 from tests.waiting import wait_until
 
 

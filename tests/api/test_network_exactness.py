@@ -17,7 +17,7 @@ from network_requests import (
 )
 
 from nova0.controller.api.network.resources import declared
-from nova0.controller.routing import views
+from nova0.controller.network.routing import views
 from nova0.objects import fields
 
 LISTS = [one.path for one in declared() if one.table is not None]

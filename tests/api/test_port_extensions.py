@@ -8,7 +8,7 @@ from network_requests import V2, host_view, make_network, make_port, make_subnet
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.objects.flavor import Flavor
-from nova0.objects.network import AddressPair, BandwidthLimit, DhcpOption
+from nova0.objects.network.topology import AddressPair, BandwidthLimit, DhcpOption
 from nova0.objects.server_spec import ServerSpec
 
 

@@ -15,7 +15,7 @@ from network_requests import (
     refused_as,
 )
 
-from nova0.controller.routing.tables import RouterRow
+from nova0.controller.network.routing.tables import RouterRow
 from nova0.host.network.firewall import namespaces
 
 pytestmark = pytest.mark.covers("S096")

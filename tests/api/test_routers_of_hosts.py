@@ -21,10 +21,10 @@ from served import FakeHosts
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.network import facade as networks
-from nova0.controller.routing import tending, views
-from nova0.controller.routing.tables import RouterRow
+from nova0.controller.network.routing import reconcile, views
+from nova0.controller.network.routing.tables import RouterRow
 from nova0.controller.services import HostStatus
-from nova0.objects.network import whole
+from nova0.objects.network.topology import whole
 from nova0.rpcapi.network import NetworkAPI
 from tests.waiting import wait_until
 
@@ -64,7 +64,7 @@ class Lab:
         return {piece.view.id: whole([piece]) for piece in pieces}
 
     def tend(self, silent_is_down=False):
-        return tending.tend(self.cloud.store, self.hosts, silent_is_down=silent_is_down)
+        return reconcile.tend(self.cloud.store, self.hosts, silent_is_down=silent_is_down)
 
     def candidates(self, router):
         view = next(found[router["id"]] for host in "abcd" if router["id"] in (found := self.routers(host)))

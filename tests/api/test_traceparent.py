@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from nova0 import trace
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.trace import propagation
 
 SENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
@@ -16,7 +16,7 @@ def kept(cloud, compute, **headers):
     uuid = answer.json()["server"]["id"]
     row = cloud.store.read(lambda: OperationRow.get(OperationRow.subject == uuid))
     cloud.demo.delete(f"/v2.1/servers/{uuid}")
-    return trace.parse(row.data["traceparent"])
+    return propagation.parse(row.data["traceparent"])
 
 
 @pytest.mark.covers("S362")
@@ -27,4 +27,4 @@ def test_a_trace_sent_is_continued_in_a_span_of_the_controller_s(cloud, compute)
 
 def test_without_one_or_with_a_malformed_one_a_trace_begins(cloud, compute):
     made = [kept(cloud, compute, **headers) for headers in ({}, {"traceparent": SENT.upper()}, {"traceparent": "x"})]
-    assert all(made) and len({one[0] for one in made} | {trace.parse(SENT)[0]}) == 4
+    assert all(made) and len({one[0] for one in made} | {propagation.parse(SENT)[0]}) == 4

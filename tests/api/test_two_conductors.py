@@ -9,7 +9,7 @@ import gevent
 import pytest
 from served import PASSWORD, Http, image_row, login
 
-from nova0.controller.flavors.flavors import seed_flavors
+from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.quota import limits
 from tests import stores

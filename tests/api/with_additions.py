@@ -17,7 +17,7 @@ from gevent.socket import wait_read  # noqa: E402
 from served import PASSWORD, served  # noqa: E402
 
 from nova0.controller.api import network  # noqa: E402
-from nova0.controller.db import migrations  # noqa: E402
+from nova0.controller.db.migrations import runner  # noqa: E402
 from nova0.controller.identity.bootstrap import bootstrap  # noqa: E402
 from tests import stores  # noqa: E402
 
@@ -26,8 +26,8 @@ ADDITIONS = Path(__file__).parents[1] / "additions/network"
 
 def add() -> None:
     network.__path__.append(str(ADDITIONS))
-    steps = [*migrations.numbered(), *((int(path.name[:4]), path) for path in ADDITIONS.glob("*.sql"))]
-    migrations.numbered = lambda: steps
+    steps = [*runner.numbered(), *((int(path.name[:4]), path) for path in ADDITIONS.glob("*.sql"))]
+    runner.numbered = lambda: steps
 
 
 def main(folder: Path) -> None:

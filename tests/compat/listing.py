@@ -93,7 +93,7 @@ def _present(**properties: Any) -> Properties:
 
 def options(group: str, declared: Iterable[Any]) -> Entries:
     """List oslo.config options under their current and their deprecated names."""
-    from nova0.places import state_home
+    from nova0.system.paths import state_home
 
     for option in declared:
         kind = option.type

@@ -110,7 +110,7 @@ from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.network import links
 from nova0.host.network.gateway import Gateways
 from nova0.host.network.namespace import Namespace
-from nova0.objects.network import METADATA, METADATA6, NetworkView, Subnet, Subnet6
+from nova0.objects.network.topology import METADATA, METADATA6, NetworkView, Subnet, Subnet6
 from tests.unit.host.lab import an_instance
 
 config.load([], folders=[])

@@ -14,7 +14,7 @@ from typing import Any
 
 import requests
 
-from nova0.controller.db.backends import Location
+from nova0.controller.db.backends.factory import Location
 from nova0.mesh.membership.joining import join, mint_token
 from nova0.mesh.settings import MeshSettings
 from nova0.mesh.trust import identity

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import requests
 
-from nova0.controller.routing import audit
+from nova0.controller.network.routing import audit
 from tests import stores
 from tests.faults.processes import Cloud
 from tests.waiting import wait_until

@@ -10,7 +10,7 @@ from contextlib import closing
 
 import pytest
 
-from nova0.controller.db import backends
+from nova0.controller.db.backends import factory
 from tests.faults.processes import Cloud
 from tests.waiting import wait_until
 
@@ -91,7 +91,7 @@ def test_after_a_restore_hosts_delete_nothing_until_the_store_is_adopted(cloud, 
 @pytest.mark.covers("S065")
 def test_a_controller_does_not_start_on_a_later_versions_store(tmp_path):
     cloud = Cloud(tmp_path, hosts=0)
-    with closing(backends.connect(cloud.store, write=True)) as store:
+    with closing(factory.connect(cloud.store, write=True)) as store:
         store.set_schema_version(9999)
         done = nova0(cloud, "agent", "run", "controller")
         assert (done.returncode, store.schema_version()) == (1, 9999) and "install the newer nova0" in done.stderr

@@ -17,7 +17,6 @@ from zlib import crc32
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from nova0.clock import Moment
 from nova0.mesh import wire
 from nova0.mesh.calls import journal
 from nova0.mesh.errors import MeshError, from_wire
@@ -29,6 +28,7 @@ from nova0.mesh.settings import MeshSettings
 from nova0.mesh.transport import door
 from nova0.mesh.trust import certificate, identity, keys, tokens
 from nova0.mesh.trust.certificate import Chain, Signed, SignerSet, issue, sign
+from nova0.system.clock import Moment
 
 pack, unpack = msgspec.msgpack.encode, msgspec.msgpack.decode
 READ = (*wire.BROKEN, MeshError)

@@ -19,7 +19,7 @@ from nova0.mesh.membership import peer_files
 from nova0.mesh.transport import monitor
 from nova0.mesh.transport.link import Link
 from nova0.mesh.trust import keys
-from nova0.native import Worker
+from nova0.system.threads import Worker
 from tests.waiting import wait_until
 
 

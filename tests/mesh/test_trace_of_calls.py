@@ -12,10 +12,11 @@ from contract import PaintAgent, PaintAPI
 from gevent.subprocess import PIPE, run
 from test_bus_contract import net  # noqa: F401  (both buses)
 
-from nova0 import log, trace
+from nova0 import log
 from nova0.mesh.bus import Status
 from nova0.mesh.local_client import connect
 from nova0.mesh.surface import MEMBER, Surface, call
+from nova0.trace import propagation
 from tests.waiting import wait_until
 
 SENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
@@ -50,7 +51,9 @@ def test_each_hop_is_a_child_span_of_the_same_trace(hosts):
     controller = hosts[0]
     first = controller.stub(PaintAPI, "lab1", context={"request_id": "req-1", "traceparent": SENT}).who()
     second = first["next"]
-    spans = [trace.parse(text) for text in (SENT, first["context"]["traceparent"], second["context"]["traceparent"])]
+    spans = [
+        propagation.parse(text) for text in (SENT, first["context"]["traceparent"], second["context"]["traceparent"])
+    ]
     assert {span[0] for span in spans} == {"4bf92f3577b34da6a3ce929d0e0e4736"} and {span[2] for span in spans} == {1}
     assert len({span[1] for span in spans}) == 3
     assert second["context"]["request_id"] == "req-1" and first["log"] == first["context"]
@@ -90,13 +93,13 @@ def test_a_person_continues_a_trace_and_a_malformed_one_begins_another(tmp_path)
     def typed(*words, **more):
         command = [sys.executable, "-m", "nova0.cli.main", "call", "user/tell", "context", *words]
         done = run(command, env={**environment, **more}, stdout=PIPE, text=True, timeout=120)
-        return trace.parse(json.loads(done.stdout).get("traceparent"))
+        return propagation.parse(json.loads(done.stdout).get("traceparent"))
 
     try:
         with connect(str(socket_path)) as client:
             assert client.call("user/tell", "context") == {}
             assert client.call("user/tell", "context", traceparent="00-wrong")["traceparent"]
-        assert typed("--traceparent", SENT)[0] == trace.parse(SENT)[0] == typed(TRACEPARENT=SENT)[0]
-        assert typed("--traceparent", "wrong")[0] != trace.parse(SENT)[0]
+        assert typed("--traceparent", SENT)[0] == propagation.parse(SENT)[0] == typed(TRACEPARENT=SENT)[0]
+        assert typed("--traceparent", "wrong")[0] != propagation.parse(SENT)[0]
     finally:
         cluster.close()

@@ -13,7 +13,7 @@ import msgspec
 
 from nova0.host.virt.driver import config_drive_name, disk_name, nvram_name
 from nova0.objects.instance import BlankDisk, storage_of
-from nova0.objects.network import tap_name
+from nova0.objects.network.topology import tap_name
 from tests.operations.client import Client
 from tests.waiting import wait_until
 

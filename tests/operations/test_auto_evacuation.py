@@ -8,14 +8,14 @@ from collections import Counter
 
 import pytest
 
-from nova0 import clock
+from nova0.controller.compute.operations import evacuate
 from nova0.controller.hosts import fence_command
 from nova0.controller.hosts.liveness import HostLiveness
-from nova0.controller.operations import evacuate
 from nova0.host.compute import self_fence
 from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.operations import by_person
 from nova0.objects.errors import NoValidHost, StartRefused
+from nova0.system import clock
 from tests.operations import checker
 from tests.operations.client import HOST
 from tests.operations.world import CONTROLLER, HOSTS

@@ -7,8 +7,8 @@ import subprocess
 import gevent
 import pytest
 
-from nova0 import programs
 from nova0.host.compute import doctor
+from nova0.system import programs
 
 PATH = "/nova0/v1/hosts/{}/doctor"
 

@@ -7,9 +7,9 @@ import time
 import gevent
 import pytest
 
+from nova0.controller.compute.operations import attach_interface, delete, evacuate, live_migrate, staged
 from nova0.controller.conductor.operation import Operation
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.operations import attach_interface, delete, evacuate, live_migrate, staged
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import PowerState
 from tests.operations import checker

@@ -10,8 +10,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from nova0.controller.operations import live_migrate
-from nova0.controller.operations.live_migrate import FENCED
+from nova0.controller.compute.operations import live_migrate
+from nova0.controller.compute.operations.live_migrate import FENCED
 from nova0.objects.states import SourceState, TargetOrder, TargetState
 
 FATES = ["answered", "answer lost", "lost", "late"]

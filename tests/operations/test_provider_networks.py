@@ -8,7 +8,7 @@ from nova0.controller.network import facade as networks
 from nova0.host.network.physical.segments import mapping
 from nova0.objects.errors import NetworkError
 from nova0.objects.host import Carries
-from nova0.objects.network import Segment
+from nova0.objects.network.topology import Segment
 from tests.operations.client import HOST
 from tests.waiting import wait_until
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from nova0.controller.server_metrics import samples
+from nova0.controller.compute import metrics as samples
 from nova0.objects.diagnostics import GuestCounters
 from tests.listening import PATH, Listener
 from tests.waiting import wait_until

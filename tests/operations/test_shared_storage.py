@@ -10,7 +10,7 @@ from gevent.event import Event
 from nova0.host.compute.removal import Removal
 from nova0.host.disk import file_server, shared_storage
 from nova0.host.disk.shared_storage import SharedStorage
-from nova0.native import offload
+from nova0.system.threads import offload
 from tests.blocking import no_access_from_the_loop
 from tests.operations import checker
 from tests.operations.cases import LIVE

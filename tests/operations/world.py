@@ -19,20 +19,19 @@ from gevent.lock import RLock
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.images import ImagesAgent
 
-from nova0 import atomic_file
 from nova0.config import CONF
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
 from nova0.controller.assembly import Controller
+from nova0.controller.compute import flavors
+from nova0.controller.compute.operations import boot, delete, live_migrate, rebuild, snapshot, staged, swap_volume
 from nova0.controller.conductor import engine, execution, operation
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql import leases
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
-from nova0.controller.flavors import flavors
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.image import catalogue
-from nova0.controller.operations import boot, delete, live_migrate, rebuild, snapshot, staged, swap_volume
 from nova0.controller.volume.operations import copying, migrate
 from nova0.controller.volume.servers import exports
 from nova0.host.disk import file_server, shared_storage
@@ -42,6 +41,7 @@ from nova0.host.operations import delete as host_delete
 from nova0.host.virt.fake import FakeDriver
 from nova0.mesh.errors import CallTimeout, MeshError, StreamBroken, Unreachable
 from nova0.objects.instance import Instance
+from nova0.system import atomic_file
 from tests import stores
 from tests.api.served import PASSWORD, Cloud, Http
 from tests.local_net import LocalBus, LocalNet

@@ -19,7 +19,7 @@ FUNCTIONS = {"compile", "match", "fullmatch", "search", "sub", "subn", "split", 
 # of what its own machine or the build says, line by line, or made of parts that are escaped
 MADE = {
     "nova0/cli/servers/acting.py": 1,  # built from a fixed table of plain phrases
-    "nova0/controller/flavors/extra_specs.py": 2,  # of a fixed table
+    "nova0/controller/compute/extra_specs.py": 2,  # of a fixed table
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2
     "nova0/controller/identity/passwords.py": 2,  # the operator's
     "nova0/host/network/dnsmasq.py": 1,  # of labels that stand beside it

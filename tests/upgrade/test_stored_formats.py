@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from nova0.cli.backups.repository import Repository
-from nova0.controller.db import backends
+from nova0.controller.db.backends import factory
 from nova0.controller.db.transfer import archive
 from nova0.mesh.calls.journal import Journal
 from nova0.mesh.errors import JoinRefused
@@ -64,7 +64,7 @@ def test_a_backup_of_a_store_before_its_migration_keeps_the_old_schema(tmp_path:
     scratch.mkdir()
     restored.mkdir()
 
-    with closing(backends.connect(state / "store.sqlite")) as source:
+    with closing(factory.connect(state / "store.sqlite")) as source:
         manifest, _ = archive.write(tmp_path / "b.tar", source, state, scratch, images=True, progress=lambda *_: None)
     archive.unpack(tmp_path / "b.tar", restored, restored, lambda *_: None)
 

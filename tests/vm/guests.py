@@ -13,7 +13,7 @@ from nova0.host.virt.libvirt.driver import LibvirtDriver
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from tests.vm.hosts import Host
 from tests.vm.networks import CLUSTER
 from tests.waiting import wait_until

@@ -22,9 +22,9 @@ import msgspec  # noqa: E402
 import nova0.host.virt.libvirt.driver  # noqa: E402, F401 (declares the options set below)
 from nova0 import log  # noqa: E402
 from nova0.config import CONF, load  # noqa: E402
-from nova0.native import offload  # noqa: E402
 from nova0.objects.instance import Instance  # noqa: E402
-from nova0.objects.network import NetworkView, in_piece  # noqa: E402
+from nova0.objects.network.topology import NetworkView, in_piece  # noqa: E402
+from nova0.system.threads import offload  # noqa: E402
 from tests.unit.host.lab import Lab  # noqa: E402
 
 

@@ -17,7 +17,17 @@ import nova0.host.image.tiny as tiny
 from nova0.host.network import links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.linux import LinuxNetworkDriver
-from nova0.objects.network import FixedIpv4, FixedIpv6, Neighbour, NetworkView, Port, Rule, Subnet, Subnet6, link_local
+from nova0.objects.network.topology import (
+    FixedIpv4,
+    FixedIpv6,
+    Neighbour,
+    NetworkView,
+    Port,
+    Rule,
+    Subnet,
+    Subnet6,
+    link_local,
+)
 from tests.vm.hosts import Host, run
 
 CLUSTER = "c1a5e2f0aaaa"

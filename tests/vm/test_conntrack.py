@@ -4,7 +4,7 @@ import pytest
 
 from nova0.config import CONF
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import AddressPair, Rule
+from nova0.objects.network.topology import AddressPair, Rule
 from tests.vm.networks import PING, PING6
 from tests.vm.talk import Connection, serves
 from tests.vm.test_ports import change, is_ready

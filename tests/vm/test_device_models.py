@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.controller.compute.devices import requested
-from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.library import libvirt
 from tests.tiers import sample
 from tests.vm.guests import CLUSTER, FLAVOR, disks, instance
 

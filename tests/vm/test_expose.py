@@ -9,7 +9,7 @@ import signal
 import msgspec
 import pytest
 
-from nova0.objects.network import NetworkView
+from nova0.objects.network.topology import NetworkView
 from tests.vm.hosts import run
 from tests.vm.networks import StandIn
 from tests.vm.talk import Connection, seen_as, serves

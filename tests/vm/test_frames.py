@@ -15,7 +15,7 @@ import gevent
 import pytest
 
 from nova0.host.metadata.server import MetadataServer
-from nova0.objects.network import Rule
+from nova0.objects.network.topology import Rule
 from tests.vm.frames import cases
 from tests.vm.frames.cases import CASES, FAR, GATEWAY, MAGIC, MARKERS, VICTIM, VICTIMS, WIRE, Scene, mark
 from tests.vm.guests import disks, instance, key, ssh, wait_for

@@ -22,7 +22,7 @@ from nova0.host.metadata.server import MetadataServer
 from nova0.host.network import links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.linux import LinuxNetworkDriver
-from nova0.objects.network import Rule
+from nova0.objects.network.topology import Rule
 from nova0.rpcapi.network import NetworkAPI
 from tests.local_net import LocalNet
 from tests.unit.host.lab import an_instance

@@ -10,7 +10,7 @@ import pytest
 from nova0.host.network.firewall import nft
 from nova0.host.network.linux import LinuxNetworkDriver
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import HostRoute, Rule, Subnet
+from nova0.objects.network.topology import HostRoute, Rule, Subnet
 from tests.vm.networks import CLUSTER, EMPTY, PING, Network, StandIn, network_driver, tcp
 
 pytestmark = pytest.mark.root

@@ -18,7 +18,7 @@ import gevent
 import libvirt
 import pytest
 
-from nova0.native import offload
+from nova0.system.threads import offload
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST

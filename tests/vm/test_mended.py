@@ -14,7 +14,7 @@ import pytest
 
 from nova0.host.compute.addresses import Addresses
 from nova0.host.network.firewall import nft
-from nova0.objects.network import FixedIpv4
+from nova0.objects.network.topology import FixedIpv4
 from tests.slowness import slowness
 from tests.timing import Cost, also_timed
 from tests.vm.networks import CLUSTER, PING, without_counters

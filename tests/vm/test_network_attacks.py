@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.host.network.firewall import nft
-from nova0.objects.network import Rule, link_local
 from nova0.objects.network.routers import FloatingAddress, PortForwarding
+from nova0.objects.network.topology import Rule, link_local
 from tests.vm import packets, test_routers
 from tests.vm.hosts import run
 from tests.vm.networks import python, tcp

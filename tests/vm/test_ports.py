@@ -14,7 +14,15 @@ from msgspec.structs import replace
 
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.firewall import nft
-from nova0.objects.network import METADATA, METADATA6, AddressPair, BandwidthLimit, DhcpOption, Rule, link_local
+from nova0.objects.network.topology import (
+    METADATA,
+    METADATA6,
+    AddressPair,
+    BandwidthLimit,
+    DhcpOption,
+    Rule,
+    link_local,
+)
 from tests.timing import also_timed
 from tests.vm.guests import instance
 from tests.vm.networks import PING, PING6, tcp

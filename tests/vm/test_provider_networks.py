@@ -19,8 +19,8 @@ from nova0.host.network import links
 from nova0.host.network.physical import cards
 from nova0.host.network.physical.segments import Segments
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import METADATA, Segment
 from nova0.objects.network.routers import FloatingAddress
+from nova0.objects.network.topology import METADATA, Segment
 from tests.vm import packets
 from tests.vm.hosts import Switch, run
 from tests.vm.networks import CLUSTER, PING, Network, StandIn, network_driver, python, tcp

@@ -5,8 +5,8 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from nova0.objects.network import Subnet6
 from nova0.objects.network.routers import Ipv6Gateway
+from nova0.objects.network.topology import Subnet6
 from tests.vm.hosts import run
 from tests.vm.networks import PING6, tcp
 from tests.vm.talk import received, seen_as, serves

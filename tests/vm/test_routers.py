@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from nova0.host.network.routers import routers
 from nova0.host.network.routers.election import Election
-from nova0.objects.network import AddressPair, Route, RouterPort
 from nova0.objects.network.routers import Candidate, ExternalGateway, FloatingAddress, PortForwarding, RouterView
+from nova0.objects.network.topology import AddressPair, Route, RouterPort
 from tests.timing import also_timed
 from tests.vm.hosts import run
 from tests.vm.networks import PING, PING6, NetworkDrivers, network_driver, tcp

@@ -9,8 +9,8 @@ import pytest
 
 from nova0.controller.network.trace import walk
 from nova0.controller.network.trace.rules import Packet
-from nova0.objects.network import PROTOCOLS, AddressPair, Route, Rule
 from nova0.objects.network.routers import FloatingAddress, PortForwarding
+from nova0.objects.network.topology import PROTOCOLS, AddressPair, Route, Rule
 from tests.vm.networks import EGRESS, PING, PING6, network_driver, python, tcp
 from tests.vm.talk import serves
 from tests.vm.test_ports import change, is_ready

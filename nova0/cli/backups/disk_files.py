@@ -8,10 +8,10 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.cli.failure import Failure
 from nova0.objects.backup import Extent
-from nova0.system_packages import install_hint
+from nova0.system import atomic_file
+from nova0.system.packages import install_hint
 
 
 def write(path: Path, size: int, extents: Iterable[Extent], disk_format: str = "raw") -> None:

@@ -7,9 +7,9 @@ from contextlib import suppress
 from functools import cache
 from typing import Any
 
-from nova0 import atomic_file
 from nova0.cli.backups.repository import Damaged, Repository
 from nova0.cli.output import Progress
+from nova0.system import atomic_file
 
 
 def summary(repository: Repository, name: str) -> dict[str, Any]:

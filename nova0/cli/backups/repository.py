@@ -15,12 +15,12 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from nova0 import atomic_file
 from nova0.cli.failure import Failure
 from nova0.objects.backup import BitmapName, DiskFormat, DiskSize, Extent, Item, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
 from nova0.objects.fields import Count, Instant, PathPart, Uuid
 from nova0.objects.volume import DeviceName
+from nova0.system import atomic_file
 
 FORMAT = 1
 MARKER = "repository.json"

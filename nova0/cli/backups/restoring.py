@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from nova0 import atomic_file
 from nova0.cli.backups import disk_files
 from nova0.cli.backups.client import Client, find, title
 from nova0.cli.backups.repository import Blob, Manifest, Repository
@@ -21,6 +20,7 @@ from nova0.controller.image import storage
 from nova0.controller.recovery import staging
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Item, OperationStatus
+from nova0.system import atomic_file
 
 POLL_INTERVAL_S = 0.2
 

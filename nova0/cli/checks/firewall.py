@@ -8,13 +8,13 @@ import os
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from nova0 import programs
 from nova0.cli.checks import ports
 from nova0.drivers.findings import OK, WARNING, Finding, Look
 from nova0.host.network import forwarding, links
 from nova0.host.network.firewall import monitor, probe
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
+from nova0.system import programs
 
 REMEDY = "nova0 doctor --fix (see docs/how-to/firewalls.md)"
 

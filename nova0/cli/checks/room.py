@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
-from nova0.system_packages import install_hint
+from nova0.system.packages import install_hint
 
 DISK_BLOCKS_MB, DISK_WARNS_MB = 200, 2048
 MEMORY_WARNS_MB = 512

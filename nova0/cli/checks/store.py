@@ -32,14 +32,15 @@ def check(look: Look) -> list[Finding]:
 
 
 def _store(look: Look) -> Finding:
-    from nova0.controller.db import backends, witness
+    from nova0.controller.db import witness
+    from nova0.controller.db.backends import factory
     from nova0.controller.db.store import StoreUnavailable
     from nova0.controller.db.witness import StoreRefused
 
     restore = "restore a backup (docs/how-to/restore.md), or run `nova0 up --new-store` to start over"
     try:
-        location = backends.configured(look.state_path)
-        path = backends.connect(location).shown
+        location = factory.configured(look.state_path)
+        path = factory.connect(location).shown
         found = witness.look(location, write=False)
         held = witness.read(look.state_path)
     except StoreUnavailable as error:
@@ -108,7 +109,7 @@ def _wal(path: Path) -> list[Finding]:
 
 def _addresses(look: Look) -> list[Finding]:
     from nova0.cli.store import access
-    from nova0.controller.routing import audit
+    from nova0.controller.network.routing import audit
 
     try:
         with access.snapshot(look.state_path) as store:
@@ -123,9 +124,9 @@ def _addresses(look: Look) -> list[Finding]:
 
 def _clock(look: Look) -> list[Finding]:
     """What the store last saw of the clock against what it is now."""
-    from nova0 import clock
     from nova0.cli.store import access
     from nova0.controller.db import steady_clock
+    from nova0.system import clock
 
     try:
         with access.snapshot(look.state_path) as store:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from nova0 import user_text
 from nova0.cli.failure import Failure
 from nova0.controller.identity.class_list import NAME_RULE, QUOTAS, ClassList, Student, is_name, parse
+from nova0.system import user_text
 
 __all__ = ["NAME_RULE", "QUOTAS", "ClassList", "Student", "is_name", "read"]
 MAX_BYTES = 1 << 20

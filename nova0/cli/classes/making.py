@@ -10,7 +10,6 @@ from typing import Any
 
 import yaml
 
-from nova0 import atomic_file
 from nova0.cli.classes.class_list import QUOTAS, Student
 from nova0.cli.classes.members import CLASS, Members
 from nova0.cli.cloud import seed
@@ -18,7 +17,8 @@ from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.cloud.clouds import entries_of
 from nova0.cli.failure import Failure
 from nova0.cli.machine.person import caller
-from nova0.controller.expiry.times import EXPIRES_AT
+from nova0.controller.compute.expiry.times import EXPIRES_AT
+from nova0.system import atomic_file
 
 
 def check_names(name: str, students: list[Student], there: Members) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from nova0.cli import near
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.controller.expiry import times
+from nova0.controller.compute.expiry import times
 
 CLASS = "nova0:class"
 Named = dict[str, dict[str, Any]]

@@ -10,7 +10,7 @@ from typing import Any
 from nova0.cli.classes.members import Members
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
-from nova0.controller.expiry import times
+from nova0.controller.compute.expiry import times
 
 SERVERS_GONE_WITHIN_S = 120.0
 KINDS = {  # in the order in which they can go: service, path, the filter by project, and more filters

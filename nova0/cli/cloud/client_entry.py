@@ -16,10 +16,10 @@ from pathlib import Path
 
 import msgspec
 
-from nova0 import atomic_file
 from nova0.cli.cloud import clouds
 from nova0.cli.failure import Failure
 from nova0.cli.machine.person import Person
+from nova0.system import atomic_file
 
 USER = "demo"
 MOST = 16_384  # characters; an entry has some thousand

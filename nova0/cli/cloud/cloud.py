@@ -60,7 +60,7 @@ class Cloud:
         """The cloud called `name`, or $OS_CLOUD, or `nova0`; signed in. `state_path`: by default as the options say."""
         if state_path is None:
             from nova0.config import CONF
-            from nova0.places import state_home
+            from nova0.system.paths import state_home
 
             try:
                 state_path = Path(CONF.state_path)

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from nova0 import atomic_file, user_text
 from nova0.cli.failure import Failure, NoClient
 from nova0.cli.machine.person import Person, caller
+from nova0.system import atomic_file, user_text
 
 NAMES = {"nova0": "demo", "nova0-admin": "admin"}  # entry -> user
 

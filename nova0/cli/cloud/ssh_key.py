@@ -10,10 +10,10 @@ import json
 from pathlib import Path
 from typing import Any
 
-from nova0 import atomic_file
 from nova0.cli.failure import Failure
 from nova0.cli.machine import outside, state
 from nova0.cli.machine.person import Person
+from nova0.system import atomic_file
 
 COMMENT = "nova0"  # of the public key, here and in the cloud
 

@@ -12,11 +12,11 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from nova0 import atomic_file
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.servers.servers import chosen
 from nova0.objects.fields import holds_control
+from nova0.system import atomic_file
 
 WAIT_S = 45.0  # longer than a host that missed the news takes to ask by itself
 KEEPALIVE_S = 25  # what keeps a way through NAT open

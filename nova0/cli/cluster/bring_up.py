@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from nova0 import __version__, atomic_file
+from nova0 import __version__
 from nova0.cli import asking
 from nova0.cli.checks import configuration, proxies
 from nova0.cli.cloud import clouds, seed, ssh_key
@@ -26,6 +26,7 @@ from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import Person, caller
 from nova0.cli.machine.role import Role
 from nova0.cli.output import Progress
+from nova0.system import atomic_file
 
 
 def up(args: argparse.Namespace) -> int:
@@ -61,7 +62,8 @@ def up(args: argparse.Namespace) -> int:
 def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
     """The operator's word on a store that a start refuses."""
     from nova0.cli.store import access
-    from nova0.controller.db import backends, witness
+    from nova0.controller.db import witness
+    from nova0.controller.db.backends import factory
 
     if args.new_store and args.this_store:
         raise Failure("--new-store and --this-store contradict each other: choose one", code=2)
@@ -69,7 +71,7 @@ def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
         witness.want_this(state_path)
         return
     with access.refusals():
-        location = backends.configured(state_path)
+        location = factory.configured(state_path)
         if not isinstance(location, Path) and witness.look(location) is not None:
             raise Failure("--new-store does not erase a PostgreSQL database: set the option `store` to an empty one")
     asking.confirm(

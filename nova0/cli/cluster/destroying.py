@@ -19,8 +19,8 @@ from nova0.cli.machine import mesh_door, processes, settings, state
 from nova0.cli.machine import role as roles
 from nova0.cli.store import access
 from nova0.config import CONF
-from nova0.crashpoints import crash_point
 from nova0.mesh.errors import MeshError
+from nova0.system.crashpoints import crash_point
 
 SERVERS_GONE_WITHIN_S = 60.0
 

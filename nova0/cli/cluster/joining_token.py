@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from nova0 import user_text
 from nova0.cli.failure import Failure
+from nova0.system import user_text
 
 MOST = 16_384  # characters; a token has some hundred
 

@@ -14,14 +14,14 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from nova0 import atomic_file
 from nova0.cli.asking import confirm
 from nova0.cli.cluster import held_guests, take_down
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings, state
 from nova0.cli.machine import role as roles
-from nova0.crashpoints import crash_point
 from nova0.mesh.errors import Busy, Evicted, MeshError, RemoteError
+from nova0.system import atomic_file
+from nova0.system.crashpoints import crash_point
 
 if TYPE_CHECKING:
     from nova0.mesh.trust.identity import Identity

@@ -121,7 +121,7 @@ def _have_certified(name: str, args: argparse.Namespace) -> None:
 def _folder() -> Path:
     """Of this user's agents: with the state of nova0 where that is the user's own, else under the home."""
     from nova0.config import CONF
-    from nova0.places import state_home
+    from nova0.system.paths import state_home
 
     state_path = Path(CONF.state_path)
     mine = os.access(state_path, os.W_OK) if state_path.exists() else True

@@ -30,9 +30,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     import msgspec
 
-    from nova0 import atomic_file
     from nova0.cli.failure import Failure
     from nova0.cli.store import purging
+    from nova0.system import atomic_file
 
     def keep(table: str, rows: list[dict[str, Any]]) -> None:
         lines = b"".join(msgspec.json.encode({"table": table, "row": row}) + b"\n" for row in rows)

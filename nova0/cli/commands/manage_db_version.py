@@ -17,10 +17,10 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import show_json
     from nova0.cli.store import access
-    from nova0.controller.db import migrations
+    from nova0.controller.db.migrations import runner
 
     with access.snapshot(settings.state_path(args)) as store:
-        found = {"store": store.schema_version(), "nova0": migrations.numbered()[-1][0]}
+        found = {"store": store.schema_version(), "nova0": runner.numbered()[-1][0]}
     if args.json:
         show_json(found)
     else:

@@ -53,7 +53,7 @@ def _audit(args: argparse.Namespace) -> int:
     from nova0.cli.output import say, show_json
     from nova0.cli.store import offline
     from nova0.controller.db.sql.connection import DATABASE
-    from nova0.controller.routing import audit
+    from nova0.controller.network.routing import audit
 
     with offline.store(args) as store:
         found = store.read(lambda: audit.faults(DATABASE.rows))

@@ -149,7 +149,7 @@ def _drawer() -> str:
 
     found = shutil.which("dot")
     if found is None:
-        from nova0.system_packages import install_hint
+        from nova0.system.packages import install_hint
 
         raise Failure(f"--png needs Graphviz, which is not installed: {install_hint('graphviz')}, or use --dot")
     return found

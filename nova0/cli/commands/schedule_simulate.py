@@ -153,8 +153,8 @@ def _recorded(name: str) -> list[Any]:
     """Return the events of a recorded load, from a file or from standard input. Raises OSError and ValueError."""
     import sys
 
-    from nova0 import user_text
     from nova0.controller.scheduler import simulation
+    from nova0.system import user_text
 
     with open(sys.stdin.fileno() if name == "-" else name, "rb", closefd=name != "-") as file:
         raw = file.read()

@@ -53,12 +53,12 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _schema(store: Connection) -> Finding:
-    from nova0.controller.db import migrations
+    from nova0.controller.db.migrations import runner
     from nova0.drivers.findings import OK, WARNING, Finding, refusal
 
     try:
-        steps = [path.stem for _, path in migrations.pending(store)]
-    except migrations.StoreTooNew as error:
+        steps = [path.stem for _, path in runner.pending(store)]
+    except runner.StoreTooNew as error:
         return refusal("schema", str(error))
     if not steps:
         return Finding("schema", OK, "up to date")

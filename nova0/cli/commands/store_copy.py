@@ -26,15 +26,15 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import processes, settings
     from nova0.cli.output import Progress, show_json
     from nova0.cli.store import access
-    from nova0.controller.db import backends
+    from nova0.controller.db.backends import factory
     from nova0.controller.db.transfer import copying
 
     state_path, progress = settings.state_path(args), Progress(args.json)
     try:
-        with access.refusals(), access.connected(backends.located(args.source)) as source:
+        with access.refusals(), access.connected(factory.located(args.source)) as source:
             with source.snapshot():
                 copying.present(source)
-            place = backends.located(args.target)
+            place = factory.located(args.target)
             access.refuse_foreign_file(place)
             with access.connected(place, write=True) as target:
                 copied = copying.copy(source, target, progress.stage)

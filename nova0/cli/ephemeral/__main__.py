@@ -67,9 +67,9 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
     """Give it what `nova0 up` gives a new cloud, but for a key, and a clouds.yaml. Returns its facts."""
     import gevent
 
-    from nova0 import atomic_file
     from nova0.cli.cloud import clouds, seed
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.system import atomic_file
 
     known = clouds.passwords(folder)
     entries = {name: clouds.entry(url, user, known[user]) for name, user in clouds.NAMES.items()}

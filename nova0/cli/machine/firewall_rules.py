@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from nova0 import atomic_file, programs
 from nova0.cli.checks.ports import Range
 from nova0.cli.failure import Failure
 from nova0.host.network.firewall.packets import VXLAN_PORT
 from nova0.host.network.requirements import ENVIRONMENT
+from nova0.system import atomic_file, programs
 
 SCRIPT = Path("/etc/nova0/firewall.sh")
 UNIT = Path("/etc/systemd/system/nova0-firewall.service")

@@ -36,7 +36,7 @@ def write(state_path: Path, name: str, entry: dict[str, Any], token: str, body: 
     """Where it cannot be kept, the next command signs in again."""
     import datetime
 
-    from nova0 import atomic_file
+    from nova0.system import atomic_file
 
     if not _is_ours(state_path):
         return

@@ -21,7 +21,7 @@ def local_node(args: argparse.Namespace, processes: tuple[str, ...] = PROCESSES)
     answers. Failure when none runs here."""
     from nova0.mesh import local_client
     from nova0.mesh.errors import Unreachable
-    from nova0.places import state_home
+    from nova0.system.paths import state_home
 
     state_paths = [settings.state_path(args)]
     if state_paths[0] == state_home() != ROOTS_STATE:  # root's: for members of the group nova0

@@ -7,8 +7,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from nova0 import atomic_file
 from nova0.cli.failure import Failure
+from nova0.system import atomic_file
 
 CLOUDS, CA, KEY = "clouds.yaml", "CA certificate", "ssh key"
 

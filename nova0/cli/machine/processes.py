@@ -11,9 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from nova0 import __version__, atomic_file
+from nova0 import __version__
 from nova0.cli.machine import kept_token
 from nova0.processes import legacy_lock
+from nova0.system import atomic_file
 
 BUNDLES = ("controller", "host")
 STOP_WITHIN_S = 20.0

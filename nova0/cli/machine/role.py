@@ -7,9 +7,10 @@ import os
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from nova0 import atomic_file, log, places
+from nova0 import log
 from nova0.cli.failure import Failure
 from nova0.cli.machine import state
+from nova0.system import atomic_file, paths
 
 
 @dataclass
@@ -26,7 +27,7 @@ class Role:
 
         files = list(getattr(CONF, "config_file", ()))
         return {
-            **({places.GIVEN_FILE: os.path.abspath(files[0])} if files and files != places.config_files() else {}),
+            **({paths.GIVEN_FILE: os.path.abspath(files[0])} if files and files != paths.config_files() else {}),
             **self.environment,
             **os.environ,
             "NOVA0_STATE_PATH": str(state_path),

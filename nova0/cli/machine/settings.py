@@ -32,14 +32,14 @@ def state_path(args: argparse.Namespace) -> Path:
 
 def folder(args: argparse.Namespace) -> Path:
     """`state_path`, found without reading all options where nothing but the environment can say it."""
-    from nova0 import places
+    from nova0.system import paths
 
     folder = os.environ.get("NOVA0_STATE_PATH")
-    if folder is None and (args.config_file or places.config_files()):
+    if folder is None and (args.config_file or paths.config_files()):
         return state_path(args)
     if args.config_file and not os.path.isfile(args.config_file):
         return state_path(args)  # which says so
-    return Path(places.absolute(folder or ""))
+    return Path(paths.absolute(folder or ""))
 
 
 # Where options are declared that a controller or a host reads; so that all are listed wherever asked from.

@@ -10,8 +10,8 @@ import shutil
 from fnmatch import fnmatch
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.cli.failure import Failure
+from nova0.system import atomic_file
 
 MARK = ".nova0"
 _TEXT = "This folder is nova0's. `nova0 destroy --purge` or `nova0 leave --purge` takes away what nova0 keeps in it.\n"

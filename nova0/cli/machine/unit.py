@@ -6,8 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.cli.failure import Failure
+from nova0.system import atomic_file
 
 PATH = Path("/etc/systemd/system/nova0.service")
 # What starts before it stops after it: guests that end with a shutdown of the machine are not told as stopped, and run

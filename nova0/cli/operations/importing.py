@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from nova0.cli.failure import Failure
-from nova0.host.virt.libvirt import libvirt
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE
+from nova0.host.virt.libvirt.library import libvirt
 
 
 @dataclass(frozen=True, kw_only=True)

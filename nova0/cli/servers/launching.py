@@ -21,7 +21,7 @@ from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.cli.servers import distributions, host_view, servers, user_data
-from nova0.controller.expiry.times import EXPIRES_AT
+from nova0.controller.compute.expiry.times import EXPIRES_AT
 
 STAGE_OF_TASK = {
     None: "scheduling",

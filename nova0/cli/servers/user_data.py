@@ -5,9 +5,9 @@ from __future__ import annotations
 import codecs
 from pathlib import Path
 
-from nova0 import user_text
 from nova0.cli.failure import Failure
 from nova0.deprecation import warn_user
+from nova0.system import user_text
 
 _SCRIPTS = ("#!", "#cloud-boothook")
 _DOCUMENTS = ("#cloud-config", "#include", "## template:")

@@ -11,8 +11,9 @@ import peewee
 
 from nova0.cli.failure import Failure
 from nova0.config import CONF
-from nova0.controller.db import backends, witness
-from nova0.controller.db.migrations import StoreTooNew
+from nova0.controller.db import witness
+from nova0.controller.db.backends import factory
+from nova0.controller.db.migrations.runner import StoreTooNew
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.db.witness import StoreRefused
@@ -29,10 +30,10 @@ def refusals() -> Iterator[None]:
         raise Failure(f"database error: {' '.join(str(error).split())[:300]}") from error
 
 
-def own(state_path: Path) -> backends.Location:
+def own(state_path: Path) -> factory.Location:
     """Where the store of this machine's controller is. Raises Failure where there is none, or it is another user's."""
     with refusals():
-        location = backends.configured(state_path)
+        location = factory.configured(state_path)
     if state_path.exists() and os.geteuid() not in (0, state_path.stat().st_uid):
         raise Failure(f"only root and the user that runs nova0 can access {state_path}: use sudo")
     refuse_forgotten_option(state_path)
@@ -52,7 +53,7 @@ def refuse_forgotten_option(state_path: Path) -> None:
         )
 
 
-def refuse_foreign_file(location: backends.Location) -> None:
+def refuse_foreign_file(location: factory.Location) -> None:
     """Before it is opened for writing, which changes a file. Raises Failure."""
     if isinstance(location, Path):
         try:
@@ -64,11 +65,11 @@ def refuse_foreign_file(location: backends.Location) -> None:
 
 
 @contextmanager
-def connected(location: backends.Location, *, write: bool = False) -> Iterator[Connection]:
+def connected(location: factory.Location, *, write: bool = False) -> Iterator[Connection]:
     """Raises Failure."""
     if isinstance(location, Path) and not write and not location.is_file():
         raise Failure(f"there is no file {location}: specify a database file or a postgresql:// URL")
-    with refusals(), closing(backends.connect(location, write=write)) as connection:
+    with refusals(), closing(factory.connect(location, write=write)) as connection:
         yield connection
 
 

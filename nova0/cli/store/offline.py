@@ -18,7 +18,8 @@ from nova0.cli.output import show_json, show_table
 from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller.api.application import make_app
-from nova0.controller.db import backends, migrations
+from nova0.controller.db.backends import factory
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
 from nova0.controller.hosts.liveness import unknown_status
 from nova0.controller.identity.assignments import implied
@@ -40,9 +41,9 @@ def store(args: argparse.Namespace, *, stopped: bool = False, migrate: bool = Fa
             except RuntimeError as error:
                 raise Failure(f"{error}; a running controller would not see this change") from None
         with access.connected(location) as connection, connection.snapshot():
-            if migrations.pending(connection) and not migrate:
+            if runner.pending(connection) and not migrate:
                 raise Failure("the database has an older schema: run `nova0 backup`, then `nova0 manage db sync`")
-        yield held.enter_context(closing(backends.open_store(location)))
+        yield held.enter_context(closing(factory.open_store(location)))
 
 
 class _Alone:

@@ -18,7 +18,8 @@ from nova0.cli.output import show_json
 from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller import upkeep
-from nova0.controller.db import ageing, backends, slow_clock
+from nova0.controller.db import ageing, slow_clock
+from nova0.controller.db.backends import factory
 
 
 def run(
@@ -31,7 +32,7 @@ def run(
         raise Failure("deleted_rows_days is 0, which keeps rows forever: specify --days", code=2)
     cutoff = time.time() - days * upkeep.DAY_S
     before = datetime.datetime.fromtimestamp(cutoff, datetime.UTC)
-    with access.refusals(), closing(backends.open_store(access.own(state_path))) as store:
+    with access.refusals(), closing(factory.open_store(access.own(state_path))) as store:
         size = store.size()
         found = store.read(lambda: ageing.count(cutoff))
         ahead_s = time.time() - store.read(slow_clock.shown)

@@ -11,7 +11,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from nova0 import atomic_file
 from nova0.cli import asking
 from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.restoring import unpack_controller
@@ -20,10 +19,13 @@ from nova0.cli.machine import kept_token, processes, role, start, state
 from nova0.cli.output import Progress
 from nova0.cli.store import access
 from nova0.config import CONF
-from nova0.controller.db import backends, migrations, witness
+from nova0.controller.db import witness
+from nova0.controller.db.backends import factory
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer import archive, copying
 from nova0.controller.image import storage
+from nova0.system import atomic_file
 
 GONE_WITHIN_S = 3.0
 _OTHERS = (
@@ -56,7 +58,7 @@ def restore(
         shutil.rmtree(scratch, ignore_errors=True)  # of one that was killed
         scratch.mkdir(mode=0o700)
         held.callback(shutil.rmtree, scratch)
-        location = backends.configured(state_path)
+        location = factory.configured(state_path)
         progress = Progress(quiet)
         try:
             manifest = unpack(scratch, state_path, progress.stage)
@@ -65,7 +67,7 @@ def restore(
             progress.end()
         made = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(manifest.made_at))
         if not keep_store:
-            question = f"Restore the database of {made} into {backends.connect(location).shown}?"
+            question = f"Restore the database of {made} into {factory.connect(location).shown}?"
             asking.confirm(f"{question} Later changes to the database will be lost. Guests keep running.", yes)
         elif witness.look(location, write=False) is None:
             raise Failure("there is no database to keep: set the option `store`, or omit --keep-store")
@@ -95,10 +97,10 @@ def restore(
     }
 
 
-def _checked(scratch: Path, state_path: Path, location: backends.Location) -> witness.Found:
+def _checked(scratch: Path, state_path: Path, location: factory.Location) -> witness.Found:
     """The backup's store, brought to this nova0's schema, if it belongs here."""
     with access.connected(scratch / archive.STORE, write=True) as source:
-        migrations.run(source)
+        runner.run(source)
         with source.snapshot():
             found = copying.present(source)
     root = state_path / "mesh/root.pub"
@@ -112,15 +114,15 @@ def _checked(scratch: Path, state_path: Path, location: backends.Location) -> wi
     access.refuse_forgotten_option(state_path)
     there = None if isinstance(location, Path) else witness.look(location)
     if there is not None and there.cluster not in ("", found.cluster):
-        shown = backends.connect(location).shown
+        shown = factory.connect(location).shown
         raise Failure(f"{shown} contains another cluster's database: nothing was changed; specify an empty database")
     if there is not None:
         with access.connected(location) as target:
-            migrations.pending(target)  # refuses a later nova0's schema, before the controller is stopped
+            runner.pending(target)  # refuses a later nova0's schema, before the controller is stopped
     return found
 
 
-def _put_store(scratch: Path, state_path: Path, location: backends.Location, quiet: bool) -> str:
+def _put_store(scratch: Path, state_path: Path, location: factory.Location, quiet: bool) -> str:
     """Returns where the store that was there is kept; "" where none was."""
     if isinstance(location, Path):
         aside = witness.set_aside(state_path)
@@ -132,7 +134,7 @@ def _put_store(scratch: Path, state_path: Path, location: backends.Location, qui
         with access.connected(scratch / archive.STORE) as source, access.connected(location, write=True) as target:
             _refuse_if_in_use(target)
             if there is not None and not there.copy_of:
-                migrations.run(target)
+                runner.run(target)
                 aside = witness.aside_name(state_path)
                 with access.connected(Path(aside), write=True) as kept:
                     copying.replace(target, kept, lambda _, detail: progress.stage("saving the old database", detail))

@@ -17,7 +17,6 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
 from nova0.controller.api import nova0 as own
-from nova0.controller.api.compute.long_poll import LongPoll
 from nova0.controller.api.placement.service import PlacementService
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
 from nova0.controller.api.service import Service
@@ -28,6 +27,7 @@ from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
 from nova0.controller.api.volume.service import VolumeService
 from nova0.controller.changes.feed import Changes, Feed
+from nova0.controller.compute.long_poll import LongPoll
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.identity.policy import Policy, call_name
 from nova0.controller.identity.tokens import Tokens

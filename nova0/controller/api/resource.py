@@ -44,9 +44,9 @@ from dataclasses import dataclass, field
 from types import ModuleType
 from typing import Any
 
-from nova0.controller import discovery
 from nova0.controller.api.microversion import Version, parse
 from nova0.controller.api.validation import MOST_REPEATED
+from nova0.system import plugins
 
 ByVersion = dict[Version, Any]
 Takes = dict[str, Any] | Callable[[], dict[str, Any]]  # a schema, or what makes it when it is needed
@@ -149,7 +149,7 @@ def routes_of(package: ModuleType) -> list[Route]:
 
     A path may fit two of them, whatever files they stand in. From the left, the first part in which they differ
     decides: a literal wins over a variable, `/servers/detail` over `/servers/<id>`."""
-    return sorted((route for file in discovery.modules(package.__name__) for route in routes_in(file)), key=_variables)
+    return sorted((route for file in plugins.modules(package.__name__) for route in routes_in(file)), key=_variables)
 
 
 def _variables(route: Route) -> list[int]:

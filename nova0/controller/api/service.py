@@ -14,8 +14,7 @@ from urllib.parse import parse_qs
 import bottle
 import msgspec
 
-from nova0 import atomic_file, log, trace
-from nova0.controller import turns
+from nova0 import log
 from nova0.controller.api import authentication, microversion, unimplemented, validation
 from nova0.controller.api.error_bodies import SHAPES
 from nova0.controller.api.http import bodies, connections, request_ids
@@ -29,6 +28,8 @@ from nova0.controller.identity.attempts import TooMany
 from nova0.controller.identity.policy import call_name
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.services import Services
+from nova0.system import atomic_file, cooperative
+from nova0.trace import propagation
 
 LOG = logging.getLogger(__name__)
 TARGET_MOST_BYTES = 8192  # path and query
@@ -160,14 +161,14 @@ class Service:
             identity,
             environ["nova0.request_id"],
             request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID")),
-            trace.received(environ.get("HTTP_TRACEPARENT")),
+            propagation.received(environ.get("HTTP_TRACEPARENT")),
         )
         log.request.set(
             {
                 "request_id": context.request_id,
                 "project_id": context.project_id,
                 "user_id": context.user_id,
-                trace.KEY: context.traceparent,
+                propagation.KEY: context.traceparent,
             }
         )
         self._check_path_project(environ, context.project_id)
@@ -329,7 +330,7 @@ def _made(result: Any, success: int) -> bottle.HTTPResponse:
         result = Answer(result)
     body, status, headers = result.body, result.status or success, dict(result.headers)
     if isinstance(body, (dict, list)):
-        body = turns.encoded(body)
+        body = cooperative.encoded(body)
         headers.setdefault("Content-Type", "application/json")
     elif body is None:
         body = b""

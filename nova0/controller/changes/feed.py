@@ -11,7 +11,7 @@ from gevent.lock import Semaphore
 from nova0.controller.changes import statements
 from nova0.controller.changes.batch import Batch
 from nova0.controller.db.store import Store, Topic
-from nova0.native import Mailbox
+from nova0.system.threads import Mailbox
 
 KEPT = 32  # batches; who is further behind reads everything again
 ASK_S = 0.1  # between two questions of one process

@@ -1,0 +1,1 @@
+"""The compute service: the rules that every front end shares."""

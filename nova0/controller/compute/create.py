@@ -18,16 +18,15 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import declare
-from nova0.controller.compute import block_devices, boot_image, server_groups
+from nova0.controller.compute import block_devices, boot_image, flavors, server_groups
 from nova0.controller.compute import devices as guest_devices
+from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, KeypairRow
 from nova0.controller.db.network_tables import SecurityGroupRow
 from nova0.controller.errors import BadRequest, Forbidden
-from nova0.controller.expiry import times as expiry
-from nova0.controller.flavors import flavors
 from nova0.controller.hosts import zones
 from nova0.controller.network import groups, requested
 from nova0.controller.quota import check

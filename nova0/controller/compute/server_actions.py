@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.compute import instances, preconditions
+from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.conductor.kinds import ANY, Kind, Task
 from nova0.controller.context import RequestContext
@@ -15,7 +16,6 @@ from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict, Forbidden
-from nova0.controller.expiry import times as expiry
 from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
 from nova0.controller.volume.migration import holds

@@ -22,9 +22,10 @@ from nova0.controller.conductor.operation import OperationContext, raise_generat
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
-from nova0.controller.exposure import exposed_ports
 from nova0.controller.hosts import migrations, privacy
+from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
+from nova0.controller.network.wireguard import vpns
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import messages, volumes, work
@@ -32,7 +33,6 @@ from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow, VolumeSnapshotRow
-from nova0.controller.wireguard import vpns
 from nova0.mesh.errors import Busy
 from nova0.objects.states import PowerState, VmState
 
@@ -188,7 +188,7 @@ def _forget(host: str) -> None:
     allocations.forget_host(host)
     vpns.forget_host(host)
     volumes.forget_host(host)
-    exposed_ports.remove_all("host", host)
+    exposure.remove_all("host", host)
     privacy.remember(host)
     HostRow.delete().where(HostRow.host == host).execute()
     DebtRow.delete().where(DebtRow.host == host).execute()

@@ -30,7 +30,7 @@ from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.notifications import outbox
 from nova0.controller.traces.recorder import Recorder
 from nova0.log import request as log_request
-from nova0.native import Mailbox
+from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 

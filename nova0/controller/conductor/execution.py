@@ -37,9 +37,9 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.crashpoints import crash_point
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import VmState
+from nova0.system.crashpoints import crash_point
 from nova0.trace import spans
 
 log = logging.getLogger(__name__)

@@ -5,12 +5,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0 import trace
 from nova0.controller.conductor import kinds, signals
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.trace import propagation
 
 KEPT_ALIKE = 100  # of what costs its user nothing, as lock: the newest of a server
 
@@ -37,7 +37,7 @@ def begin(
         data={
             **(data or {}),
             "action_id": action.id,
-            **({trace.KEY: context.traceparent} if context.traceparent else {}),
+            **({propagation.KEY: context.traceparent} if context.traceparent else {}),
         },
     )
 
@@ -45,7 +45,7 @@ def begin(
 def about(row: OperationRow) -> dict[str, Any]:
     """Whose work an operation is, for its log lines and the calls it makes."""
     ids = {"request_id": row.request_id, "project_id": row.project_id, "user_id": row.user_id}
-    return {**ids, **trace.carried(row.data)}
+    return {**ids, **propagation.carried(row.data)}
 
 
 def record_action(name: str, instance_uuid: str, context: RequestContext, *, finished: bool = False) -> ActionRow:

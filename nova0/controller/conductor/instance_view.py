@@ -9,13 +9,13 @@ import msgspec
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import fitting
 from nova0.controller.network import facade as networks
-from nova0.controller.routing import floating
+from nova0.controller.network.routing import floating
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects import fields
 from nova0.objects.fields import checked, guest_name
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece, Port, in_piece
+from nova0.objects.network.topology import NetworkPiece, Port, in_piece
 
 
 def instance_of(

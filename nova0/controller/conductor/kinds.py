@@ -1,5 +1,5 @@
 """What an operation declares of itself, as plain data: the API makes its route of it, the conductor its work, and the
-comparison with hosts its rules. A file in `controller/operations` is all that an operation needs here.
+comparison with hosts its rules. A file in `controller/compute/operations` is all that an operation needs here.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, ClassVar
 
-from nova0.controller import discovery
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.objects.states import PowerState, TaskState, VmState
+from nova0.system import plugins
 
 ANY = None  # in place of a set of states: all
 IDLE: frozenset[str | None] = frozenset({None})
@@ -118,8 +118,8 @@ class Kind:
 @cache
 def known() -> dict[str, type[Kind]]:
     """Every operation there is, by its kind."""
-    packages = ("nova0.controller.operations", "nova0.controller.volume.operations")
-    return {kind.kind: kind for package in packages for module in discovery.modules(package) for kind in _of(module)}
+    packages = ("nova0.controller.compute.operations", "nova0.controller.volume.operations")
+    return {kind.kind: kind for package in packages for module in plugins.modules(package) for kind in _of(module)}
 
 
 def server_actions() -> dict[str, tuple[str, ServerAction]]:

@@ -13,8 +13,8 @@ from typing import Any, Self, cast
 import msgspec
 import peewee
 
-from nova0.controller import discovery
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.system import plugins
 
 LOG = logging.getLogger(__name__)
 
@@ -238,6 +238,7 @@ def now() -> float:
 def declared() -> list[type[Table]]:
     """Every table there is, for who compares the schema with the code: those of `db` and those that stand in the file
     of their resource."""
-    for package in ("db", "api.network", "consoles", "exposure", "placement", "routing", "volume", "wireguard"):
-        list(discovery.modules(f"nova0.controller.{package}"))
+    packages = "db api.network compute.consoles network network.routing network.wireguard placement volume"
+    for package in packages.split():
+        list(plugins.modules(f"nova0.controller.{package}"))
     return [table for table in Table.__subclasses__() if table.__module__.startswith("nova0.")]

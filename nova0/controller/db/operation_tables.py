@@ -17,7 +17,7 @@ class OperationRow(Table):
 
     id = AutoField()
     uuid = CharField(unique=True, default=new_id)
-    kind = CharField()  # boot, delete, start, ...: a file of controller/operations
+    kind = CharField()  # boot, delete, start, ...: a file of controller/compute/operations
     subject = CharField(index=True)  # what it is about: a server's uuid, where `subject_kind` says so
     state = CharField(default="ready", index=True)  # one of UNFINISHED, or done | failed | cancelled
     step = CharField(null=True)  # the step to be done next, or to be undone; None: the first

@@ -1,7 +1,7 @@
 """The store's own count of seconds, by which tokens, leases and waits are judged: nobody can set it, and it never goes
 back.
 
-It runs with the kernel's boottime (`nova0.clock`), so that a clock of the day that is ahead or behind, or jumps, moves
+It runs with the kernel's boottime (`nova0.system.clock`), so that a clock of the day that is ahead or behind, or jumps, moves
 nothing; only across a restart of the machine the clock of the day says how long that took. It is kept in the store
 with every use that something is forgotten by, so that what was forgotten stays past.
 """
@@ -14,9 +14,9 @@ from typing import Any
 
 import msgspec
 
-from nova0 import clock
-from nova0.clock import Moment
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.system import clock
+from nova0.system.clock import Moment
 
 log = logging.getLogger(__name__)
 NAME = "steady_clock"

@@ -23,10 +23,10 @@ from typing import Any, ClassVar, TypeVar
 
 import peewee
 
-from nova0.controller.db import migrations
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection, Watcher
 from nova0.controller.db.steady_clock import SteadyClock
-from nova0.native import Job, Precedence, Worker
+from nova0.system.threads import Job, Precedence, Worker
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -201,7 +201,7 @@ class Store(ABC):
             worker.stop()
 
     def _open(self, connection: Connection) -> None:
-        migrations.run(connection)
+        runner.run(connection)
         with connection.alone():
             self._mark = connection.commit_mark()
             clock = SteadyClock()

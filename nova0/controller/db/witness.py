@@ -18,10 +18,10 @@ from pathlib import Path
 
 import msgspec
 
-from nova0 import atomic_file
-from nova0.controller.db import backends
+from nova0.controller.db.backends import factory
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreUnavailable
+from nova0.system import atomic_file
 
 LOOK_BYTES = 256 << 20  # a start looks through a store of this size (about a second); `nova0 doctor` through any
 MAGIC = b"SQLite format 3\0"
@@ -84,11 +84,11 @@ def write(state_dir: Path, witness: Witness) -> None:
     atomic_file.write(path_of(state_dir), msgspec.json.encode(witness))
 
 
-def check(state_dir: Path, cluster: str, location: backends.Location | None = None) -> str:
+def check(state_dir: Path, cluster: str, location: factory.Location | None = None) -> str:
     """Before the store is opened: raises StoreRefused where it must not be. Returns a note for people, "" for none.
     `location`: None for the file in `state_dir`."""
     location, witness = location or store_of(state_dir), read(state_dir)
-    path = backends.connect(location).shown
+    path = factory.connect(location).shown
     wanted = witness or Witness()
     found = look(location, LOOK_BYTES)
     if found is None:
@@ -132,13 +132,13 @@ def check(state_dir: Path, cluster: str, location: backends.Location | None = No
     return ""
 
 
-def look(path: backends.Location, most_bytes: int | None = None, *, write: bool = True) -> Found | None:
+def look(path: factory.Location, most_bytes: int | None = None, *, write: bool = True) -> Found | None:
     """What the file is, looked through where it has at most `most_bytes`; None for no store yet (no file, an empty one,
     one without tables). `write` False: where a controller may be at work on it. Raises StoreRefused for what is no
     good store, and for a database that does not answer."""
     if not isinstance(path, Path):
         try:
-            with closing(backends.connect(path)) as connection, connection.snapshot():
+            with closing(factory.connect(path)) as connection, connection.snapshot():
                 return found_in(connection)
         except StoreUnavailable as error:
             raise StoreRefused(str(error)) from None

@@ -14,14 +14,13 @@ import msgspec
 from gevent.pool import Group
 from gevent.util import wrap_errors
 
-from nova0 import clock
 from nova0.config import CONF
 from nova0.controller.compute import server_actions
+from nova0.controller.compute.operations import evacuate
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import compute_services, fence_command, host_records
-from nova0.controller.operations import evacuate
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Member, Status
@@ -30,6 +29,7 @@ from nova0.objects.errors import ControllerUnavailable
 from nova0.objects.host import MOST_VOTERS, SelfFence
 from nova0.objects.instance import opts_in, storage_of
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.system import clock
 
 log = logging.getLogger(__name__)
 RETRY_S = (60.0, 3600.0)  # first and longest pause before a fencing or an evacuation is tried again

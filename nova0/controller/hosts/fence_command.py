@@ -9,9 +9,9 @@ import time
 import gevent
 from oslo_config import cfg
 
-from nova0 import programs
 from nova0.config import CONF, declare
 from nova0.objects.fields import one_line
+from nova0.system import programs
 
 CALL_S = 60.0  # for each call
 OFF_WITHIN_S = 30.0

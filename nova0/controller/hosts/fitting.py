@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from nova0.objects import fields
-from nova0.objects.network import NetworkPiece, NetworkView
+from nova0.objects.network.topology import NetworkPiece, NetworkView
 
 LOG = logging.getLogger(__name__)
 REFUSED = (msgspec.MsgspecError, ValueError, TypeError)

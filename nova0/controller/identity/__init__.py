@@ -1,0 +1,1 @@
+"""The identity service: the rules that every front end shares."""

@@ -9,8 +9,8 @@ import unicodedata
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from nova0.controller.expiry import times
-from nova0.user_text import Text
+from nova0.controller.compute.expiry import times
+from nova0.system.user_text import Text
 
 MAX_ROWS, MAX_ERRORS = 2000, 10
 MIN_USEFUL_RAM_MB = 64

@@ -16,9 +16,9 @@ from cryptography.fernet import Fernet, InvalidToken
 from cryptography.hazmat.primitives.hashes import SHA1
 from cryptography.hazmat.primitives.twofactor.totp import TOTP
 
-from nova0 import atomic_file
 from nova0.controller.db.identity_tables import CredentialRow
 from nova0.controller.errors import ApiError
+from nova0.system import atomic_file
 
 KEY_FILE = "secrets/credential.key"
 TOTP_DIGITS, TOTP_STEP_S = 6, 30

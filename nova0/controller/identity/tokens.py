@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 import msgspec
 from cryptography.fernet import Fernet, InvalidToken
 
-from nova0 import atomic_file
+from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
     CredentialRow,
@@ -35,8 +35,8 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.store import Store
-from nova0.controller.expiry import times as expiry
 from nova0.controller.identity.assignments import Role, Roles, implied, role_ids
+from nova0.system import atomic_file
 
 T = TypeVar("T")
 LIFETIME_S = 4 * 3600

@@ -1,0 +1,1 @@
+"""The image service: the rules that every front end shares."""

@@ -20,7 +20,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image import storage
 from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.base import ImageStoreFailed, Watch
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 IN_USE_S = 60.0  # after it was asked for a file stays so long: who asked has yet to open it

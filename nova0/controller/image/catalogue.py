@@ -14,9 +14,9 @@ from nova0.controller.db.image_tables import ImageMemberRow, ImageRemovalRow, Im
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
 from nova0.controller.image.stores.http import HttpStore
-from nova0.native import offload
 from nova0.objects import fields
 from nova0.objects.image import ImageRef
+from nova0.system.threads import offload
 
 _AWAITING = ("queued", "saving")  # an upload may begin before a starting controller requeues
 

@@ -21,7 +21,7 @@ import gevent
 from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
-from nova0.native import let_others, offload
+from nova0.system.threads import let_others, offload
 
 MOST_REDIRECTS = 5
 MOST_ADDRESSES = 4  # of one name that are tried

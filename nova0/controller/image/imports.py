@@ -32,7 +32,7 @@ from nova0.controller.image.stores.http import HttpStore
 from nova0.controller.quota import images as quota
 from nova0.controller.services import Services
 from nova0.disk_image.layout import BadFormat
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 TASKS_KEPT = 10  # of one image

@@ -22,10 +22,10 @@ from typing import IO
 
 import gevent
 
-from nova0 import atomic_file
 from nova0.controller.db.store import CommitUnknown
 from nova0.disk_image import inspection
-from nova0.native import offload
+from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 

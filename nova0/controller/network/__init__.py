@@ -1,0 +1,1 @@
+"""The network service: the rules that every front end shares."""

@@ -13,9 +13,9 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import PortBindingRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network.revision import touch
+from nova0.controller.network.routing import floating
+from nova0.controller.network.routing.tables import NetworkAgentRow
 from nova0.controller.network.server_ports import OF_SERVER
-from nova0.controller.routing import floating
-from nova0.controller.routing.tables import NetworkAgentRow
 
 _BOUND = (
     'SELECT "id", "network_id", "revision", "host", "active", '  # noqa: S608 - words of our own

@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
 from nova0.controller.network import addresses
 from nova0.controller.network.extensions import dns, ipv6
-from nova0.objects.network import FixedIpv4, FixedIpv6, HostRoute, Route
+from nova0.objects.network.topology import FixedIpv4, FixedIpv6, HostRoute, Route
 
 
 def describe(ips: list[str], network: NetworkRow, subnets: list[SubnetRow]) -> tuple[FixedIpv4 | FixedIpv6, ...]:

@@ -12,7 +12,7 @@ from nova0.controller import errors
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.network_tables import AddressGroupRow, DefaultRuleRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.network import revision
-from nova0.objects.network import Rule
+from nova0.objects.network.topology import Rule
 
 DEFAULT = "default"
 PARENT = "PARENT"  # as the remote group of a default rule: the group that gets the rule

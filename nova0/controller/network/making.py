@@ -16,8 +16,8 @@ from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses
 from nova0.controller.network.extensions import ipv6
-from nova0.controller.routing.tables import RouterRow
-from nova0.controller.wireguard import underlay
+from nova0.controller.network.routing.tables import RouterRow
+from nova0.controller.network.wireguard import underlay
 
 FIRST_VNI = 1001  # below: left to people who run VXLAN of their own on these hosts
 LAST_VNI = 2**23 - 1  # above: the links of routers

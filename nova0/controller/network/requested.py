@@ -10,7 +10,7 @@ from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, Port
 from nova0.controller.network import addresses, gateway_ports, making, sharing
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.physical import segments
-from nova0.controller.routing import external
+from nova0.controller.network.routing import external
 
 Wanted = list[dict[str, Any]]  # [{"uuid" | "port", "fixed_ip"?, "tag"?}]
 

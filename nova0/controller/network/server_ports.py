@@ -13,7 +13,7 @@ from nova0.controller.network import addresses, making
 from nova0.controller.network.groups import ids_of
 from nova0.controller.network.requested import usable
 from nova0.controller.network.revision import networks_naming, ports_changed
-from nova0.controller.routing import floating
+from nova0.controller.network.routing import floating
 
 # written out as in Table.one: every step of a boot asks; device_id alone is a free text of its maker
 OF_SERVER = '"device_id" = ? AND substr("device_owner", 1, 8) = \'compute:\''

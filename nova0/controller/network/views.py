@@ -18,11 +18,11 @@ from nova0.controller.network import addresses, fixed_ips, gateway_ports, making
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
 from nova0.controller.network.physical import segments
-from nova0.controller.routing import reach
-from nova0.controller.routing.views import of_network as routing_of
+from nova0.controller.network.routing import reachability
+from nova0.controller.network.routing.views import of_network as routing_of
 from nova0.objects import fields
 from nova0.objects.fields import guest_name
-from nova0.objects.network import (
+from nova0.objects.network.topology import (
     AddressPair,
     DhcpOption,
     HostRoute,
@@ -128,7 +128,7 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
 def carried_by(host: str) -> list[str]:
     """Ids of the networks `host` must carry: those with a port bound there, active or not, and those of its
     routers."""
-    return reach.networks_of(host)
+    return reachability.networks_of(host)
 
 
 def views_for(host: str) -> list[NetworkView]:

@@ -10,7 +10,7 @@ import msgspec
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.objects.flavor import Flavor
-from nova0.objects.network import tap_name
+from nova0.objects.network.topology import tap_name
 from nova0.objects.states import PowerState
 
 _ADDRESSES = """

@@ -11,8 +11,8 @@ from gevent.event import Event
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.notifications import outbox
 from nova0.mesh.bus import Bus
-from nova0.native import Mailbox
 from nova0.rpcapi.notifications import NotificationsAPI
+from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 GATHER_S = 0.2  # what is written within this is read together

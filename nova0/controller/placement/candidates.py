@@ -10,7 +10,7 @@ from itertools import product
 
 from nova0.controller.errors import BadRequest
 from nova0.controller.placement.providers import Provider
-from nova0.native import let_others
+from nova0.system.threads import let_others
 
 SHARES = "MISC_SHARES_VIA_AGGREGATE"
 MOST_TRIED = 100_000  # combinations of providers, for one request

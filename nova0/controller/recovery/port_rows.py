@@ -6,11 +6,11 @@ from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, Port
 from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.network import addresses, groups, making, server_ports, sharing
 from nova0.controller.network.revision import ports_changed
-from nova0.controller.routing import floating
-from nova0.controller.routing.tables import FloatingIpRow
+from nova0.controller.network.routing import floating
+from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.objects.backup import SavedServer
 from nova0.objects.instance import Instance
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 
 
 def refuse_taken_addresses(instance: Instance) -> None:

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from nova0.controller.compute.operations.recover import Recover
 from nova0.controller.compute.server_actions import system_context
 from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.conductor.operation import OperationContext, set_instance
@@ -16,7 +17,6 @@ from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow, 
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import ApiError
 from nova0.controller.network import facade as networks
-from nova0.controller.operations.recover import Recover
 from nova0.controller.recovery import port_rows, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments, snapshots, work

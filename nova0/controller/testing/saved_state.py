@@ -5,11 +5,11 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
 from nova0.controller.image import storage
-from nova0.native import offload
+from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 
 class SavedState:

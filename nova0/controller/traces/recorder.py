@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from nova0 import log, trace
+from nova0 import log
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.trace import spans
+from nova0.trace import propagation, spans
 from nova0.trace.spans import Span, Trace
 
 
@@ -33,7 +33,7 @@ class Recorder:
 
     def operation(self, row: OperationRow) -> Span:
         """For `with`: the span of an operation, the same each time it is taken up."""
-        traceparent = row.data.get(trace.KEY) if isinstance(row.data, dict) else None
+        traceparent = row.data.get(propagation.KEY) if isinstance(row.data, dict) else None
         kept = self._of(row.request_id, row.project_id, traceparent)
         if row.uuid in kept.operations:
             return kept.operations[row.uuid]
@@ -44,7 +44,7 @@ class Recorder:
 
     def _of(self, request_id: str, project_id: str, traceparent: object) -> Trace:
         kept = self.kept.of(request_id, project_id)
-        if not kept.trace_id and (known := trace.parse(traceparent)):
+        if not kept.trace_id and (known := propagation.parse(traceparent)):
             kept.trace_id = known[0]
         return kept
 

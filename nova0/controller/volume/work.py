@@ -7,7 +7,6 @@ from typing import Any
 
 import msgspec
 
-from nova0 import trace
 from nova0.controller.conductor import signals
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
@@ -16,6 +15,7 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
+from nova0.trace import propagation
 
 MIGRATING = ("migrating", "completing")
 
@@ -41,7 +41,7 @@ def begin(
         user_id=context.user_id,
         project_id=about.project_id,
         supersedes=supersedes,
-        data=data | ({trace.KEY: context.traceparent} if context.traceparent else {}),
+        data=data | ({propagation.KEY: context.traceparent} if context.traceparent else {}),
     )
 
 

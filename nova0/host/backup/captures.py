@@ -16,10 +16,10 @@ from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import storage_daemon
 from nova0.mesh.errors import BadArguments, MeshError
-from nova0.native import offload
 from nova0.objects.backup import CapturedDisk, CaptureStatus, Chunk, DiskFormat
 from nova0.objects.devices import FirmwareState
 from nova0.objects.errors import CaptureInterrupted, DriverError, NoSpace
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 PREFIX = "capture-"

@@ -12,9 +12,9 @@ import msgspec
 from nova0.host.disk import ownership
 from nova0.host.disk.copies import QemuImg, header_size
 from nova0.host.disk.ownership import Owner
-from nova0.native import offload
 from nova0.objects.backup import MAX_CHUNK_BYTES, MAX_EXTENTS, CapturedDisk, Chunk, DiskFormat, Extent
 from nova0.objects.errors import DriverError
+from nova0.system.threads import offload
 
 WINDOW_BYTES = 4 << 30  # One run of qemu-img maps this much of the disk.
 

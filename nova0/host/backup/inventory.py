@@ -8,7 +8,7 @@ import msgspec
 
 from nova0.host.guests.guests import Guests
 from nova0.host.volumes.volumes import Volumes
-from nova0.objects.network import without_rules
+from nova0.objects.network.topology import without_rules
 from nova0.objects.recovery import PAGE_SIZE, ServerCopy, VolumeCopy
 
 MAX_PAGE_BYTES = 2 << 20

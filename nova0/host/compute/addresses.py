@@ -12,7 +12,7 @@ from gevent.pool import Pool
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import Record
 from nova0.objects.errors import DriverError, NetworkError, NotSupported
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
 
 LOG = logging.getLogger(__name__)

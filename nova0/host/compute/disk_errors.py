@@ -13,8 +13,8 @@ from gevent.event import Event
 
 from nova0.host.guests.guests import Guests
 from nova0.host.virt.driver import Found
-from nova0.native import offload
 from nova0.objects.errors import DriverError
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 LOOK_S = 5.0  # how often the disk is looked at while guests wait

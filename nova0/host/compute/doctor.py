@@ -10,11 +10,11 @@ from pathlib import Path
 import gevent
 import msgspec
 
-from nova0 import programs
 from nova0.config import CONF
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding
 from nova0.objects.diagnostics import MOST_CHECKS, Check, CheckState
 from nova0.objects.fields import one_line
+from nova0.system import programs
 
 WITHIN_S = 45.0  # less than its call may take
 _STATES: dict[str, CheckState] = {OK: "ok", WARNING: "warning", BLOCKS: "failed"}

@@ -13,7 +13,6 @@ from gevent.util import wrap_errors
 from msgspec.structs import replace
 from oslo_config import cfg
 
-from nova0 import clock
 from nova0.config import CONF, declare
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.lease import is_evacuated_automatically
@@ -25,6 +24,7 @@ from nova0.objects.instance import opts_in
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system import clock
 
 LOG = logging.getLogger(__name__)
 RENEWALS = 6  # within one lease; each question may take as long as the pause between two

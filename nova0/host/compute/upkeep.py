@@ -8,16 +8,16 @@ from collections.abc import Callable
 
 import gevent
 
-from nova0.clock import until_next
 from nova0.host.compute.addresses import Addresses
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import Record
 from nova0.mesh.errors import MeshError
-from nova0.native import let_others
 from nova0.objects.errors import DriverError, NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.states import PowerState
+from nova0.system.clock import until_next
+from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 LOOK_S = 3.0  # between looks, which ask the kernel for changes and whether files are there

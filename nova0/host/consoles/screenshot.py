@@ -7,9 +7,9 @@ import zlib
 
 import gevent
 
-from nova0 import native
 from nova0.objects.errors import DriverError
 from nova0.relay import End
+from nova0.system import threads
 
 WITHIN_S = 10.0
 MOST_PIXELS = 4096 * 2400
@@ -23,7 +23,7 @@ def take(host: str, screen: End) -> bytes:
     try:
         with gevent.Timeout(WITHIN_S, ValueError(f"the VNC server sent no image within {WITHIN_S:g} s")):
             width, height, pixels = _Client(screen).picture()
-        png = native.offload(_png, width, height, pixels)
+        png = threads.offload(_png, width, height, pixels)
         if len(png) > MOST_BYTES:
             raise ValueError(f"the image is larger than {MOST_BYTES >> 20} MiB")
     except ValueError as error:
@@ -84,7 +84,7 @@ class _Client:
                     line, at = self._read(4 * across), 4 * (row * width + x)
                     if size == (width, height):
                         pixels[at : at + len(line)] = line
-                    native.let_others()
+                    threads.let_others()
                 drawn += across * down
             if size != (width, height):
                 return size

@@ -7,10 +7,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from nova0 import atomic_file, programs
-from nova0.native import offload
 from nova0.objects.errors import DriverError, NoSpace
 from nova0.objects.instance import BlankDisk
+from nova0.system import atomic_file, programs
+from nova0.system.threads import offload
 
 TIMEOUT_S = 120
 

@@ -10,7 +10,7 @@ from pathlib import Path, PurePosixPath
 
 import pycdlib
 
-from nova0 import atomic_file
+from nova0.system import atomic_file
 
 LABEL = "config-2"
 

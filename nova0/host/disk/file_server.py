@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 
 from gevent import monkey
 
-from nova0 import native
-from nova0.native import Aside
+from nova0.system import threads
+from nova0.system.threads import Aside
 
 T = TypeVar("T")
 MAX_THREADS = 16
@@ -38,7 +38,7 @@ def call(function: Callable[..., T], path: Path, *args: Any, **named: Any) -> T:
 def slow_call(function: Callable[..., T], path: Path, *args: Any, **named: Any) -> T:
     """Return `function(path, ...)` from a thread. A remote path does not occupy the threads for local files."""
     bound = partial(function, path, *args, **named)
-    return offload(bound) if is_remote(path) else native.offload(bound)
+    return offload(bound) if is_remote(path) else threads.offload(bound)
 
 
 def exists(path: Path) -> bool:

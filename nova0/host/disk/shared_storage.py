@@ -22,15 +22,15 @@ import gevent
 from gevent.util import wrap_errors
 from oslo_config import cfg
 
-from nova0 import atomic_file
 from nova0.config import declare
 from nova0.host.disk import file_server, ownership
 from nova0.host.disk.ownership import Owner
-from nova0.native import Aside
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.instance import storage_of
+from nova0.system import atomic_file
+from nova0.system.threads import Aside
 
 T = TypeVar("T")
 ID_FILE = "storage-id"  # at its top, and among this host's records

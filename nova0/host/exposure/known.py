@@ -11,11 +11,11 @@ import gevent
 import msgspec
 from gevent.event import AsyncResult
 
-from nova0 import atomic_file
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.exposed import ExposedPort
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 APART_S = 0.25  # between two questions to the controller, however many connections wait for an answer

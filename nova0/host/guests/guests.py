@@ -28,13 +28,13 @@ from nova0.host.guests.volumes import Volumes
 from nova0.host.image.cache import ImageCache
 from nova0.host.virt.driver import Driver, Found, disk_name
 from nova0.host.volumes.connectors import Connectors
-from nova0.native import let_others
 from nova0.objects.errors import InstanceNotFound, Stale
 from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
 from nova0.objects.instance import Instance, storage_of
 from nova0.objects.states import PowerState
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system.threads import let_others
 
 POLL_S = 2.0  # between looks at a guest that is to stop, should its event be lost
 MOST_REASON = 1024  # characters of why a guest does not run

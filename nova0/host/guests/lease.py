@@ -13,12 +13,12 @@ from pathlib import Path
 import msgspec
 from oslo_config import cfg
 
-from nova0 import atomic_file, clock
 from nova0.config import CONF, declare
-from nova0.native import offload
 from nova0.objects.errors import StartRefused
 from nova0.objects.host import SelfFence
 from nova0.objects.instance import Instance, opts_in
+from nova0.system import atomic_file, clock
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 FILE = "lease"  # in the records' directory

@@ -15,15 +15,15 @@ from gevent import socket
 from gevent.event import Event
 from gevent.lock import RLock
 
-from nova0 import atomic_file
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ControllerUnavailable, NetworkError
 from nova0.objects.host import Trouble
-from nova0.objects.network import NetworkPiece, NetworkView, Port, whole
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkPiece, NetworkView, Port, whole
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 RETRY_S = (1.0, 30.0)  # first and longest pause between attempts that fail

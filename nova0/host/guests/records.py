@@ -1,6 +1,6 @@
 """What this host remembers of its instances, on disk before it acts: instance, generation, lease, tombstones.
 
-One file an instance, written whole (`nova0.atomic_file`); tombstones are lines appended to one file. No hypervisor
+One file an instance, written whole (`nova0.system.atomic_file`); tombstones are lines appended to one file. No hypervisor
 and no network may enter.
 """
 
@@ -16,13 +16,13 @@ from pathlib import Path
 import msgspec
 from gevent.lock import RLock
 
-from nova0 import atomic_file
 from nova0.mesh.errors import BadArguments
-from nova0.native import offload
 from nova0.objects.errors import DriverError
 from nova0.objects.host import LocalAction
 from nova0.objects.instance import Instance
 from nova0.objects.volume import Mirror
+from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 

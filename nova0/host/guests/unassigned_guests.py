@@ -16,11 +16,11 @@ import msgspec
 from gevent.lock import RLock
 from oslo_config import cfg
 
-from nova0 import clock
-from nova0.clock import Moment
 from nova0.config import CONF, declare
 from nova0.host.guests.records import Records
 from nova0.objects.host import UnassignedGuest
+from nova0.system import clock
+from nova0.system.clock import Moment
 
 LOG = logging.getLogger(__name__)
 FILE = "disowned"  # in the records' directory

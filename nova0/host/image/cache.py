@@ -21,7 +21,6 @@ import gevent
 from gevent.event import AsyncResult, Event
 from oslo_config import cfg
 
-from nova0 import atomic_file, clock
 from nova0.config import CONF, declare
 from nova0.disk_image import inspection
 from nova0.disk_image.layout import BadFormat
@@ -32,10 +31,11 @@ from nova0.mesh.errors import Busy, CallTimeout, FileIncomplete, MeshError, Unre
 from nova0.mesh.streams.files import Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST
-from nova0.native import offload
 from nova0.objects.errors import ImageUnusable, NoSpace
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.rpcapi.images import ImagesAPI
+from nova0.system import atomic_file, clock
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 GIB = 1024**3

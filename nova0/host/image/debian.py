@@ -18,8 +18,8 @@ from collections import deque
 from collections.abc import Callable
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.image.tiny.packages import CannotBuild
+from nova0.system import atomic_file
 
 USER = "debian"
 PROPERTIES = {"os_distro": "debian", "os_admin_user": USER, "architecture": "x86_64"}

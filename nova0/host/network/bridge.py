@@ -14,7 +14,7 @@ from nova0.host.network import links
 from nova0.host.network.firewall.packets import VXLAN_PORT
 from nova0.host.network.namespace import settle
 from nova0.objects.fields import reachable
-from nova0.objects.network import Neighbour, NetworkView, Port, link_local
+from nova0.objects.network.topology import Neighbour, NetworkView, Port, link_local
 
 LOG = logging.getLogger(__name__)
 # nf_call_iptables: what is bridged here, and only here, passes the stateful rules

@@ -13,7 +13,6 @@ from pathlib import Path
 import msgspec
 from oslo_config import cfg
 
-from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.network import forwarding, links
 from nova0.host.network.bridge import Bridges
@@ -28,7 +27,8 @@ from nova0.host.network.routers import devices
 from nova0.host.network.routers.routers import Routers
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of
-from nova0.objects.network import NetworkView, Port
+from nova0.objects.network.topology import NetworkView, Port
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.network.firewall.nft import Ruleset, hook
-from nova0.objects.network import METADATA, METADATA6, NetworkView
+from nova0.objects.network.topology import METADATA, METADATA6, NetworkView
 
 GUEST_PORT = 80
 

@@ -18,12 +18,12 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
-from nova0 import atomic_file, programs
 from nova0.host.network.links import entering
 from nova0.host.network.requirements import PATH
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
-from nova0.objects.network import METADATA, NetworkView, Port, Subnet, Subnet6
+from nova0.objects.network.topology import METADATA, NetworkView, Port, Subnet, Subnet6
+from nova0.system import atomic_file, programs
 
 LEASE_TIME = "24h"
 LEASE_TIME6 = "10m"  # a lease is of a client's identifier: a guest that was rebuilt has another, and waits so long

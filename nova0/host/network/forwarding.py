@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.network import links
 from nova0.host.network.firewall.nft import Set, Table, hook
+from nova0.system import atomic_file
 
 FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

@@ -13,14 +13,14 @@ import ipaddress
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.network import compat, links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.firewall import namespaces, nft
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace, settle
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import METADATA, METADATA6, NetworkView, link_local
+from nova0.objects.network.topology import METADATA, METADATA6, NetworkView, link_local
+from nova0.system import atomic_file
 
 UPLINKS = ipaddress.ip_network("169.254.0.0/17")  # nobody's guests may have it, and no neighbour routes it
 MOST = UPLINKS.num_addresses // 2 - 1

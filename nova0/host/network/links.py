@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from nova0 import programs
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
+from nova0.system import programs
 
 EVERY_OTHER = "00:00:00:00:00:00"  # in the entries of a tunnel: for each MAC that has none
 

@@ -18,7 +18,6 @@ from pathlib import Path
 import msgspec
 from gevent.lock import RLock
 
-from nova0 import atomic_file
 from nova0.host.network import forwarding, links, requirements, shaping
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
@@ -34,9 +33,10 @@ from nova0.host.network.wireguard.vpns import Vpns
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of, one_line
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
-from nova0.objects.network import NetworkView, Port, kept_view
 from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView, Port, kept_view
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 MEMBERS = "members"  # a file: addresses of the cluster's machines as last received, good until they come again

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from gevent import socket
 
-from nova0.native import apart
+from nova0.system.threads import apart
 
 T = TypeVar("T")
 _CLONE_NEWNET = 0x40000000

@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.wireguard.underlay import Underlay
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
-from nova0.objects.network import NetworkView, Port
 from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView, Port
 
 
 class NetworkDriver(ABC):

@@ -10,13 +10,13 @@ from pathlib import Path
 import gevent
 import msgspec
 
-from nova0 import atomic_file
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.objects.errors import NetworkError, NotSupported
 from nova0.objects.host import Carries
-from nova0.objects.network import NetworkView, Port
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView, Port
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 

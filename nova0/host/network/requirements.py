@@ -6,9 +6,9 @@ import os
 import shutil
 from pathlib import Path
 
-from nova0 import programs
 from nova0.host.network.namespace import Namespace
 from nova0.objects.errors import NetworkError
+from nova0.system import programs
 
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"  # where a plain user's or su's path does not look
 PROGRAMS = (

@@ -4,7 +4,7 @@ in at the tap, where nothing can wait: it is led through a device of its own (if
 from __future__ import annotations
 
 from nova0.host.network import links
-from nova0.objects.network import BandwidthLimit, Port
+from nova0.objects.network.topology import BandwidthLimit, Port
 
 LATENCY_MS = 50  # a packet that would wait longer is dropped
 BURST_S = 0.02  # of the rate, where the limit names no burst

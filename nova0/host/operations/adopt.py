@@ -16,7 +16,6 @@ import msgspec
 from gevent.event import Event
 from oslo_config import cfg
 
-from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.lease import is_evacuated_automatically
@@ -25,11 +24,12 @@ from nova0.host.operations import by_person
 from nova0.host.operations.delete import remove, remove_unassigned
 from nova0.host.operations.start import start
 from nova0.mesh.errors import StoreMismatch, Unreachable
-from nova0.native import let_others
 from nova0.objects.errors import ControllerUnavailable, NetworkError, StartRefused
 from nova0.objects.host import GuestInfo
 from nova0.objects.instance import Instance
-from nova0.objects.network import without_rules
+from nova0.objects.network.topology import without_rules
+from nova0.system import atomic_file
+from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 RETRY_S = (0.5, 10.0)  # first and longest pause while the controller does not answer

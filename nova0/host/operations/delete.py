@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import shutil
 
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
-from nova0.native import offload
 from nova0.objects.errors import DriverError, NetworkError, Stale, VolumeError
 from nova0.objects.instance import storage_of
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import offload
 
 
 def delete(guests: Guests, uuid: str, generation: int) -> None:

@@ -14,8 +14,6 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from nova0 import atomic_file
-from nova0.crashpoints import crash_point
 from nova0.host.disk import file_server, ownership
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import checked_uuid
@@ -24,10 +22,12 @@ from nova0.host.virt.driver import config_drive_name, disk_name, nvram_name
 from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
-from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale
 from nova0.objects.fields import STRIDE
 from nova0.objects.instance import Instance, blank_prefix
+from nova0.system import atomic_file
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import offload
 
 
 def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> str:

@@ -7,8 +7,6 @@ import logging
 import time
 from functools import partial
 
-from nova0 import atomic_file
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.live_migrations import (
     ARRIVED,
@@ -27,13 +25,15 @@ from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments, NotAllowed
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
-from nova0.native import offload
 from nova0.objects.errors import DriverError, Stale
 from nova0.objects.host import MigrationMode
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkView
 from nova0.objects.network.connections import TrackedConnection
+from nova0.objects.network.topology import NetworkView
 from nova0.objects.states import TargetOrder, TargetState
+from nova0.system import atomic_file
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import Guests
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
+from nova0.system.crashpoints import crash_point
 
 
 def attach(guests: Guests, uuid: str, generation: int, port_id: str) -> None:

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.live_migrations import (
     ARRIVED,
@@ -32,12 +31,13 @@ from nova0.mesh.errors import BadArguments, CallTimeout, MeshError, StreamBroken
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import Role
-from nova0.native import offload
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import MigrationMode, MigrationProgress
 from nova0.objects.states import MigrationWish, PowerState, SourceState
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 WATCH_S = 0.5

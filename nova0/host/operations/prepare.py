@@ -12,7 +12,6 @@ from pathlib import Path
 import gevent
 from gevent.util import wrap_errors
 
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import Record, without_password
 from nova0.host.metadata import vendor_data
@@ -22,8 +21,9 @@ from nova0.objects.host import GuestInfo
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, storage_of
 from nova0.objects.metadata import config_drive_tree
-from nova0.objects.network import NetworkView
+from nova0.objects.network.topology import NetworkView
 from nova0.objects.states import PowerState
+from nova0.system.crashpoints import crash_point
 
 LOOK_S = 1.0  # between looks whether it is still wanted, while waiting for a turn
 

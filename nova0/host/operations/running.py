@@ -8,9 +8,9 @@ import time
 from msgspec.structs import replace
 
 from nova0.host.guests.guests import Guests
-from nova0.native import let_others
 from nova0.objects.diagnostics import Diagnostics
 from nova0.objects.errors import DriverError, InstanceNotFound, NotSupported
+from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 

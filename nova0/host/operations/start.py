@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import time
 
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import Guests
 from nova0.host.operations.prepare import redefine
 from nova0.host.virt.driver import Found
@@ -17,6 +16,7 @@ from nova0.mesh.errors import Busy, CallTimeout, Unreachable
 from nova0.objects.errors import ControllerUnavailable, Stale, StartRefused
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState
+from nova0.system.crashpoints import crash_point
 
 
 def start(guests: Guests, uuid: str, generation: int) -> GuestInfo:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from nova0.crashpoints import crash_point
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import Mirroring, Record, checked_uuid
 from nova0.host.virt.volumes import VolumeSource
@@ -13,6 +12,7 @@ from nova0.objects.errors import ControllerUnavailable, DriverError, NotSupporte
 from nova0.objects.instance import Instance
 from nova0.objects.states import PowerState
 from nova0.objects.volume import Mirror
+from nova0.system.crashpoints import crash_point
 
 
 def change(guests: Guests, uuid: str, generation: int) -> None:

@@ -26,7 +26,7 @@ from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import BlankDisk, Instance
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
 from nova0.trace import spans
 

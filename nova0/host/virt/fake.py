@@ -18,7 +18,6 @@ import gevent
 import msgspec
 from oslo_config import cfg
 
-from nova0 import atomic_file
 from nova0.config import CONF, declare
 from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent, nvram_name
 from nova0.host.virt.fake_consoles import FakeConsoles
@@ -30,9 +29,10 @@ from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, 
 from nova0.objects.errors import DriverError, InstanceNotFound
 from nova0.objects.host import Hardware, HostState, MigrationProgress
 from nova0.objects.instance import Instance
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState, SourceState
 from nova0.relay import End
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",

@@ -24,10 +24,10 @@ from nova0.host.volumes import peer_sockets, storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.encryption import unlocking
 from nova0.host.volumes.storage_daemon import Command, StorageDaemon
-from nova0.native import let_others
 from nova0.objects.errors import NoSpace, VolumeError
 from nova0.objects.fields import Uuid
 from nova0.objects.volume import Connection, FakeTarget, NbdTarget, RbdTarget
+from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 # Below state_path: for guests, and for us alone. Guests of nova0's own libvirtd see only a few folders, such as images.

@@ -13,16 +13,16 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from gevent.lock import RLock
 
-from nova0 import atomic_file
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import MeshError
-from nova0.native import offload
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import tls_name
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.volume import VolumeAPI
+from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 ENDS = ("server", "client")  # QEMU looks for a key and a certificate under each of these names
 _WHOLE = "issued"  # the file that is written last: to whom, and by whom

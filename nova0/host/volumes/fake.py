@@ -7,11 +7,11 @@ from pathlib import Path
 
 import msgspec
 
-from nova0 import atomic_file
 from nova0.host.volumes.driver import Check, Image, Machine, VolumeDriver
 from nova0.objects.errors import ImageUnusable, NoSpace, VolumeNotFound
 from nova0.objects.fields import Size, Uuid
 from nova0.objects.volume import CopyFormat, Export, FakeTarget, Pool, Source, Volume
+from nova0.system import atomic_file
 
 TOTAL_GB = 100_000
 CLUSTER = 512

@@ -13,10 +13,10 @@ from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.driver import Check, Image
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
-from nova0.native import offload
 from nova0.objects.errors import ImageUnusable
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import Volume
+from nova0.system.threads import offload
 
 TABLES_BYTES = 16 * 1024**2  # a qcow2 file has less than this and a hundredth beside its data
 

@@ -10,10 +10,10 @@ from typing import Literal
 import msgspec
 from gevent.lock import RLock
 
-from nova0 import atomic_file
-from nova0.native import offload
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import Volume
+from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 FOLDER = "volume-records"  # below state_path
 RESERVE = 256 * 1024  # bytes

@@ -28,7 +28,7 @@ from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import peer_sockets
 from nova0.objects.errors import NoSpace, VolumeError
-from nova0.system_packages import install_hint
+from nova0.system.packages import install_hint
 
 LOG = logging.getLogger(__name__)
 PROGRAM, PACKAGE = "qemu-storage-daemon", "qemu-system-common"

@@ -13,21 +13,21 @@ import gevent
 from gevent.event import Event
 from msgspec.structs import replace
 
-from nova0 import atomic_file
-from nova0.crashpoints import crash_point
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
 from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
-from nova0.native import let_others, offload
 from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import CaptureInterrupted, ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume, VolumeKey
+from nova0.system import atomic_file
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import let_others, offload
 
 LOG = logging.getLogger(__name__)
 UPKEEP_S = 0.25

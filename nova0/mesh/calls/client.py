@@ -14,7 +14,6 @@ from gevent.event import AsyncResult
 from gevent.hub import Waiter
 from gevent.pool import Pool
 
-from nova0 import trace
 from nova0.mesh import wire
 from nova0.mesh.calls import dispatcher as dispatch
 from nova0.mesh.calls.balancer import Balancer
@@ -42,6 +41,7 @@ from nova0.mesh.membership.this_node import ThisNode
 from nova0.mesh.mesh_api import MeshAPI
 from nova0.mesh.surface import Role, Timeout
 from nova0.mesh.transport.link import Link, Pending
+from nova0.trace import propagation
 
 LOG = logging.getLogger(__name__)
 MOST_ASKED = 128  # nodes asked at once
@@ -153,7 +153,7 @@ class CallClient:
         """The encoded result. `node` names one process; else the topic, at `host` if given. `plain` and
         `delegated_roles` as in wire.Call. Who answered is added to `answered_by`. Counted; each call is a span of its
         own of the trace it belongs to."""
-        context = trace.onward(context)
+        context = propagation.onward(context)
         tally, started = self._this.counts.calls_to(topic, method), time.monotonic()
         named = request_id is not None
         number = 0

@@ -20,14 +20,14 @@ import msgspec
 from gevent.event import AsyncResult
 from msgspec import Struct
 
-from nova0 import clock
-from nova0.clock import Moment
-from nova0.crashpoints import crash_point
 from nova0.mesh import wire
 from nova0.mesh.codec import wire_form
 from nova0.mesh.errors import BadArguments, Busy, Cancelled, OutcomeUnknown
 from nova0.mesh.trust.keys import write_secret
-from nova0.native import Job, Worker
+from nova0.system import clock
+from nova0.system.clock import Moment
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import Job, Worker
 
 LOG = logging.getLogger(__name__)
 MOST = 20_000  # records kept; over it new work gets Busy

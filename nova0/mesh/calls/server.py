@@ -18,8 +18,6 @@ import gevent
 import msgspec
 import zmq
 
-from nova0.clock import until_next
-from nova0.crashpoints import crash_point
 from nova0.mesh import legacy, wire
 from nova0.mesh.calls import dispatcher as dispatch
 from nova0.mesh.calls.dispatcher import Dispatcher, Handler
@@ -38,6 +36,8 @@ from nova0.mesh.transport.zap import peer_address, source, user_id
 from nova0.mesh.trust.keys import key_bytes, key_text
 from nova0.mesh.trust.operators import Operators
 from nova0.mesh.trust.stores import Stores
+from nova0.system.clock import until_next
+from nova0.system.crashpoints import crash_point
 
 LOG = logging.getLogger(__name__)
 LAST_WORD_S = 0.2  # the tombstone may be read by the one it concerns, then its connections are cut

@@ -12,13 +12,13 @@ from typing import Any
 import gevent
 import msgspec
 
-from nova0 import trace
 from nova0.mesh import wire
 from nova0.mesh.casts.audience import Audience
 from nova0.mesh.casts.subscriber import Subscriber
 from nova0.mesh.codec import fits
 from nova0.mesh.errors import Busy
 from nova0.mesh.membership.this_node import ThisNode
+from nova0.trace import propagation
 
 TOGETHER = 128  # casts in one frame
 LARGE_BYTES = 64 << 10  # of arguments in one frame, or one cast that has more
@@ -82,7 +82,7 @@ class Publisher:
         waiting = outgoing.waiting
         if not waiting:
             self._unsent.append(outgoing)
-        cast = wire.Cast(method, wire.Raw(body), request_id, trace.onward(context), plain)
+        cast = wire.Cast(method, wire.Raw(body), request_id, propagation.onward(context), plain)
         waiting.append(cast)
         outgoing.size += len(body)
         if len(waiting) >= TOGETHER or outgoing.size >= LARGE_BYTES:

@@ -25,7 +25,7 @@ from nova0.mesh.streams.sockets import StreamSockets
 from nova0.mesh.trust.certificate import Tombstone
 from nova0.mesh.trust.keys import key_name, key_text
 from nova0.mesh.trust.tombstones import eviction_text
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 DIFFER_S = 1.0  # sets may differ for so long (a push is under way) before they are shown

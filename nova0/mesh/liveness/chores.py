@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 import gevent
 from gevent.event import Event
 
-from nova0.clock import until_next
 from nova0.mesh.transport import buffers
 from nova0.mesh.transport.zap import ZapHandler
-from nova0.native import offload
+from nova0.system.clock import until_next
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 GATHER_S = 0.1  # what is told to others waits so long for more of it

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 
 from gevent.event import Event
 
-from nova0.clock import until_next
 from nova0.mesh import wire
 from nova0.mesh.calls.server import CallServer
 from nova0.mesh.liveness.suspicion import Suspicion, Verdict
@@ -18,6 +17,7 @@ from nova0.mesh.members import Status
 from nova0.mesh.membership.peer import Peer
 from nova0.mesh.membership.peer_link import Links
 from nova0.mesh.membership.roster import Roster
+from nova0.system.clock import until_next
 
 TICK_S, CALM_TICK_S = 0.2, 0.5  # between two looks at who is silent: with somebody in doubt, and else
 WITNESSES = 3  # others asked of a suspect

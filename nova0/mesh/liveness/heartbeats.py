@@ -6,7 +6,6 @@ import time
 
 import gevent
 
-from nova0.clock import until_next
 from nova0.mesh import wire
 from nova0.mesh.calls.server import CallServer
 from nova0.mesh.casts.pubsub import PubSub
@@ -16,6 +15,7 @@ from nova0.mesh.membership.peer import Peer
 from nova0.mesh.membership.roster import Roster
 from nova0.mesh.membership.signals import Signals
 from nova0.mesh.membership.this_node import ThisNode
+from nova0.system.clock import until_next
 
 HEARTBEAT_S = 1.0  # from one to the next
 INFO_EVERY = 10  # heartbeats

@@ -14,7 +14,6 @@ from typing import Any
 
 import msgspec
 
-from nova0 import trace
 from nova0.mesh import surface
 from nova0.mesh.calls import dispatcher as dispatch
 from nova0.mesh.cluster.parts import NodeParts
@@ -23,6 +22,7 @@ from nova0.mesh.errors import BadArguments, Evicted, Unreachable
 from nova0.mesh.members import Member, Status
 from nova0.mesh.surface import MEMBER, SELF, Surface
 from nova0.mesh.trust.tombstones import as_rows
+from nova0.trace import propagation
 
 LOG = logging.getLogger(__name__)
 SECONDS = 5.0
@@ -60,7 +60,7 @@ class LocalAgent(Surface):
         """Call a method and return its result. Strings are converted where the method expects numbers. The call is
         cancelled if the client disconnects."""
         self._log("calls %s.%s", agent, method)
-        context = {trace.KEY: trace.received(traceparent)} if traceparent else None
+        context = {propagation.KEY: propagation.received(traceparent)} if traceparent else None
         return self._node.delegated_calls.call(
             agent, method, arguments, timeout_s=timeout_s, request_id=request_id, context=context
         )

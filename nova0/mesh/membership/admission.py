@@ -15,7 +15,7 @@ from nova0.mesh.trust.certificate import role_topics
 from nova0.mesh.trust.entitlement import check_grant
 from nova0.mesh.trust.keys import key_bytes, key_text
 from nova0.mesh.trust.tokens import TokenStore
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 MOST_MEMBERS_AT_DOOR = 50

@@ -25,7 +25,7 @@ from nova0.mesh.membership.roster import Roster
 from nova0.mesh.membership.this_node import ThisNode
 from nova0.mesh.transport import addresses
 from nova0.mesh.trust.keys import key_bytes, key_text
-from nova0.native import Mailbox, thread
+from nova0.system.threads import Mailbox, thread
 
 LOG = logging.getLogger(__name__)
 TYPE = "_nova0._tcp.local."

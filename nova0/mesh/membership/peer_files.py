@@ -16,7 +16,7 @@ from nova0.mesh.trust import keys
 from nova0.mesh.trust.certificate import Chain
 from nova0.mesh.trust.tombstones import Tombstones
 from nova0.mesh.wire import BROKEN, NodeInfo
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 GONE_S = 7 * 86400  # an evicted node is shown so long after it, when this node starts again

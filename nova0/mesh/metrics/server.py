@@ -15,7 +15,7 @@ from gevent.pywsgi import WSGIHandler, WSGIServer
 from nova0.mesh.errors import BadArguments, Busy
 from nova0.mesh.transport.door import bracket
 from nova0.metrics import CONTENT_TYPE, Family, render
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 MOST_CONNECTIONS = 8

@@ -1,6 +1,6 @@
 """What a file holds, as hashes of its blocks: so that each block can be proved alone, whoever it came from.
 
-Everything here that reads or hashes blocks its thread: run it through `nova0.native`.
+Everything here that reads or hashes blocks its thread: run it through `nova0.system.threads`.
 """
 
 from __future__ import annotations

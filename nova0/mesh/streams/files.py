@@ -21,7 +21,6 @@ import gevent
 import msgspec
 from gevent.event import AsyncResult, Event
 
-from nova0 import atomic_file
 from nova0.deprecation import renamed_arguments
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments, Busy, FileIncomplete, MeshError, NotAllowed, StreamBroken
@@ -32,7 +31,8 @@ from nova0.mesh.streams.share import Share
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import Role
-from nova0.native import offload
+from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 T = TypeVar("T")
 LOG = logging.getLogger(__name__)

@@ -19,7 +19,7 @@ from typing import Any
 import gevent
 from gevent import monkey
 
-from nova0.native import Mailbox, thread
+from nova0.system.threads import Mailbox, thread
 
 LOG = logging.getLogger(__name__)
 _get_ident = monkey.get_original("_thread", "get_ident")

@@ -1,6 +1,6 @@
 """Keys on disk: the machine's CURVE pair, a controller's signer, the cluster's root.
 
-Secrets are 0600; all are written whole or not at all (`nova0.atomic_file`).
+Secrets are 0600; all are written whole or not at all (`nova0.system.atomic_file`).
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from zmq.utils import z85
 
-from nova0 import atomic_file
 from nova0.mesh.errors import Busy
+from nova0.system import atomic_file
 
 
 class CurvePair:

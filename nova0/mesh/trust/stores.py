@@ -21,7 +21,7 @@ from nova0.mesh.trust import keys
 from nova0.mesh.trust.certificate import FORMAT, Signed, check, sign
 from nova0.mesh.trust.identity import Identity
 from nova0.mesh.wire import BROKEN
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 T = TypeVar("T")

@@ -18,12 +18,12 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from nova0 import clock
-from nova0.clock import Moment
 from nova0.mesh.errors import JoinRefused
 from nova0.mesh.trust import names
 from nova0.mesh.trust.keys import write_secret
 from nova0.mesh.wire import BROKEN
+from nova0.system import clock
+from nova0.system.clock import Moment
 
 MAX_TOKENS = 1000
 FORGET_S = 86400.0  # one that has expired is kept so long, to answer those who ask again

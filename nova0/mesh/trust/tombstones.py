@@ -32,7 +32,7 @@ from nova0.mesh.trust.certificate import (
 )
 from nova0.mesh.trust.identity import Identity
 from nova0.mesh.wire import BROKEN, TombstoneDigest
-from nova0.native import offload
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 MOST = 4096  # tombstones kept; more are refused, and `nova0 evict` says so

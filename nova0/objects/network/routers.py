@@ -20,7 +20,7 @@ from nova0.objects.fields import (
     Uuid,
     Vni,
 )
-from nova0.objects.network import Route, RouterPort
+from nova0.objects.network.topology import Route, RouterPort
 
 UNIQUE_LOCAL = "fc00::/7"
 

@@ -18,7 +18,7 @@ from gevent.event import AsyncResult, Event
 
 from nova0.controller.changes import statements
 from nova0.controller.changes.batch import Batch
-from nova0.controller.db.backends import Location
+from nova0.controller.db.backends.factory import Location
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import unknown_status
 from nova0.controller.identity.attempts import LONGEST_WAIT_S, Attempt, TooMany, Wait
@@ -26,10 +26,10 @@ from nova0.controller.image import catalogue
 from nova0.controller.quota.images import Uploads
 from nova0.controller.services import HostStatus, Services
 from nova0.mesh.errors import MeshError
-from nova0.native import Mailbox, OnLoop
 from nova0.processes import api_ports
 from nova0.processes.api_workers.channel import Channel
 from nova0.relay import End
+from nova0.system.threads import Mailbox, OnLoop
 
 SOCKET = "run/api-workers.sock"  # below state_path: where external workers call
 HOSTS_S = 0.1  # so long a worker believes what it knows of hosts' liveness

@@ -19,7 +19,7 @@ from gevent.os import fork_gevent
 from nova0 import config, log
 from nova0.config import CONF
 from nova0.controller.api import application
-from nova0.controller.db.backends import open_store
+from nova0.controller.db.backends.factory import open_store
 from nova0.controller.db.store import Store
 from nova0.controller.identity.tokens import GENERATION_BYTES, Tokens
 from nova0.processes import api_ports, report

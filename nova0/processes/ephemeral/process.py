@@ -9,11 +9,11 @@ from gevent.lock import RLock
 
 from nova0 import config, log, rpcapi
 from nova0.controller.api.application import make_app
+from nova0.controller.api.fault_injection import Gate
 from nova0.controller.api.http import server
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.testing.faults import Faults
-from nova0.controller.testing.gate import Gate
 from nova0.controller.testing.saved_state import SavedState
 from nova0.host.operations.delete import delete
 from nova0.host.virt.fake import FakeDriver

@@ -44,7 +44,7 @@ from nova0.mesh.transport.link import Pending  # noqa: E402
 from nova0.objects.errors import InstanceNotFound  # noqa: E402
 from nova0.objects.host import GuestInfo, HostState  # noqa: E402
 from nova0.objects.instance import Instance  # noqa: E402
-from nova0.objects.network import NetworkPiece  # noqa: E402
+from nova0.objects.network.topology import NetworkPiece  # noqa: E402
 from nova0.objects.states import PowerState  # noqa: E402
 from nova0.rpcapi.compute import ComputeAPI  # noqa: E402
 from nova0.rpcapi.conductor import ConductorAPI  # noqa: E402

@@ -12,9 +12,9 @@ import sys
 
 import pytest
 
-from nova0 import atomic_file
 from nova0.cli.failure import NoNode
 from nova0.cli.machine import mesh_door, processes
+from nova0.system import atomic_file
 from tests.unit.cli.test_up import NOVA0
 from tests.unit.cli.test_up import box as box  # a fixture
 

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from nova0 import atomic_file
 from nova0.cli.machine import processes, start, supervise
+from nova0.system import atomic_file
 from tests.waiting import wait_until
 
 CHILD = """

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from oslo_config import cfg
 
-from nova0 import config_file, user_text
+from nova0 import config_file
 from nova0.cli.checks import configuration
 from nova0.cli.classes import class_list
 from nova0.cli.cloud import clouds
@@ -17,10 +17,11 @@ from nova0.cli.commands import schedule_simulate
 from nova0.cli.failure import Failure
 from nova0.cli.servers import launching, user_data
 from nova0.controller.compute import key_formats
+from nova0.controller.compute.expiry import times
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import BadRequest
-from nova0.controller.expiry import times
 from nova0.controller.identity.policy import Policy
+from nova0.system import user_text
 from tests.unit.cli.test_up import box as box  # a fixture
 
 

@@ -10,17 +10,17 @@ from gevent.lock import RLock
 from nova0.agents.conductor import ConductorAgent
 
 from nova0.controller.assembly import Controller
+from nova0.controller.compute.operations import boot, delete
 from nova0.controller.conductor import engine, instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.operations import boot, delete
 from nova0.mesh.errors import CallTimeout, Unreachable
 from nova0.objects.errors import InstanceNotFound, StartRefused
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState
 from nova0.objects.instance import Instance
-from nova0.objects.network import NetworkPiece
+from nova0.objects.network.topology import NetworkPiece
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState, TaskState, VmState
 from nova0.rpcapi.compute import ComputeAPI

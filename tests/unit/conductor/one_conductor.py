@@ -23,7 +23,7 @@ from nova0.agents.conductor import ConductorAgent  # noqa: E402
 from nova0 import config  # noqa: E402
 from nova0.controller.api.http import server  # noqa: E402
 from nova0.controller.assembly import Controller  # noqa: E402
-from nova0.controller.db import backends  # noqa: E402
+from nova0.controller.db.backends import factory  # noqa: E402
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow  # noqa: E402
 from nova0.processes.api_ports import Place  # noqa: E402
 from nova0.processes.api_workers.pool import Pool  # noqa: E402
@@ -52,7 +52,7 @@ def alone(folder):
 
 def main(folder, location, number, names, api):
     config.load([])
-    net, store = LocalNet(timers=False), backends.open_store(location)
+    net, store = LocalNet(timers=False), factory.open_store(location)
     hosts = [ScriptedHost(net, name, **ROOMY if api else {}) for name in names]
     for host in hosts:
         host.script["pause"] = alone(folder)
@@ -87,4 +87,4 @@ def main(folder, location, number, names, api):
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), backends.located(sys.argv[2]), int(sys.argv[3]), sys.argv[4].split(","), sys.argv[5:])
+    main(Path(sys.argv[1]), factory.located(sys.argv[2]), int(sys.argv[3]), sys.argv[4].split(","), sys.argv[5:])

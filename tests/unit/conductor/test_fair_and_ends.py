@@ -8,10 +8,10 @@ import gevent
 import peewee
 import pytest
 
+from nova0.controller.compute.operations.reboot import Reboot
 from nova0.controller.conductor import engine, signals
 from nova0.controller.db.compute_tables import ActionRow, FaultRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.operations.reboot import Reboot
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import VmState
 from tests import stores

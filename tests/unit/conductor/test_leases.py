@@ -9,12 +9,12 @@ import gevent
 import pytest
 from gevent.event import Event
 
+from nova0.controller.compute.operations import boot
+from nova0.controller.compute.operations.pause import Pause
 from nova0.controller.conductor import engine, execution
 from nova0.controller.conductor.engine import LEASE_S, Engine
 from nova0.controller.db.compute_tables import FaultRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.operations import boot
-from nova0.controller.operations.pause import Pause
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.errors import StartRefused
 from nova0.objects.states import VmState

@@ -9,8 +9,8 @@ import sys
 import gevent
 import pytest
 
-from nova0.controller.db import migrations
 from nova0.controller.db.backends.sqlite import SqliteStore
+from nova0.controller.db.migrations import runner
 from nova0.objects.errors import DriverError
 from nova0.objects.states import VmState
 from tests.waiting import wait_until
@@ -81,7 +81,7 @@ def test_a_store_of_an_earlier_version_forgets_at_its_first_start(tmp_path):
     path = tmp_path / "old.sqlite"
     old = sqlite3.connect(path)
     old.execute("PRAGMA journal_mode = wal")
-    for _, file in migrations.numbered()[:2]:
+    for _, file in runner.numbered()[:2]:
         old.executescript(file.read_text())
     old.execute("PRAGMA user_version = 2")
     columns = {
@@ -103,7 +103,7 @@ def test_a_store_of_an_earlier_version_forgets_at_its_first_start(tmp_path):
     program = """
 import sys
 from pathlib import Path
-from nova0.controller.db import migrations
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.backends.sqlite import SqliteStore
 SqliteStore(Path(sys.argv[1])).close()
 """
@@ -117,7 +117,7 @@ def test_what_a_killed_controller_left_in_the_journal_goes_at_the_next_start(tmp
     program = """
 import os, signal, sys
 from pathlib import Path
-from nova0.controller.db import migrations
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.operation_tables import OutboxRow
 store = SqliteStore(Path(sys.argv[1]))

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from nova0 import log, trace
+from nova0 import log
 from nova0.controller.context import RequestContext
+from nova0.trace import propagation
 
 pytestmark = pytest.mark.quick
 
@@ -26,9 +27,9 @@ def test_hosts_are_asked_in_child_spans_of_the_request_s_trace(cloud, monkeypatc
     cloud.settled(cloud.boot())
     assert len(heard) >= 2 and all(told == logged for told, logged in heard)
     assert {context["request_id"] for context, _ in heard} == {"req-1"}
-    spans = [trace.parse(context["traceparent"]) for context, _ in heard]
+    spans = [propagation.parse(context["traceparent"]) for context, _ in heard]
     assert {span[0] for span in spans} == {"4bf92f3577b34da6a3ce929d0e0e4736"}
-    assert len({span[1] for span in spans} | {trace.parse(SENT)[1]}) == len(heard) + 1
+    assert len({span[1] for span in spans} | {propagation.parse(SENT)[1]}) == len(heard) + 1
 
 
 def test_without_a_trace_none_is_made_up(cloud):

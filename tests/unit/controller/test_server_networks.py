@@ -10,9 +10,12 @@ import sqlite3  # noqa: E402
 import pytest  # noqa: E402
 
 from nova0.controller.context import RequestContext  # noqa: E402
-from nova0.controller.db import backends, migrations  # noqa: E402
+from nova0.controller.db.backends import factory  # noqa: E402
 from nova0.controller.db.compute_tables import HostRow, InstanceRow  # noqa: E402
-from nova0.controller.db.migrations import dialects  # noqa: E402
+from nova0.controller.db.migrations import (
+    dialects,
+    runner,
+)
 from nova0.controller.db.network_tables import (  # noqa: E402
     FixedAddressRow,
     NetworkRow,
@@ -33,7 +36,7 @@ from nova0.controller.network import (  # noqa: E402
 )
 from nova0.controller.network.views import carried_by  # noqa: E402
 from nova0.objects.flavor import Flavor  # noqa: E402
-from nova0.objects.network import FixedIpv4  # noqa: E402
+from nova0.objects.network.topology import FixedIpv4  # noqa: E402
 from nova0.objects.server_spec import ServerSpec  # noqa: E402
 from tests import stores  # noqa: E402
 
@@ -307,7 +310,7 @@ def test_ports_are_found_by_their_groups_whatever_is_done_to_them(store):
 def after_the_upgrade(path, schema, ports, question):
     """What a store with these ports, made by the first `schema` migrations, answers after the others."""
     base = sqlite3.connect(path)
-    for number, file in migrations.numbered():
+    for number, file in runner.numbered():
         if number <= schema:
             base.executescript(";".join(dialects.statements(file.read_text(), "sqlite")))
             base.execute(f"PRAGMA user_version = {number}")
@@ -318,8 +321,8 @@ def after_the_upgrade(path, schema, ports, question):
         base.execute(f"INSERT INTO port ({names}) VALUES ({', '.join('?' * len(columns))})", list(columns.values()))
     base.commit()
     base.close()
-    migrated = backends.connect(path, write=True)
-    migrations.run(migrated)
+    migrated = factory.connect(path, write=True)
+    runner.run(migrated)
     found = migrated.execute_sql(question).fetchall()
     migrated.close()
     return found

@@ -10,7 +10,7 @@ from gevent import monkey
 
 monkey.patch_all()
 
-from nova0.objects.network import in_piece  # noqa: E402
+from nova0.objects.network.topology import in_piece  # noqa: E402
 from tests.unit.host.lab import Lab, a_view, an_instance  # noqa: E402
 
 

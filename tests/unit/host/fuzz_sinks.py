@@ -35,7 +35,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import HostState
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import (
+from nova0.objects.network.topology import (
     AddressPair,
     DhcpOption,
     FixedIpv4,

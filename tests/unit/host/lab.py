@@ -21,9 +21,9 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import Instance, Keypair
-from nova0.objects.network import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
+from nova0.objects.network.topology import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.objects.volume import HostCertificate
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from nova0.objects.errors import Stale
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from nova0.objects.states import PowerState
 from tests.unit.host.lab import a_view, an_instance
 

@@ -17,7 +17,7 @@ from nova0.mesh.errors import StreamRefused, Unreachable
 from nova0.mesh.streams import contents
 from nova0.mesh.streams import files as files_module
 from nova0.objects.errors import ImageUnusable, NoSpace, Stale
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from nova0.rpcapi.images import ImagesAPI
 from tests.disk_images import qcow2
 from tests.local_net import LocalNet

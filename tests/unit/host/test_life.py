@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from nova0.host.operations import power_off
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError, InstanceNotFound, Stale, StartRefused
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from nova0.objects.states import PowerState
 from tests.unit.host.lab import a_view, an_instance
 from tests.waiting import wait_until

@@ -15,7 +15,7 @@ from nova0.host.metadata.server import MetadataServer
 from nova0.objects.errors import DriverError
 from nova0.objects.image import ImageRef
 from nova0.objects.metadata import config_drive_tree, tree
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from tests.unit.host.lab import NETWORK, a_view, an_instance
 
 pytestmark = pytest.mark.quick

@@ -12,7 +12,7 @@ import pytest
 from nova0.host.network.firewall import frames, namespaces, nft, packets
 from nova0.host.network.firewall.groups import Groups
 from nova0.host.network.firewall.host import Firewall
-from nova0.objects.network import FixedIpv4, NetworkView, Port, Rule, Subnet, kept_view
+from nova0.objects.network.topology import FixedIpv4, NetworkView, Port, Rule, Subnet, kept_view
 
 pytestmark = [pytest.mark.covers("S301"), pytest.mark.quick]
 

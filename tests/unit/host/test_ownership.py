@@ -9,7 +9,7 @@ import stat
 import pytest
 
 from nova0.host.disk import ownership
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from tests.unit.host.lab import a_view, an_instance
 
 pytestmark = pytest.mark.quick

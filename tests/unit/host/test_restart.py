@@ -10,7 +10,7 @@ from nova0.host.guests.records import Records
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.host.operations import adopt
 from nova0.objects.errors import NetworkError, Stale
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from nova0.objects.states import PowerState
 from tests.local_net import LocalBus
 from tests.unit.host.lab import NETWORK, a_view, an_instance

@@ -14,7 +14,7 @@ from nova0.host.compute import upkeep
 from nova0.host.guests import networks
 from nova0.host.operations import adopt
 from nova0.host.virt.fake import FakeGuest
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from nova0.objects.states import PowerState
 from tests.api.stretches import Stretches
 from tests.unit.host.lab import a_view, an_instance

@@ -20,7 +20,7 @@ from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.guest_xml import HostCapabilities, guest_xml
 from nova0.objects.errors import DriverError, NetworkError
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from tests.unit.host import fuzz_sinks
 from tests.unit.host.fuzz_sinks import TARGETS, a_port, a_view, an_address, mutate
 from tests.unit.host.lab import a_view as lab_view

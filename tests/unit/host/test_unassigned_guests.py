@@ -5,16 +5,16 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from nova0.clock import Moment
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.host.guests.records import Records
 from nova0.host.guests.unassigned_guests import FILE, WINDOW_S, UnassignedGuests
 from nova0.host.operations import adopt
 from nova0.mesh.errors import NotAllowed, StoreMismatch
 from nova0.objects.host import UnassignedGuest
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.system.clock import Moment
 from tests.unit.host.lab import a_view, an_instance
 from tests.unit.host.test_with_conductor import cloud  # noqa: F401  a fixture
 from tests.waiting import wait_until

@@ -10,7 +10,7 @@ from gevent.pool import Pool
 
 from nova0.host.compute import addresses, upkeep
 from nova0.objects.errors import DriverError
-from nova0.objects.network import in_piece
+from nova0.objects.network.topology import in_piece
 from tests.unit.host.lab import a_view, an_instance
 from tests.waiting import wait_until
 

@@ -21,10 +21,7 @@ from nova0.objects.host import (
     HostState,
 )
 from nova0.objects.instance import Instance
-from nova0.objects.network import (
-    NetworkView,
-    Rule,
-)
+from nova0.objects.network.topology import NetworkView, Rule
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI

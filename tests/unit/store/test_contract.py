@@ -15,8 +15,10 @@ from gevent import monkey
 from nova0.controller import errors
 from nova0.controller.compute import server_groups
 from nova0.controller.context import RequestContext
-from nova0.controller.db import backends, base_table, migrations
+from nova0.controller.db import base_table
+from nova0.controller.db.backends import factory
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
 from nova0.controller.db.operation_tables import FactRow, OutboxRow
 from nova0.controller.db.sql import leases
@@ -41,13 +43,13 @@ def location(request, tmp_path):
 
 @pytest.fixture
 def store(location):
-    with closing(backends.open_store(location)) as made:
+    with closing(factory.open_store(location)) as made:
         yield made
 
 
 @pytest.fixture
 def other(store, location):
-    with closing(backends.open_store(location)) as made:
+    with closing(factory.open_store(location)) as made:
         yield made
 
 
@@ -129,7 +131,7 @@ def test_the_mark_grows_with_commits_that_wrote_and_outlives_the_process(store, 
     assert store.commit_mark() == before
     store.write(lambda: add("x"))
     store.close()
-    with closing(backends.open_store(location)) as again:
+    with closing(factory.open_store(location)) as again:
         assert again.commit_mark() == store.commit_mark() == before + 1
 
 
@@ -259,15 +261,15 @@ CATALOGUE = {  # a table's columns, and its indexes
 @pytest.mark.covers("S167")
 def test_a_migration_that_fails_changes_nothing(store, location, tmp_path, monkeypatch):
     (tmp_path / "step").write_text('CREATE TABLE "more" ("a" INTEGER);\nDROP TABLE "none";\n')
-    steps = migrations.numbered()
-    monkeypatch.setattr(migrations, "numbered", lambda: [*steps, (9999, tmp_path / "step")])
+    steps = runner.numbered()
+    monkeypatch.setattr(runner, "numbered", lambda: [*steps, (9999, tmp_path / "step")])
     with pytest.raises(peewee.DatabaseError, match="none"):
-        backends.open_store(location)
+        factory.open_store(location)
     assert store.read(lambda: ("more" in DATABASE.table_names(), DATABASE.schema_version())) == (False, steps[-1][0])
 
 
 @pytest.mark.covers("S065")
 def test_a_store_of_a_later_version_is_refused_with_the_remedy(store, location):
     store.maintain(lambda: DATABASE.set_schema_version(9999))
-    with pytest.raises(migrations.StoreTooNew, match="install the newer nova0"):
-        backends.open_store(location)
+    with pytest.raises(runner.StoreTooNew, match="install the newer nova0"):
+        factory.open_store(location)

@@ -10,7 +10,8 @@ from contextlib import closing
 
 import pytest
 
-from nova0.controller.db import backends, witness
+from nova0.controller.db import witness
+from nova0.controller.db.backends import factory
 from nova0.controller.db.operation_tables import OutboxRow
 from nova0.controller.db.transfer import copying
 from tests import stores
@@ -22,7 +23,7 @@ pytestmark = pytest.mark.once
 @pytest.fixture
 def source(tmp_path):
     fixture.unpack(fixture.archives()[-1], tmp_path)
-    with closing(backends.open_store(tmp_path / "lab1/store.sqlite")) as store:
+    with closing(factory.open_store(tmp_path / "lab1/store.sqlite")) as store:
         store.write(lambda: [OutboxRow.create(event_type="many", payload=number) for number in range(1200)])
     return tmp_path / "lab1/store.sqlite"
 
@@ -50,7 +51,7 @@ def test_there_and_back_again_changes_no_row(source, target, tmp_path):
     assert copy(source, target) == copy(target, tmp_path / "back")
     assert everything(source) == everything(tmp_path / "back")
     [(last,)] = stores.sql(source, "SELECT MAX(id) FROM outbox")
-    with closing(backends.open_store(target)) as store:
+    with closing(factory.open_store(target)) as store:
         assert store.write(lambda: OutboxRow.create(event_type="next", payload=1).id) == last + 1
         assert store.commit_mark() == witness.look(source).mark + 1
 
@@ -101,8 +102,8 @@ def test_a_store_that_is_replaced_halfway_stays_as_it_was(source, target, tmp_pa
             raise InterruptedError
 
     with (
-        closing(backends.connect(source)) as backup,
-        closing(backends.connect(target, write=True)) as database,
+        closing(factory.connect(source)) as backup,
+        closing(factory.connect(target, write=True)) as database,
         pytest.raises(InterruptedError),
     ):
         copying.replace(backup, database, interrupt)

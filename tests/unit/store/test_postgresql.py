@@ -12,7 +12,8 @@ from contextlib import closing
 import gevent
 import pytest
 
-from nova0.controller.db import backends, facts, witness
+from nova0.controller.db import facts, witness
+from nova0.controller.db.backends import factory
 from nova0.controller.db.backends.postgresql import TWICE, PostgresqlStore
 from nova0.controller.db.operation_tables import OutboxRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -220,13 +221,13 @@ def test_a_full_disk_refuses_writes_until_it_has_room(server, url, opened):
 )
 def test_a_database_that_cannot_be_used_is_named_with_the_remedy_and_no_password(server, wrong, remedy, caplog):
     with pytest.raises(StoreUnavailable, match=remedy) as refused:
-        backends.open_store(backends.located(wrong.format(server.folder)))
+        factory.open_store(factory.located(wrong.format(server.folder)))
     assert "hunter2" not in str(refused.value) + refused.value.message + caplog.text
     assert not server.sql("SELECT 1 FROM pg_tables WHERE schemaname = 'public'")
 
 
 def test_a_database_that_is_somebody_elses_is_refused(url, tmp_path):
-    with closing(backends.open_store(url)) as store:
+    with closing(factory.open_store(url)) as store:
         store.write(lambda: facts.opened("aa"))
         with pytest.raises(witness.StoreRefused, match="a separate database"):  # both had found it empty
             store.write(lambda: facts.opened("bb", take_over=False))

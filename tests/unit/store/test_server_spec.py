@@ -8,10 +8,9 @@ from contextlib import closing
 import msgspec
 import pytest
 
-from nova0.controller.db import migrations
 from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_columns
-from nova0.controller.db.migrations import dialects
+from nova0.controller.db.migrations import dialects, runner
 from nova0.objects.fields import checked
 from nova0.objects.instance import GuestSpec
 from tests.upgrade import fixture
@@ -43,7 +42,7 @@ def store(tmp_path):
     """Of schema 11 until it was opened: a server, and one whose flavor is no JSON."""
     path = tmp_path / "store.sqlite"
     with closing(sqlite3.connect(path)) as old:
-        for number, file in migrations.numbered():
+        for number, file in runner.numbered():
             if number < 12:
                 old.executescript(";".join(dialects.statements(file.read_text(), "sqlite")))
         old.execute("PRAGMA user_version = 11")

@@ -12,8 +12,10 @@ import peewee
 import pytest
 from gevent import monkey
 
-from nova0.controller.db import ageing, backends, migrations
+from nova0.controller.db import ageing
+from nova0.controller.db.backends import factory
 from nova0.controller.db.backends.sqlite import SqliteStore
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.operation_tables import FactRow, OutboxRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
@@ -79,18 +81,18 @@ def schema(database):
 @pytest.mark.parametrize("archive", fixture.archives(), ids=lambda path: path.name)
 def test_a_store_of_an_earlier_commit_gets_the_schema_of_a_new_one(archive, tmp_path):
     fixture.unpack(archive, tmp_path)
-    old, new = (backends.connect(tmp_path / name, write=True) for name in ("lab1/store.sqlite", "new.sqlite"))
+    old, new = (factory.connect(tmp_path / name, write=True) for name in ("lab1/store.sqlite", "new.sqlite"))
     triggers = "SELECT name, sql FROM sqlite_master WHERE type = 'trigger' ORDER BY name"
     for database in (old, new):
-        migrations.run(database)
+        runner.run(database)
     assert schema(old) == schema(new)
     assert old.execute_sql(triggers).fetchall() == new.execute_sql(triggers).fetchall()
 
 
 def test_each_step_of_an_old_store_is_named_in_the_log(tmp_path, caplog, monkeypatch):
     caplog.set_level("INFO")
-    steps = migrations.numbered()
-    monkeypatch.setattr(migrations, "numbered", lambda: steps[:-2])
+    steps = runner.numbered()
+    monkeypatch.setattr(runner, "numbered", lambda: steps[:-2])
     SqliteStore(tmp_path / "s.sqlite").close()
     assert "schema" not in caplog.text
     monkeypatch.undo()

@@ -16,7 +16,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import Hardware
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, GuestCpu, Instance, Rescue
-from nova0.objects.network import FixedIpv4, Port
+from nova0.objects.network.topology import FixedIpv4, Port
 from nova0.objects.volume import AttachedVolume, IoLimits
 
 pytestmark = pytest.mark.quick

@@ -5,8 +5,8 @@ import platform
 
 import pytest
 
-from nova0 import clock
 from nova0.host.virt.libvirt import kvm_probe
+from nova0.system import clock
 
 pytestmark = pytest.mark.skipif(platform.machine() != "x86_64", reason="only x86-64 has a probe")
 READY = """echo '{"return": {}}'"""

@@ -11,13 +11,13 @@ from dataclasses import replace
 
 import pytest
 
-from nova0 import clock
 from nova0.host.disk import overlay, ownership
 from nova0.host.virt import qemu_watchdog
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt.domain import disk_files
 from nova0.host.virt.libvirt.guest_xml import guest_xml
 from nova0.objects.errors import ImageUnusable
+from nova0.system import clock
 from tests.unit.virt.test_guest_xml import DIRECT, INSTANCE, MACHINE
 from tests.waiting import wait_until
 

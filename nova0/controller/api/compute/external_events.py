@@ -10,10 +10,10 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances, server_actions
+from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError, BadRequest, Conflict
 from nova0.controller.network import facade as networks
-from nova0.controller.operations.detach_interface import DETACH
 
 _SINCE = {
     "network-changed": 1, "network-vif-plugged": 1, "network-vif-unplugged": 1, "network-vif-deleted": 1,

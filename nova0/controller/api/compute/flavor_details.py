@@ -8,10 +8,10 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas.server import KEY
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute import extra_specs, flavors
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.flavors import extra_specs, flavors
 
 SPECS = "/flavors/<flavor_id>/os-extra_specs"
 _VALUE = {"type": ["string", "number"], "maxLength": 255, "minimum": -(2**53), "maximum": 2**53}

@@ -9,11 +9,11 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import flavor as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute import flavors
 from nova0.controller.compute.server_filters import Pattern
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest
-from nova0.controller.flavors import flavors
 from nova0.controller.numbers import signed
 
 _FILTERS = paging.SORTED_QUERY | {"minRam": v.TEXT, "minDisk": v.TEXT, "is_public": v.TEXT}

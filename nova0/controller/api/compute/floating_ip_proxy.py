@@ -14,8 +14,8 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.network_tables import NetworkRow, PortRow
-from nova0.controller.routing import external
-from nova0.controller.routing.tables import FloatingIpRow
+from nova0.controller.network.routing import external
+from nova0.controller.network.routing.tables import FloatingIpRow
 
 _IPS, _LAST, _LAST_ACTION = "/os-floating-ips", "2.35", "2.43"
 _CREATE = v.or_null(v.obj({"pool": v.or_null(v.TEXT)}, extra=True))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from nova0.controller import turns
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.server_metadata import ALL, ONE
@@ -23,6 +22,7 @@ from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.numbers import whole
 from nova0.controller.quota import check
 from nova0.controller.quota import images as image_quota
+from nova0.system import cooperative
 
 Properties = dict[str, Any]
 _FILTERS = ("name", "status", "server", "type", "changes-since", "minRam", "minDisk")
@@ -134,7 +134,7 @@ def _list(request: Request, view: Any) -> dict[str, Any]:
     limit = paging.limit_of(query)
     page, more = search.rows(request, boot_image.visible(request.context), conditions, keys, limit)
     last = page[-1].id if page else ""
-    return {"images": turns.each(lambda row: view(request, row), page)} | paging.compute_links(
+    return {"images": cooperative.each(lambda row: view(request, row), page)} | paging.compute_links(
         request, "images", page, limit, more, last
     )
 

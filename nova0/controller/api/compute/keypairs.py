@@ -13,7 +13,7 @@ from nova0.controller.compute import key_formats, keypairs
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.errors import Forbidden
 from nova0.controller.quota import check
-from nova0.native import offload
+from nova0.system.threads import offload
 
 _NAME = {**v.TITLE, "pattern": r"[a-zA-Z0-9 _-]*"}
 _NAME_2_92 = {**v.TITLE, "pattern": r"[a-zA-Z0-9 @._-]*"}

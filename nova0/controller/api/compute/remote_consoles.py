@@ -7,7 +7,7 @@ from typing import Any
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.consoles import access, tokens
+from nova0.controller.compute.consoles import access, tokens
 from nova0.controller.errors import BadRequest, NotFound
 
 ACTION = "/servers/<server_id>/action"

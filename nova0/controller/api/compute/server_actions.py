@@ -1,4 +1,4 @@
-"""POST /servers/{id}/action. Those that begin an operation are declared with it, in `controller/operations`."""
+"""POST /servers/{id}/action. Those that begin an operation are declared with it, in `controller/compute/operations`."""
 
 from __future__ import annotations
 

@@ -13,12 +13,12 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances, security_groups, server_actions
 from nova0.controller.compute.instances import Address
+from nova0.controller.compute.operations.attach_interface import ATTACH
+from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.errors import NotFound
-from nova0.controller.operations.attach_interface import ATTACH
-from nova0.controller.operations.detach_interface import DETACH
 
 
 @route("GET", "/servers/<server_id>/ips", needs="reader")

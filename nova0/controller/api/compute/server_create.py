@@ -16,7 +16,7 @@ from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, Forbidden, Unimplemented
-from nova0.controller.routing.candidates import Liveness
+from nova0.controller.network.routing.candidates import Liveness
 from nova0.objects.server_spec import ServerSpec
 
 ITEMS_MOST = 5000  # tags and items of metadata of all servers of one request: each is a row

@@ -14,7 +14,7 @@ from nova0.controller.db.network_tables import FixedAddressRow, PortRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.network import facade as networks
 from nova0.controller.network import revision
-from nova0.controller.routing import floating, own_ports
+from nova0.controller.network.routing import floating, router_ports
 
 MOST = 5  # of a port, as in the network service
 _ADD, _REMOVE = v.obj({"networkId": v.UUID}, ["networkId"]), v.obj({"address": v.IP}, ["address"])
@@ -37,10 +37,10 @@ def _add(server: str, context: RequestContext, network_id: str) -> list[str]:
     port = next((port for port in _ports("addFixedIp", server, context) if port.network_id == network_id), None)
     if port is None:
         raise BadRequest(f"Network {network_id} could not be found for instance {server}: it has no port there.")
-    if len(own_ports.held_by(port.id)) >= MOST:
+    if len(router_ports.held_by(port.id)) >= MOST:
         raise BadRequest(f"Port {port.id} already has the maximum of {MOST} addresses.")
     try:
-        own_ports.give_ipv4(port)
+        router_ports.give_ipv4(port)
     except Conflict as error:
         raise BadRequest(error.message) from None
     return _changed(port)
@@ -49,7 +49,7 @@ def _add(server: str, context: RequestContext, network_id: str) -> list[str]:
 def _remove(server: str, context: RequestContext, address: str) -> list[str]:
     """As `_add`. A port keeps its last."""
     for port in _ports("removeFixedIp", server, context):
-        held = [one.ip for one in own_ports.held_by(port.id)]
+        held = [one.ip for one in router_ports.held_by(port.id)]
         if held == [address]:
             raise BadRequest(
                 f"Fixed IP {address} is the last address of port {port.id}: detach that interface instead."

@@ -9,10 +9,10 @@ from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances, preconditions, server_actions
+from nova0.controller.compute.operations.attach_volume import ATTACH
+from nova0.controller.compute.operations.detach_volume import DETACH
+from nova0.controller.compute.operations.swap_volume import SWAP
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.operations.attach_volume import ATTACH
-from nova0.controller.operations.detach_volume import DETACH
-from nova0.controller.operations.swap_volume import SWAP
 from nova0.controller.volume import attachments, volumes
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow

@@ -8,22 +8,22 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller import turns
 from nova0.controller.api import paging
-from nova0.controller.api.compute import long_poll, server_query
+from nova0.controller.api.compute import server_query
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import server as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, preconditions, server_filters
+from nova0.controller.compute import instances, long_poll, preconditions, server_filters
 from nova0.controller.compute.create import canonical
+from nova0.controller.compute.operations import soft_delete
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.sql.pages import Position
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
-from nova0.controller.operations import soft_delete
+from nova0.system import cooperative
 
 PIECE = 250  # servers read from the store and shown at once
 
@@ -144,7 +144,7 @@ def _page(
     position = None
     while True:
         rows, known, position = request.store.read(partial(read, position, min(PIECE, asked.limit - len(shown))))
-        shown.update(turns.each(partial(encoded, known), rows))
+        shown.update(cooperative.each(partial(encoded, known), rows))
         if position is None or len(shown) >= asked.limit:
             break
     links = paging.compute_links(

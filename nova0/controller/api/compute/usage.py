@@ -7,7 +7,6 @@ import time
 from functools import partial
 from typing import Any
 
-from nova0.controller import turns
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
@@ -17,6 +16,7 @@ from nova0.controller.compute import usage
 from nova0.controller.compute.usage import Span
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.objects import states
+from nova0.system import cooperative
 
 _SPAN = {"start": v.TEXT, "end": v.TEXT}
 _LIST = {"2.1": _SPAN | {"detailed": v.TEXT}, "2.40": _SPAN | {"detailed": v.TEXT} | paging.QUERY}
@@ -89,13 +89,15 @@ def _usage(project: str, spans: list[Span], start: float, stop: float, detailed:
         "tenant_id": project,
         "start": times.micro(start),
         "stop": times.micro(stop),
-        "total_hours": sum(turns.each(lambda span: span.hours, spans)),
-        "total_vcpus_usage": sum(turns.each(lambda span: span.hours * span.flavor.get("vcpus", 0), spans)),
-        "total_memory_mb_usage": sum(turns.each(lambda span: span.hours * span.flavor.get("memory_mb", 0), spans)),
-        "total_local_gb_usage": sum(turns.each(lambda span: span.hours * _disk_gb(span), spans)),
+        "total_hours": sum(cooperative.each(lambda span: span.hours, spans)),
+        "total_vcpus_usage": sum(cooperative.each(lambda span: span.hours * span.flavor.get("vcpus", 0), spans)),
+        "total_memory_mb_usage": sum(
+            cooperative.each(lambda span: span.hours * span.flavor.get("memory_mb", 0), spans)
+        ),
+        "total_local_gb_usage": sum(cooperative.each(lambda span: span.hours * _disk_gb(span), spans)),
     }
     if detailed:
-        view["server_usages"] = turns.each(lambda span: _server(span, stop), spans)
+        view["server_usages"] = cooperative.each(lambda span: _server(span, stop), spans)
     return view
 
 

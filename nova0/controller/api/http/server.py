@@ -28,7 +28,7 @@ from nova0.controller.api.http.access_log import AccessLog
 from nova0.controller.api.http.connections import Connection, Connections, GaveWay, NoRoom
 from nova0.controller.api.http.http_body import Body
 from nova0.controller.api.http.http_head import LINE_MOST_BYTES, BadRequest, Head, read_head
-from nova0.native import is_patched
+from nova0.system.threads import is_patched
 
 LOG = logging.getLogger(__name__)
 

@@ -12,8 +12,8 @@ from typing import Any, NoReturn
 from nova0.controller import errors
 from nova0.controller.api.identity.rows import Row, found
 from nova0.controller.api.request import Request
+from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow, TrustRow
-from nova0.controller.expiry import times as expiry
 from nova0.controller.identity import assignments
 
 OF_MANAGERS = ("reader", "member", "manager")  # the roles that they give

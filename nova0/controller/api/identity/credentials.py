@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from nova0.controller import errors, turns
+from nova0.controller import errors
 from nova0.controller.api import authentication
 from nova0.controller.api import validation as v
 from nova0.controller.api.identity import access, attributes, auth, projects, users
@@ -22,6 +22,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import credentials, login, signatures
 from nova0.controller.identity.tokens import TokenInvalid, mark_of
+from nova0.system import cooperative
 
 CREDENTIALS_MOST = 64  # of one user
 _FIELDS = {
@@ -121,7 +122,7 @@ def index(request: Request) -> dict[str, Any]:
     asked = {key: request.query.get(key) for key in ("user_id", "type") if key in request.query}
     if not _is_admin(request):
         _may(request, "list_credentials", asked.setdefault("user_id", request.context.user_id))
-    views = list(turns.each(lambda row: _view(request, row), _listed(request, **asked)))
+    views = list(cooperative.each(lambda row: _view(request, row), _listed(request, **asked)))
     return collection(request, "credentials", matching(request, views))
 
 

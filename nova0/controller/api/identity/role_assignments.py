@@ -7,7 +7,7 @@ from functools import cache
 from itertools import product
 from typing import Any
 
-from nova0.controller import errors, turns
+from nova0.controller import errors
 from nova0.controller.api.identity import access, grants
 from nova0.controller.api.identity.listing import TEXT, collection, flag
 from nova0.controller.api.request import Request
@@ -15,6 +15,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow
 from nova0.controller.db.sql.pages import all_of
 from nova0.controller.identity import assignments
+from nova0.system import cooperative
 
 MOST_STEPS = 100_000  # groups times projects times roles: in effect they may be millions
 _INHERITED = "OS-INHERIT:inherited_to"
@@ -44,7 +45,9 @@ def index(request: Request) -> dict[str, Any]:
         }
 
     found, names = request.store.read(closure)
-    return collection(request, "role_assignments", list(turns.each(lambda one: _view(request, one, names), found)))
+    return collection(
+        request, "role_assignments", list(cooperative.each(lambda one: _view(request, one, names), found))
+    )
 
 
 def _targets(request: Request) -> set[str] | None:

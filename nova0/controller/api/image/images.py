@@ -16,7 +16,7 @@ from nova0.controller.image import catalogue, storage
 from nova0.controller.image.stores import enabled
 from nova0.controller.quota import images
 from nova0.controller.volume import work
-from nova0.native import offload
+from nova0.system.threads import offload
 
 
 @route("POST", "/images", needs="member", success=201, takes=fields.CREATE)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller import turns
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.image import metadef_schemas as schemas
@@ -15,6 +14,7 @@ from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import NamespaceRow
 from nova0.controller.image import metadefs
 from nova0.controller.image.standard_namespaces import RESOURCE_TYPES
+from nova0.system import cooperative
 
 ALL = "/metadefs/namespaces"
 ONE = f"{ALL}/<namespace>"
@@ -30,7 +30,7 @@ def index(request: Request) -> dict[str, Any]:
     if listed := request.query.get("resource_types"):
         wanted = {name.strip() for name in listed.split(",")}
         rows = [row for row in rows if not wanted.isdisjoint(row.resource_type_associations)]
-    return views.page(request, "namespaces", "namespace", turns.each(views.brief, rows))
+    return views.page(request, "namespaces", "namespace", cooperative.each(views.brief, rows))
 
 
 @route("GET", ONE, query={"resource_type": v.TEXT})

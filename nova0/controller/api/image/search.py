@@ -10,7 +10,7 @@ from typing import Any
 
 from peewee import fn
 
-from nova0.controller import errors, turns
+from nova0.controller import errors
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.image.views import length, page_links, view
@@ -19,6 +19,7 @@ from nova0.controller.api.times import seconds_of
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.sql.pages import FALSE, Order, Position, all_of
 from nova0.controller.numbers import whole
+from nova0.system import cooperative
 
 _FILTERS_MOST = 32
 PAGE = 100  # images a page where no limit is asked for
@@ -44,7 +45,7 @@ def page(request: Request) -> dict[str, Any]:
     limit = paging.limit_of(request.query) if "limit" in request.query else PAGE
     shown, more = rows(request, _visible(request), _conditions(request), _order(request), limit)
     marker = shown[-1].id if more and shown else None
-    return {"images": turns.each(view, shown)} | page_links(request, "images", marker)
+    return {"images": cooperative.each(view, shown)} | page_links(request, "images", marker)
 
 
 def rows(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from nova0.controller import errors, turns
+from nova0.controller import errors
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.image import views
@@ -14,6 +14,7 @@ from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageTaskRow
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.image import imports
+from nova0.system import cooperative
 
 PAGE = 100
 STATUS = {"type": "string", "enum": ["pending", "processing", "success", "failure"]}
@@ -59,7 +60,7 @@ def index(request: Request) -> dict[str, Any]:
             selected = selected.where(getattr(table, name) == query.get(name))
     rows, more = request.store.read(lambda: order.page(selected, query.get("marker"), limit))
     marker = rows[-1].id if more and rows else None
-    return {"tasks": turns.each(_brief, rows)} | views.page_links(request, "tasks", marker)
+    return {"tasks": cooperative.each(_brief, rows)} | views.page_links(request, "tasks", marker)
 
 
 @route("GET", "/tasks/<task_id>", needs="reader")

@@ -11,7 +11,7 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import ApiError
 from nova0.metrics import CONTENT_TYPE, Family, render
-from nova0.native import offload
+from nova0.system.threads import offload
 
 _OF_AGENT = {"agent": AGENT}
 

@@ -16,7 +16,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow
-from nova0.controller.routing.tables import NetworkAgentRow
+from nova0.controller.network.routing.tables import NetworkAgentRow
 
 RESOURCE = Resource(
     name="agent", path="agents", title="Agent", extensions={"agent": ("agent", "The network agents of hosts.")}

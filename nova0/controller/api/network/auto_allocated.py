@@ -15,10 +15,10 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.network import making, requested
-from nova0.controller.routing import external, own_ports
-from nova0.controller.routing import routers as routing
-from nova0.controller.routing.candidates import Liveness
-from nova0.controller.routing.tables import RouterRow
+from nova0.controller.network.routing import external, router_ports
+from nova0.controller.network.routing import routers as routing
+from nova0.controller.network.routing.candidates import Liveness
+from nova0.controller.network.routing.tables import RouterRow
 
 RESOURCE = Resource(
     name="auto_allocated_topology",
@@ -51,7 +51,7 @@ def delete(request: Request, project_id: str) -> None:
             router.routes = []
             for row in _made_for(project_id):
                 own = {subnet.id for subnet in making.subnets_of(row.id)}
-                for subnet_id in own & {one.subnet_id for one in own_ports.held_inside(router.id)}:
+                for subnet_id in own & {one.subnet_id for one in router_ports.held_inside(router.id)}:
                     routing.remove_interface(router, None, subnet_id)
             routing.remove(router)
         for row in _made_for(project_id):
@@ -80,7 +80,7 @@ def _ensure(request: Request, project_id: str, liveness: Liveness) -> NetworkRow
         NetworkRow.change({"id": row.id}, auto_allocated=True)
         cut = {"use_default_subnetpool": True} if subnet_pools.default(request) else {"cidr": CIDR}
         subnet = subnets.make(request, {"network_id": row.id, "name": "auto_allocated_subnet_v4", **cut})
-        if (outside := external.default(project_id)) and own_ports.ipv4_subnets(outside.id):
+        if (outside := external.default(project_id)) and router_ports.ipv4_subnets(outside.id):
             gateway = {"network_id": outside.id}
             item = {"name": "auto_allocated_router", "project_id": project_id, "external_gateway_info": gateway}
             router = routers.make(request, item, liveness)

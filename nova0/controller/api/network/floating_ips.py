@@ -13,8 +13,8 @@ from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
-from nova0.controller.routing import changes, external, floating
-from nova0.controller.routing.tables import FloatingIpRow, ForwardingRow
+from nova0.controller.network.routing import changes, external, floating
+from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
 
 RESOURCE = Resource(
     name="floatingip",

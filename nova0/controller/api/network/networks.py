@@ -18,7 +18,7 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRo
 from nova0.controller.network import making, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.physical import segments
-from nova0.controller.routing import external
+from nova0.controller.network.routing import external
 
 RESOURCE = Resource(
     name="network",

@@ -12,7 +12,7 @@ from nova0.controller.api import validation as v
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.network import addresses, making
 from nova0.objects import fields
-from nova0.objects.network import DhcpOption
+from nova0.objects.network.topology import DhcpOption
 
 MOST_PAIRS = 10  # as Neutron's max_allowed_address_pair
 MOST_OPTIONS = 32  # more than an answer of DHCP has room for

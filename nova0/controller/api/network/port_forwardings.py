@@ -11,8 +11,8 @@ from nova0.controller.api.network.floating_ips import forwarding_view as view
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.routing import floating
-from nova0.controller.routing.tables import FloatingIpRow, ForwardingRow
+from nova0.controller.network.routing import floating
+from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
 
 _PATH, _NAME = "/floatingips/<floatingip_id>/port_forwardings", "port_forwarding"
 _NUMBER = {"type": "integer", "minimum": 1, "maximum": 65535}

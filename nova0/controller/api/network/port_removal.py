@@ -11,11 +11,11 @@ from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import server_actions
+from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.network import addresses, revision, sharing
-from nova0.controller.operations.detach_interface import DETACH
-from nova0.controller.routing import floating, own_ports
-from nova0.controller.wireguard import vpns
+from nova0.controller.network.routing import floating, router_ports
+from nova0.controller.network.wireguard import vpns
 
 WAIT_S = 10.0  # for a host to take a port from its guest; the detach goes on after that
 LOOK_S = 0.05
@@ -26,7 +26,7 @@ def delete(request: Request, id: str) -> None:
     def begin() -> list[str] | None:
         row = listing.get(request, PortRow, id, "Port", sharing.ports_on_networks_of(request.context.project_id))
         if_match.check(request, row)
-        own_ports.check_delete(row)
+        router_ports.check_delete(row)
         if not _is_a_servers(row):
             return _remove(row)
         try:
@@ -42,7 +42,7 @@ def delete(request: Request, id: str) -> None:
             return []
         if _is_a_servers(row):
             raise _in_use(row, "the host has not detached it yet. Retry later.")
-        own_ports.check_delete(row)
+        router_ports.check_delete(row)
         return _remove(row)
 
     affected = request.store.write(begin)

@@ -20,8 +20,8 @@ from nova0.controller.db.sql.pages import FALSE, all_of, any_of
 from nova0.controller.db.store import commits_first
 from nova0.controller.network import addresses, bindings, making, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6
-from nova0.controller.routing import floating, own_ports
-from nova0.controller.wireguard import vpns
+from nova0.controller.network.routing import floating, router_ports
+from nova0.controller.network.wireguard import vpns
 
 RESOURCE = Resource(
     name="port",
@@ -280,7 +280,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
         if_match.check(request, row)
         if item.get("mac_address", "") is None:
             item["mac_address"] = making.new_mac(row.network_id)
-        own_ports.check_update(row, item)
+        router_ports.check_update(row, item)
         vpns.check_update(row, item)
         before = list(row.security_groups)
         port_checks.only_admin(request, item)
@@ -331,7 +331,7 @@ def _update(request: Request, row: PortRow, item: dict[str, Any]) -> None:
         request, row.project_id, [] if groups is None else groups, row.port_security_enabled
     )
     _take_extras(request, network, row, item)
-    if "fixed_ips" in item and row.device_owner not in own_ports.OWNERS:
+    if "fixed_ips" in item and row.device_owner not in router_ports.OWNERS:
         _readdress(row, item["fixed_ips"])
     elif other_mac and any(map(ipv6.is_automatic, making.subnets_of(row.network_id))):
         _readdress(row, [{"ip_address": one.ip_address} for one in _fixed(row.id)])

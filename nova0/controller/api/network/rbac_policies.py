@@ -16,7 +16,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, QosPolicyRow, RbacPolicyRow
 from nova0.controller.network import revision, sharing
 from nova0.controller.network.extensions import qos_sharing
-from nova0.controller.routing import external
+from nova0.controller.network.routing import external
 
 RESOURCE = Resource(
     name="rbac_policy",

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
-from nova0.controller import discovery
 from nova0.controller.api import network
 from nova0.controller.db.base_table import Table
+from nova0.system import plugins
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,4 +45,4 @@ def tables() -> dict[str, Any]:
 @cache
 def declared() -> list[Resource]:
     """Those of all files of this API."""
-    return [file.RESOURCE for file in discovery.modules(network.__name__) if hasattr(file, "RESOURCE")]
+    return [file.RESOURCE for file in plugins.modules(network.__name__) if hasattr(file, "RESOURCE")]

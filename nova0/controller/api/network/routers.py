@@ -14,11 +14,11 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.network import making
-from nova0.controller.routing import external, own_ports, routers
-from nova0.controller.routing.candidates import Liveness
-from nova0.controller.routing.own_ports import Held
-from nova0.controller.routing.routers import Route
-from nova0.controller.routing.tables import RouterRow
+from nova0.controller.network.routing import external, router_ports, routers
+from nova0.controller.network.routing.candidates import Liveness
+from nova0.controller.network.routing.router_ports import Held
+from nova0.controller.network.routing.routers import Route
+from nova0.controller.network.routing.tables import RouterRow
 
 RESOURCE = Resource(
     name="router",
@@ -72,7 +72,7 @@ def view(row: RouterRow) -> dict[str, Any]:
     """Inside a store closure."""
     gateway = None
     if row.gateway_port_id:
-        held = sorted(own_ports.held_by(row.gateway_port_id), key=lambda one: one.interface.version)
+        held = sorted(router_ports.held_by(row.gateway_port_id), key=lambda one: one.interface.version)
         fixed = [{"subnet_id": one.subnet_id, "ip_address": one.ip} for one in held]
         gateway = {"network_id": row.external_network_id, "enable_snat": row.enable_snat, "external_fixed_ips": fixed}
     return listing.common(row) | {
@@ -162,7 +162,7 @@ def _set_gateway(request: Request, row: RouterRow, info: dict[str, Any], livenes
     if not request.context.is_admin:  # others may repeat what is
         if not snat and not (stays and not row.enable_snat):
             raise errors.Forbidden("enable_snat: only an admin may set it.", "PolicyNotAuthorized")
-        if fixed and not (stays and own_ports.is_as_asked(row.gateway_port_id, fixed)):
+        if fixed and not (stays and router_ports.is_as_asked(row.gateway_port_id, fixed)):
             raise errors.Forbidden("external_fixed_ips: only an admin may set it.", "PolicyNotAuthorized")
     row.enable_snat = snat
     routers.set_gateway(row, network.id, fixed, liveness)
@@ -196,7 +196,7 @@ def add_interface(request: Request, id: str) -> dict[str, Any]:
             _check_own(request, port.network_id)
             affected = routers.add_port(row, port)
         routers.saved(row)
-        return affected, _interface(row, port.network_id, own_ports.held_by(port.id))
+        return affected, _interface(row, port.network_id, router_ports.held_by(port.id))
 
     affected, added = request.store.write(closure)
     listing.tell(request, affected)

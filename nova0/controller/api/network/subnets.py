@@ -17,8 +17,8 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.network import addresses, gateway_ports, making, revision, sharing
 from nova0.controller.network.addresses import Range
 from nova0.controller.network.extensions import ipv6
+from nova0.controller.network.routing import external, routers
 from nova0.controller.network.subnet_pools import allocate
-from nova0.controller.routing import external, routers
 
 RESOURCE = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
 _POOL = v.obj({"start": v.IP, "end": v.IP}, ["start", "end"])

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller import backup_plans
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
+from nova0.controller.compute import backup_plans, instances
 from nova0.controller.db.compute_tables import BackupPlanRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
 from nova0.controller.volume import volumes

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0 import user_text
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import BadRequest
 from nova0.controller.identity import class_list
-from nova0.native import offload
+from nova0.system import user_text
+from nova0.system.threads import offload
 
 _BODY = v.obj({"text": {"type": "string", "maxLength": 65_535}}, ["text"])
 

@@ -13,7 +13,7 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.consoles import access, tokens
+from nova0.controller.compute.consoles import access, tokens
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import ApiError, Forbidden, Unimplemented
 from nova0.relay import relay

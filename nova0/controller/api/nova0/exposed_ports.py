@@ -13,14 +13,13 @@ from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden, NotFound
-from nova0.controller.exposure import exposed_ports
-from nova0.controller.exposure.exposed_ports import ExposedPortRow
 from nova0.controller.hosts import host_records
+from nova0.controller.network import exposure, gateway_ports
 from nova0.controller.network import facade as networks
-from nova0.controller.network import gateway_ports
+from nova0.controller.network.exposure import ExposedPortRow
 from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import StoreModel
-from nova0.objects.network import METADATA, PROTOCOLS, FixedIpv4, Port
+from nova0.objects.network.topology import METADATA, PROTOCOLS, FixedIpv4, Port
 
 TRIES = 10  # of ports that the store takes for free, and other programs have
 _PORT = {"type": "integer", "minimum": 1, "maximum": 65535}
@@ -64,7 +63,7 @@ def create(request: Request) -> dict[str, Any]:
             raise ApiError(503, f"The port could not be exposed: {why}") from error
         finally:
             if not is_listening:
-                request.store.write(partial(exposed_ports.remove_all, "id", row.id))
+                request.store.write(partial(exposure.remove_all, "id", row.id))
         if is_listening:
             return {"exposed_port": request.store.read(partial(_views, request, [row], {row.host}))[0]}
         barred.add(row.host_port)
@@ -81,7 +80,7 @@ def delete(request: Request, exposed_id: str) -> None:
         row = ExposedPortRow.one("id", exposed_id)
         if row is None or not request.context.can_see(row.project_id):
             raise NotFound.of("Exposed port", exposed_id)
-        exposed_ports.remove_all("id", row.id)
+        exposure.remove_all("id", row.id)
 
     request.store.write(closure)
 
@@ -95,7 +94,7 @@ def _add(request: Request, own_host: str | None, barred: set[int]) -> ExposedPor
     if HostRow.one("host", host) is None:
         raise BadRequest(f"host: {host} could not be found. Run `nova0 agents` to list the hosts.")
     is_admin = request.context.is_admin
-    return exposed_ports.add(server, wanted["port"], host, wanted.get("host_port"), barred, is_admin=is_admin)
+    return exposure.add(server, wanted["port"], host, wanted.get("host_port"), barred, is_admin=is_admin)
 
 
 def _views(request: Request, rows: list[ExposedPortRow], up: set[str]) -> list[dict[str, Any]]:

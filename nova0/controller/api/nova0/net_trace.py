@@ -17,7 +17,7 @@ from nova0.controller.network.trace import walk
 from nova0.controller.network.trace.model import StoreModel
 from nova0.controller.network.trace.rules import Packet, within
 from nova0.objects.fields import one_machines
-from nova0.objects.network import METADATA6, WITH_PORTS, Port, Rule, protocol_of
+from nova0.objects.network.topology import METADATA6, WITH_PORTS, Port, Rule, protocol_of
 
 _FIELDS = {
     "server_id": v.UUID,

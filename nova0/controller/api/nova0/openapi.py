@@ -11,7 +11,6 @@ from typing import Any
 import msgspec
 
 from nova0 import __version__
-from nova0.controller import turns
 from nova0.controller.api import microversion
 from nova0.controller.api import validation as v
 from nova0.controller.api.http import request_ids
@@ -23,7 +22,8 @@ from nova0.controller.api.resource import Route, at, route
 from nova0.controller.api.service import Service
 from nova0.controller.api.volume import service as volume
 from nova0.controller.errors import BadRequest
-from nova0.native import let_others
+from nova0.system import cooperative
+from nova0.system.threads import let_others
 
 # By mount: what has its MINIMUM and MAXIMUM.
 _VERSIONED = {"/v2.1": microversion, "/placement": placement, "/volume/v3": volume}
@@ -111,7 +111,7 @@ def _operation(api: Service, version: Version, routes: list[Route]) -> dict[str,
     takes = first.takes() if callable(first.takes) else first.takes
     content: dict[str, Any]
     if first.action:
-        content = {JSON: {"schema": {"anyOf": turns.each(lambda one: _action(one, version), routes)}}}
+        content = {JSON: {"schema": {"anyOf": cooperative.each(lambda one: _action(one, version), routes)}}}
     elif (schema := takes or at(first.body, version)) is not None:
         content = {kind: {"schema": _portable(schema)} for kind in first.content_types}
     else:  # bytes, if anything

@@ -15,9 +15,9 @@ from nova0.config import CONF, declare
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import NotFound
-from nova0.native import offload
+from nova0.system.threads import offload
 
-FILES = Path(__file__).parents[1] / "static"
+FILES = Path(__file__).parents[3] / "webui"
 INDEX = "page/index.html"
 _TYPES = {
     ".html": "text/html",

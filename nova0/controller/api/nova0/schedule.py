@@ -10,10 +10,9 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas.server import HINTS
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import boot_image
+from nova0.controller.compute import boot_image, flavors
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest
-from nova0.controller.flavors import flavors
 from nova0.controller.scheduler import recording
 from nova0.controller.scheduler import request as scheduling
 from nova0.controller.scheduler.selection import Trace

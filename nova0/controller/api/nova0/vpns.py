@@ -15,10 +15,10 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.errors import BadRequest, Forbidden, NotFound
 from nova0.controller.hosts import host_records, privacy
 from nova0.controller.network import requested, revision, sharing
-from nova0.controller.routing import own_ports
-from nova0.controller.routing.candidates import Liveness
-from nova0.controller.wireguard import vpns
-from nova0.controller.wireguard.tables import VpnClientRow, VpnRow
+from nova0.controller.network.routing import router_ports
+from nova0.controller.network.routing.candidates import Liveness
+from nova0.controller.network.wireguard import vpns
+from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
 from nova0.objects.fields import WIREGUARD_KEY, one_machines
 from nova0.objects.host import VPN_MTU
 
@@ -129,8 +129,8 @@ def _view(request: Request, row: VpnRow) -> dict[str, Any]:
         "status": "PENDING" if row.applied < row.revision else "ERROR" if row.error else "ACTIVE",
         "endpoint_address": reached if isinstance(reached, str) and one_machines(reached) else None,
         "endpoint_port": row.listen_port,
-        "address": next((held.ip for held in own_ports.held_by(row.port_id)), None),
-        "routes": [subnet.cidr for subnet in own_ports.ipv4_subnets(row.network_id)],
+        "address": next((held.ip for held in router_ports.held_by(row.port_id)), None),
+        "routes": [subnet.cidr for subnet in router_ports.ipv4_subnets(row.network_id)],
         "mtu": min(NetworkRow.known("id", row.network_id).mtu, VPN_MTU),
         "clients": [_client(client) for client in vpns.clients_of(row.id)],
     }

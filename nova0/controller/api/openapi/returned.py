@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from nova0.controller.api.microversion import Version, parse
 from nova0.controller.api.request import Answer
-from nova0.native import let_others
+from nova0.system.threads import let_others
 
 Schema = dict[str, Any]
 NOTHING: Schema = {"type": "null"}

@@ -6,7 +6,6 @@ import re
 from itertools import islice
 from typing import Any
 
-from nova0.controller import turns
 from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.providers import flat
@@ -17,6 +16,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.placement import candidates, providers
 from nova0.controller.placement.candidates import Candidate, Condition, Group, Wanted
 from nova0.controller.placement.providers import Provider
+from nova0.system import cooperative
 
 MOST_CANDIDATES = 10_000  # in one answer, whatever its limit
 MOST_PARTS = 64  # groups and amounts in one request
@@ -35,7 +35,7 @@ _OF_GROUP = re.compile(r"(resources|required|member_of|in_tree)([a-zA-Z0-9_-]{0,
 def index(request: Request) -> dict[str, Any]:
     wanted = _wanted(request)
     limit = min([MOST_CANDIDATES, *map(int, request.query.all("limit")[:1])])
-    every = turns.each(lambda provider: provider, providers.every(request.store))
+    every = cooperative.each(lambda provider: provider, providers.every(request.store))
     classes = {name for group in wanted.groups.values() for name in group.resources}
     views, summaries = [], {}
     for candidate in islice(candidates.search(wanted, every), limit):

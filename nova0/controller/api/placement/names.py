@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller import turns
 from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.service import route
@@ -12,6 +11,7 @@ from nova0.controller.api.placement.values import UPPER_NAME, closed, link
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.errors import Conflict
 from nova0.controller.placement.names import CLASSES, TRAITS, Names
+from nova0.system import cooperative
 
 _NAMED = closed({"name": UPPER_NAME | {"pattern": "CUSTOM_[A-Z0-9_]+"}})
 _QUERY = {"name": queries.VALUE, "associated": v.TEXT | {"pattern": "[Tt][Rr][Uu][Ee]|[Ff][Aa][Ll][Ss][Ee]"}}
@@ -49,7 +49,7 @@ def delete_trait(request: Request, name: str) -> None:
 
 @route("GET", "/resource_classes", since="1.2")
 def classes(request: Request) -> dict[str, Any]:
-    return {"resource_classes": turns.each(lambda name: _class(request, name), CLASSES.all(request.store))}
+    return {"resource_classes": cooperative.each(lambda name: _class(request, name), CLASSES.all(request.store))}
 
 
 @route("POST", "/resource_classes", since="1.2", body=_NAMED, success=201)

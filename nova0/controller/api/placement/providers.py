@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller import turns
 from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.service import route
@@ -15,6 +14,7 @@ from nova0.controller.placement import providers
 from nova0.controller.placement.names import TRAITS
 from nova0.controller.placement.providers import Provider
 from nova0.objects.host import MOST
+from nova0.system import cooperative
 
 ONE = "/resource_providers/<provider_id>"
 _NAME = {"name": v.NAME | {"maxLength": 200}}
@@ -40,7 +40,7 @@ def index(request: Request) -> dict[str, Any]:
     group, uuid = queries.group(request), request.query.get("uuid")
     queries.check_names(request, [group])
     found = providers.every(request.store, uuid=plain(uuid) if uuid else group.in_tree, name=request.query.get("name"))
-    views = turns.each(lambda one: encoded(_view(request, one)) if group.met_by(one) else None, found)
+    views = cooperative.each(lambda one: encoded(_view(request, one)) if group.met_by(one) else None, found)
     return {"resource_providers": [view for view in views if view is not None]}
 
 

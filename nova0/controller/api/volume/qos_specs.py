@@ -9,9 +9,8 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.volume import types
+from nova0.controller.volume import qos, types
 from nova0.controller.volume.type_tables import VolumeQosRow, VolumeTypeRow
-from nova0.controller.volume.types import qos
 
 _CONSUMER = {"consumer": {"enum": ["front-end", "back-end", "both"]}}
 _VALUE = {"type": ["string", "integer", "null"], "maxLength": 255, "minimum": 0, "maximum": 2**63 - 1}

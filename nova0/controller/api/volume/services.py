@@ -16,8 +16,8 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.hosts.compute_services import controller_host
-from nova0.controller.volume import scheduler, types
-from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume import types
+from nova0.controller.volume.scheduler import pool_selection, pools
 from nova0.controller.volume.scheduler.pools import PoolView
 from nova0.controller.volume.type_tables import VolumeServiceRow
 
@@ -121,7 +121,7 @@ def get_pools(request: Request) -> dict[str, Any]:
     if type_name and request.at_least("3.35"):
         specs += request.store.read(lambda: types.find(type_name, request.context)).extra_specs.items()
     found = [view for view in _pools(request) if view.alive and not view.disabled and name in (None, view.name)]
-    found = [view for view in found if all(scheduler.offers(view, key, value) for key, value in specs)]
+    found = [view for view in found if all(pool_selection.offers(view, key, value) for key, value in specs)]
     if not v.truth(request.query.get("detail")):
         return {"pools": [{"name": view.name} for view in found]}
     return {

@@ -18,11 +18,11 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Unimplemented
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
-from nova0.controller.volume import attachments, quotas, scheduler, snapshots, types, usage, volumes, work
+from nova0.controller.volume import attachments, qos, quotas, snapshots, types, usage, volumes, work
 from nova0.controller.volume.migration import targets
+from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.servers import growth
 from nova0.controller.volume.tables import VolumeRow
-from nova0.controller.volume.types import qos
 from nova0.objects.errors import NoValidHost
 
 T = TypeVar("T")
@@ -200,7 +200,7 @@ def retype(request: Request, volume_id: str) -> None:
         gigabytes = row.size_gb + sum(one.size_gb for one in kept)
         quotas.check(row.project_id, wanted, volumes=1, snapshots=len(kept), gigabytes=gigabytes, type_only=True)
         try:
-            scheduler.choose(VolumeRow(**row.__data__ | {"type_id": wanted.id}), lambda _: True)
+            pool_selection.choose(VolumeRow(**row.__data__ | {"type_id": wanted.id}), lambda _: True)
         except NoValidHost as error:
             if request.body.get("migration_policy") != "on-demand":
                 raise BadRequest(

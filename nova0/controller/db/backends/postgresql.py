@@ -24,7 +24,7 @@ from nova0.controller.db.backends.postgresql_connection import (
 )
 from nova0.controller.db.sql.connection import DATABASE, Connection
 from nova0.controller.db.store import CommitUnknown, Store, StoreDamaged, StoreUnavailable, Topic
-from nova0.native import Job
+from nova0.system.threads import Job
 
 _sleep = monkey.get_original("time", "sleep")
 

@@ -14,10 +14,10 @@ from typing import Any
 import gevent
 import peewee
 
-from nova0.clock import until_next
 from nova0.controller.db.sql.connection import DATABASE, Connection, Result
 from nova0.controller.db.store import Store, StoreDamaged, StoreUnavailable
-from nova0.native import Job
+from nova0.system.clock import until_next
+from nova0.system.threads import Job
 
 log = logging.getLogger(__name__)
 

@@ -21,12 +21,14 @@ from typing import IO, Annotated
 import msgspec
 import peewee
 
-from nova0 import atomic_file
-from nova0.controller.db import backends, migrations, witness
+from nova0.controller.db import witness
+from nova0.controller.db.backends import factory
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer import copying
 from nova0.controller.db.witness import StoreRefused
 from nova0.controller.image import storage
+from nova0.system import atomic_file
 
 STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
 IDENTITY = ("mesh", "secrets", "tls", "token.key", "volume.kek", "role.json")  # what makes a machine this controller
@@ -53,7 +55,7 @@ def write(
     that were deleted meanwhile. Raises OSError, and as `copying.copy`."""
     made_at, digests, gone = time.time(), {}, []
     rows = _copy_store(source, scratch / STORE, progress)
-    with closing(backends.connect(scratch / STORE, write=True)) as target:
+    with closing(factory.connect(scratch / STORE, write=True)) as target:
         names = [*_identity(state_dir), *(f"{IMAGES}/{id}" for id in stored_images(target) if images)]
         elsewhere = images_elsewhere(target)
     with atomic_file.writing(file) as out, tarfile.open(fileobj=out, mode="w") as archive:
@@ -86,12 +88,12 @@ def _copy_store(source: Connection, path: Path, progress: copying.Progress) -> i
     still use the backup. Raises StoreRefused if that copy is damaged, and the errors of `copying.replace`.
     """
     with source.snapshot():
-        is_outdated = bool(migrations.pending(source))
+        is_outdated = bool(runner.pending(source))
     if not is_outdated or not isinstance(source, peewee.SqliteDatabase):
-        with closing(backends.connect(path, write=True)) as target:
+        with closing(factory.connect(path, write=True)) as target:
             return copying.replace(source, target, progress).rows
     progress("copy", STORE)
-    with closing(backends.connect(path, write=True)) as target:
+    with closing(factory.connect(path, write=True)) as target:
         with source.snapshot():
             found = witness.found_in(source)
             if found is None or not found.store_id or found.copy_of:

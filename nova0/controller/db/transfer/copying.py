@@ -14,12 +14,13 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.db import migrations, witness
+from nova0.controller.db import witness
 from nova0.controller.db.base_table import declared, placeholders
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.witness import UNFINISHED_COPY, Found, StoreRefused
-from nova0.crashpoints import crash_point
+from nova0.system.crashpoints import crash_point
 
 PIECE = 500  # rows in one statement
 Progress = Callable[[str, str], None]  # (stage, how far it is)
@@ -46,7 +47,7 @@ def copy(source: Connection, target: Connection, progress: Progress) -> Copied:
             raise StoreRefused(
                 f"{target.shown} already contains {what}: nothing was changed; specify an empty database"
             )
-        migrations.run(target)
+        runner.run(target)
         with target.alone():
             FactRow.put(name=UNFINISHED_COPY, value=found.store_id)
         written = 0
@@ -68,7 +69,7 @@ def replace(source: Connection, target: Connection, progress: Progress) -> Copie
     """In place of whatever store the target holds, in one transaction. Raises as `copy`."""
     with source.snapshot():
         found = present(source)
-        migrations.run(target)
+        runner.run(target)
         with target.alone():
             for table in _tables():
                 progress("copy", table.name)
@@ -84,7 +85,7 @@ def present(source: Connection) -> Found:
     found = witness.found_in(source)
     if found is None or not found.store_id or found.copy_of:
         raise StoreRefused(f"{source.shown} is not a complete nova0 database: specify one that a controller has used")
-    if migrations.pending(source):
+    if runner.pending(source):
         raise StoreRefused(f"{source.shown} has an older schema: run `nova0 up` to upgrade it, then retry")
     return found
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image import storage
 from nova0.controller.image.stores.base import ImageStore, ImageStoreFailed, Watch
-from nova0.native import offload
+from nova0.system.threads import offload
 
 
 class FileStore(ImageStore):

@@ -14,7 +14,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image.stores.base import ImageStore, ImageStoreFailed, Watch
-from nova0.native import let_others, offload
+from nova0.system.threads import let_others, offload
 
 PART_BYTES = 8 << 20  # in memory at a time; more only where MOST_PARTS of them would not do
 MOST_PARTS = 10_000  # S3's own bound

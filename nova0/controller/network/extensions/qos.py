@@ -6,7 +6,7 @@ from typing import Any
 
 from nova0.controller.db.network_tables import NetworkRow, PortRow, QosPolicyRow
 from nova0.controller.network import revision
-from nova0.objects.network import BandwidthLimit
+from nova0.objects.network.topology import BandwidthLimit
 
 
 def limits(policy_ids: set[str]) -> dict[str | None, tuple[BandwidthLimit, ...]]:

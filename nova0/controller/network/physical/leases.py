@@ -6,7 +6,7 @@ from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow, SubnetRow
 from nova0.controller.network import addresses, making, revision
-from nova0.controller.routing import floating
+from nova0.controller.network.routing import floating
 
 
 def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]:

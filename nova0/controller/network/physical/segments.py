@@ -14,7 +14,7 @@ from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, making
 from nova0.controller.network.extensions import ipv6
 from nova0.objects.host import Carries, lacking
-from nova0.objects.network import Segment
+from nova0.objects.network.topology import Segment
 
 TYPES = ("vxlan", "flat", "vlan")
 LAST_VLAN = 4094

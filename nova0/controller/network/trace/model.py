@@ -11,10 +11,10 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
 from nova0.controller.network import views
 from nova0.controller.network.groups import Compiler
-from nova0.controller.routing import views as routers
-from nova0.controller.routing.tables import RouterRow
-from nova0.objects.network import NetworkView, Port, Rule
+from nova0.controller.network.routing import views as routers
+from nova0.controller.network.routing.tables import RouterRow
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView, Port, Rule
 
 _ROUTERS_AT = (
     'SELECT "id" FROM "router" WHERE "admin_state_up" AND ('

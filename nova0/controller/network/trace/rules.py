@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from ipaddress import ip_network
 
-from nova0.objects.network import PROTOCOLS, WITH_PORTS, Port, Rule, protocol_of
+from nova0.objects.network.topology import PROTOCOLS, WITH_PORTS, Port, Rule, protocol_of
 
 EPHEMERAL = (32768, 60999)  # the ports that Linux calls from
 _ECHO = {1: (8, 0), 58: (128, 129)}  # the types of a ping and of its answer

@@ -14,8 +14,8 @@ from typing import Literal, NoReturn
 from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import Model
 from nova0.controller.network.trace.rules import Packet, within
-from nova0.objects.network import METADATA, METADATA6, NetworkView, Port, Subnet, Subnet6
 from nova0.objects.network.routers import UNIQUE_LOCAL, Ipv6Gateway, RouterView
+from nova0.objects.network.topology import METADATA, METADATA6, NetworkView, Port, Subnet, Subnet6
 
 Verdict = Literal["passes", "leaves", "dropped", "unknown"]
 LINK_LOCAL, UPLINKS = "169.254.0.0/16", "169.254.0.0/17"

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from typing import IO
 
-from nova0.native import let_others, offload
+from nova0.system.threads import let_others, offload
 
 BLOCK = 64 * 1024  # a cluster of qcow2: it is the same block wherever in the file it comes to lie
 HASH = 32

@@ -29,8 +29,8 @@ from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.base import ImageStoreFailed, Watch
 from nova0.controller.volume.backups import blocks
 from nova0.controller.volume.tables import VolumeBackupRow
-from nova0.native import offload
 from nova0.objects.fields import Uuid
+from nova0.system.threads import offload
 
 Sha512 = Annotated[str, Meta(pattern=r"\A[0-9a-f]{128}\Z")]
 MOST_MANIFEST_BYTES = 16 << 20

@@ -16,11 +16,11 @@ from pathlib import Path
 from cryptography.hazmat.primitives import keywrap
 from oslo_config import cfg
 
-from nova0 import atomic_file, memfd
 from nova0.config import CONF, declare
-from nova0.native import offload
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import VolumeKey
+from nova0.system import atomic_file, memfd
+from nova0.system.threads import offload
 
 log = logging.getLogger(__name__)
 FILE = "volume.kek"  # below state_path

@@ -14,10 +14,10 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import zones
-from nova0.controller.volume import attachments, scheduler, snapshots, types, work
+from nova0.controller.volume import attachments, snapshots, types, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration import holds
-from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume.scheduler import pool_selection, pools
 from nova0.controller.volume.tables import NO_PROJECT, VolumeExportDebtRow, VolumeExportRow, VolumeRow
 from nova0.objects.errors import NoValidHost
 from nova0.objects.states import VmState
@@ -51,7 +51,7 @@ def begin(
     wanted = VolumeRow(project_id=row.project_id, type_id=kind.id, zone="" if to or types.zones(kind) else row.zone)
     wanted.size_gb = row.size_gb + sum(one.size_gb for one in kept)
     try:
-        host, backend = scheduler.choose(wanted, is_alive, also=list(_conditions(row, to, is_alive)))
+        host, backend = pool_selection.choose(wanted, is_alive, also=list(_conditions(row, to, is_alive)))
     except NoValidHost as error:
         raise BadRequest(f"Volume {row.id} can't be migrated. {error.message}") from None
     target = VolumeRow.create(
@@ -70,7 +70,7 @@ def begin(
     work.begin(holds.KIND, row, context, target=target.id, mirrored_by=mirrored_by, retype=type_id is not None)
 
 
-def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool]) -> Iterator[scheduler.Condition]:
+def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool]) -> Iterator[pool_selection.Condition]:
     known = pools.everything(is_alive)
     own = next((view for view in known if (view.host, view.pool.backend) == (row.host, row.backend)), None)
     if own is None or not own.alive:

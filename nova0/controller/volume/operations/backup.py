@@ -22,17 +22,18 @@ from nova0.controller.hosts import zones
 from nova0.controller.image import storage
 from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume import attachments, work
 from nova0.controller.volume.backups import backups, blocks, kept, records
 from nova0.controller.volume.operations.copying import Copying
 from nova0.controller.volume.orders import on_the_wire
+from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 from nova0.disk_image import inspection
 from nova0.disk_image.layout import BadFormat
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
 from nova0.mesh.streams.offers import fetch_offered
-from nova0.native import offload
+from nova0.system.threads import offload
 
 OFFER_S = 600.0  # for which a host may be busy with the volume before it fetches
 TABLES_BYTES = 16 << 20  # a qcow2 file has less than this and a hundredth beside its data
@@ -221,7 +222,7 @@ class RestoreBackup(OfBackup):
         def commit() -> None:
             if self.data["is_new"]:
                 row = self.stored()
-                host, backend = scheduler.choose(row, self.context.liveness.is_alive, self.data["hints"])
+                host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.data["hints"])
                 work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host))
             self.raise_generation()
 

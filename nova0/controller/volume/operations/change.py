@@ -7,9 +7,10 @@ from typing import Any
 
 from nova0.controller.conductor.operation import Commit, Done, HostSilent, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.create import image_of
+from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.servers import exports, growth
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.mesh.errors import StoreMismatch
@@ -54,7 +55,7 @@ class Extend(Change):
 
     def order(self) -> Done:
         def commit() -> None:
-            scheduler.choose(self.stored(), lambda _: True)
+            pool_selection.choose(self.stored(), lambda _: True)
             self.raise_generation()
             if self.data.get("offline"):
                 exports.withdraw(VolumeExportRow.volume_id == self.uuid)

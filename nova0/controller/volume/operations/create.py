@@ -6,9 +6,10 @@ from __future__ import annotations
 from nova0.controller.conductor.operation import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
-from nova0.controller.volume import attachments, scheduler, types, work
+from nova0.controller.volume import attachments, types, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import Source
@@ -30,7 +31,7 @@ class Create(VolumeOperation):
             row = self.stored()
             if row.key_id and wrapped:
                 keys.fill(row.key_id, wrapped)
-            host, backend = scheduler.choose(row, self.context.liveness.is_alive, self.data["hints"])
+            host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.data["hints"])
             status = "downloading" if self.data["from_image"] and row.status == "creating" else row.status
             work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
 

@@ -13,6 +13,7 @@ import gevent
 import msgspec
 
 from nova0.controller.compute import server_actions
+from nova0.controller.compute.operations.swap_volume import SWAP
 from nova0.controller.conductor.operation import (
     PROGRESS_EVERY_S,
     Commit,
@@ -28,7 +29,6 @@ from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.operations.swap_volume import SWAP
 from nova0.controller.volume import snapshots, work
 from nova0.controller.volume.migration import holds, targets
 from nova0.controller.volume.operations.base import ASK_S, VolumeOperation

@@ -6,8 +6,9 @@ from nova0.controller.conductor.operation import Done, Failed, HostSilent, Retry
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones
 from nova0.controller.recovery import staging
-from nova0.controller.volume import attachments, scheduler, work
+from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
@@ -30,7 +31,7 @@ class RecoverVolume(VolumeOperation):
         def commit() -> None:
             row = self.stored()
             wanted = VolumeRow(project_id=row.project_id, type_id=row.type_id, size_gb=row.size_gb, zone="")
-            host, backend = scheduler.choose(wanted, self.context.liveness.is_alive)
+            host, backend = pool_selection.choose(wanted, self.context.liveness.is_alive)
             work.change(row, host=host, backend=backend, zone=zones.zone_of(host))
 
         return Done(commit=commit)

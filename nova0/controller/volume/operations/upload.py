@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from nova0.controller.compute.operations.image_upload import ImageUpload
 from nova0.controller.conductor.operation import Done, HostSilent, RetryAfter
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import catalogue, storage
-from nova0.controller.operations.image_upload import ImageUpload
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.copying import Copying
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import FileOffer
-from nova0.native import offload
+from nova0.system.threads import offload
 
 
 class Upload(Copying, ImageUpload):

@@ -8,9 +8,8 @@ from collections.abc import Sequence
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Forbidden, NotFound
-from nova0.controller.volume import attachments
+from nova0.controller.volume import attachments, qos
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
-from nova0.controller.volume.types import qos
 from nova0.objects import fields
 from nova0.objects.volume import AttachedVolume
 

@@ -16,11 +16,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.image.tiny import drivers, elf, packages
 from nova0.host.image.tiny.packages import CannotBuild
 from nova0.host.image.tiny.ramdisk import Ramdisk
 from nova0.objects.architecture import DEBIAN_NAMES, canonical
+from nova0.system import atomic_file
 
 GUEST = Path(__file__).parent / "guest"
 DISK_BYTES = 64 * 1024 * 1024  # virtual; a flavor with a root disk grows it

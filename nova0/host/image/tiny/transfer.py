@@ -9,8 +9,8 @@ from typing import Annotated
 
 import msgspec
 
-from nova0 import atomic_file
 from nova0.host.image.tiny.packages import CannotBuild
+from nova0.system import atomic_file
 
 MANIFEST = "tiny.json"
 MAX_MANIFEST_BYTES = 1 << 16

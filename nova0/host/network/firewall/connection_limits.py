@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from hashlib import sha256
 
 from nova0.host.network.firewall.nft import Set, Table
-from nova0.objects.network import NetworkView
+from nova0.objects.network.topology import NetworkView
 
 CHAIN = "limit_connections"
 BUCKETS = 256  # The kernel scans a counter's list for each new connection, so a project has many short lists.

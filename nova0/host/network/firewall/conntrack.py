@@ -13,12 +13,12 @@ from ipaddress import ip_address
 from itertools import islice
 from typing import Literal
 
-from nova0 import programs
 from nova0.host.network.requirements import ENVIRONMENT
-from nova0.native import let_others
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import Port
 from nova0.objects.network.connections import MAX_CONNECTIONS, MAX_TIMEOUT_S, TrackedConnection
+from nova0.objects.network.topology import Port
+from nova0.system import programs
+from nova0.system.threads import let_others
 
 # These values are from the kernel's netlink.h, nfnetlink_conntrack.h, nf_conntrack_common.h and nf_conntrack_tcp.h.
 NETLINK_NETFILTER = 12

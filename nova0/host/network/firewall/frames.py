@@ -12,7 +12,7 @@ from nova0.host.network.firewall.groups import Groups
 from nova0.host.network.firewall.nft import Set, Table, any_of, hook, ranges
 from nova0.host.network.firewall.packets import VXLAN_PORT
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import METADATA, METADATA6, NetworkView, Port, link_local
+from nova0.objects.network.topology import METADATA, METADATA6, NetworkView, Port, link_local
 
 # A tunnel answers ARP and neighbour solicitations from its entries, and sends none on. Those for an address that can
 # move must reach its holder: they cross under the two ethertypes that IEEE 802 leaves to local use.

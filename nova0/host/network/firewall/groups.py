@@ -12,7 +12,7 @@ from hashlib import sha256
 
 from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.nft import Set, Table, any_of, ranges
-from nova0.objects.network import WITH_PORTS, Port, Rule, protocol_of
+from nova0.objects.network.topology import WITH_PORTS, Port, Rule, protocol_of
 
 _ANSWERS = {"icmp": {8: 0, 13: 14, 15: 16, 17: 18}, "icmpv6": {128: 129, 139: 140}}  # types, by that of the request
 

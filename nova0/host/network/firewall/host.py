@@ -9,8 +9,8 @@ from nova0.host.network.firewall import frames, nft, packets
 from nova0.host.network.firewall.packets import Carried, Ways
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import NetworkView
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView
 
 LOG = logging.getLogger(__name__)
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from nova0.host.network.firewall.nft import Ruleset, Set, Table, any_of, hook, ranges
 from nova0.host.network.firewall.packets import LINK_LOCAL, VXLAN_PORT
-from nova0.objects.network import METADATA, METADATA6, NetworkView
 from nova0.objects.network.routers import UNIQUE_LOCAL, Ipv6Gateway, RouterView
+from nova0.objects.network.topology import METADATA, METADATA6, NetworkView
 
 BY_UPLINK = 1  # in a router: the mark, and the routing table, of what leaves here whoever holds the router's address
 EXTERNAL6 = "external6"  # This device of a router carries IPv6 to the external network.

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 
 from nova0.host.network.firewall.namespaces import EXTERNAL6
 from nova0.host.network.firewall.nft import Set, Table, hook
-from nova0.objects.network import NetworkView
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView
 
 MAX_UNKNOWN = 128
 TIMEOUT_S = 5  # The kernel can reclaim an unanswered entry after three seconds.

@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from nova0 import programs
 from nova0.host.network import links
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
+from nova0.system import programs
 
 NAMESPACE_TABLE = "nova0"  # in the namespace of each network and router
 Range = ipaddress.IPv4Network | ipaddress.IPv6Network

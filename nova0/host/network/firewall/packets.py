@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from nova0.host.network.firewall import connection_limits, marks
 from nova0.host.network.firewall.nft import Set, Table, hook
-from nova0.objects.network import NetworkView
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView
 
 LINK_LOCAL = "169.254.0.0/16"
 VXLAN_PORT = 4789

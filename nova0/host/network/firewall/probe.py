@@ -26,13 +26,13 @@ from typing import NamedTuple, TypeVar
 
 import gevent
 
-from nova0 import programs
 from nova0.host.network import links
 from nova0.host.network.bridge import BRIDGE
 from nova0.host.network.firewall import nft
 from nova0.host.network.namespace import Namespace, settle
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
+from nova0.system import programs
 
 T = TypeVar("T")
 BRIDGED4, BRIDGED6 = "IPv4 on guest networks", "IPv6 on guest networks"

@@ -17,12 +17,12 @@ import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.network import links
 from nova0.host.network.namespace import settle
 from nova0.host.network.physical.addressing import Addressing
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 KIND = "physical"  # in the alias of such a bridge; its id is the card's name

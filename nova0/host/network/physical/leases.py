@@ -18,12 +18,12 @@ import msgspec
 from gevent import socket
 from msgspec.structs import replace
 
-from nova0 import atomic_file
 from nova0.host.network import links
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import Ipv4, Uuid, one_line
 from nova0.objects.host import Trouble
-from nova0.objects.network import FixedIpv4, NetworkView, Port
+from nova0.objects.network.topology import FixedIpv4, NetworkView, Port
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 FILE = "leases.json"

@@ -18,7 +18,7 @@ from nova0.host.network.physical import cards, kernel
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Carries, Trouble, lacking
-from nova0.objects.network import NetworkView, Subnet
+from nova0.objects.network.topology import NetworkView, Subnet
 
 LOG = logging.getLogger(__name__)
 _NAME, _INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,64}"), re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}")

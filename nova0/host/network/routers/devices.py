@@ -18,8 +18,8 @@ from nova0.host.network.firewall.packets import VXLAN_PORT
 from nova0.host.network.gateway import Pair
 from nova0.host.network.routers import ipv6
 from nova0.objects.fields import reachable
-from nova0.objects.network import NetworkView, RouterPort, link_local
 from nova0.objects.network.routers import Ipv6Gateway, RouterView
+from nova0.objects.network.topology import NetworkView, RouterPort, link_local
 
 HOLDER, OTHER = "169.254.128.1", "169.254.128.2"
 PROTOCOL = "110"  # of our routes and rules, by which they are found again

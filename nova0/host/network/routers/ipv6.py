@@ -10,8 +10,8 @@ import ipaddress
 
 from nova0.host.network import links
 from nova0.host.network.firewall.namespaces import EXTERNAL6 as DEVICE
-from nova0.objects.network import link_local
 from nova0.objects.network.routers import Ipv6Gateway
+from nova0.objects.network.topology import link_local
 
 HOLDER, OTHER = "fe80::1", "fe80::2"  # These are the addresses on the transit tunnel.
 

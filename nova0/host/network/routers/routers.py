@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from nova0 import atomic_file
 from nova0.host.network import gateway, links
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import namespaces, neighbour_limits, nft
@@ -19,8 +18,9 @@ from nova0.host.network.routers import devices, ipv6
 from nova0.host.network.routers.devices import Devices, Lan, Placed
 from nova0.host.network.routers.election import SILENCE_S, ArpLink, Claim, Election
 from nova0.objects.errors import NetworkError
-from nova0.objects.network import NetworkView
 from nova0.objects.network.routers import RouterView
+from nova0.objects.network.topology import NetworkView
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 FILE = "router.json"

@@ -19,11 +19,11 @@ from typing import NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from nova0 import atomic_file, programs
 from nova0.host.network import links
 from nova0.host.network.requirements import ENVIRONMENT, PATH
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
+from nova0.system import atomic_file, programs
 
 SOCKETS = Path("/var/run/wireguard")  # where wg looks for a wireguard-go: one folder for all namespaces
 WAIT_S = 10.0

@@ -16,7 +16,6 @@ from pathlib import Path
 import msgspec
 from oslo_config import cfg
 
-from nova0 import atomic_file
 from nova0.config import declare
 from nova0.host.network import links
 from nova0.host.network.firewall import nft
@@ -27,6 +26,7 @@ from nova0.host.network.wireguard.device import Device, Peer
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import reachable
 from nova0.objects.host import UnderlayEnd, UnderlayPeer
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 # It takes a frame of any network with its VXLAN header. What is too large for the wire is sent in fragments, after it

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import msgspec
 
-from nova0 import atomic_file
 from nova0.host.network import gateway, links
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import nft
@@ -23,7 +22,8 @@ from nova0.host.network.wireguard.device import Device, Peer
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import VPN_MTU, VpnState, VpnView
-from nova0.objects.network import NetworkView, Port
+from nova0.objects.network.topology import NetworkView, Port
+from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
 FILE, LEG = "vpn.json", "eth0"

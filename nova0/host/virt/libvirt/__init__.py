@@ -1,32 +1,5 @@
-"""Guests by libvirt. The one package that may import libvirt-python, an optional extra (`nova0[libvirt]`)."""
+"""The libvirt driver. Only this package may import libvirt-python, an optional extra (`nova0[libvirt]`)."""
 
-from __future__ import annotations
+from nova0.moved_modules import forward_names
 
-from typing import Any
-
-from nova0.objects.errors import DriverError
-
-
-class _Library:
-    """libvirt's Python module, imported when something of it is used: where it is not installed, the driver's class can
-    still say what it needs."""
-
-    def __getattr__(self, name: str) -> Any:
-        import libvirt
-
-        value = getattr(libvirt, name)
-        setattr(self, name, value)
-        return value
-
-
-libvirt: Any = _Library()
-
-
-def require_library(host: str) -> None:
-    """Raises DriverError where it is not installed."""
-    try:
-        import libvirt  # noqa: F401
-    except ImportError as error:
-        raise DriverError(
-            f"{host}: the libvirt driver cannot be loaded ({error}): install nova0[libvirt] and libvirt's library"
-        ) from error
+forward_names(__name__, "library")

@@ -16,8 +16,8 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0 import atomic_file, programs
 from nova0.objects.errors import DriverError
+from nova0.system import atomic_file, programs
 
 PROFILES = Path("/etc/apparmor.d")
 HELPER = "usr.lib.libvirt.virt-aa-helper"

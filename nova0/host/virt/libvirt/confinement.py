@@ -9,7 +9,7 @@ from typing import Any
 
 from nova0.host.disk import file_server
 from nova0.host.disk.ownership import Owner
-from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.library import libvirt
 
 CONTROLLERS = ("cpu", "cpuacct", "memory", "devices")  # what libvirt bounds guests with
 CGROUPS = Path("/sys/fs/cgroup")

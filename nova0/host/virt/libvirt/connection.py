@@ -16,12 +16,12 @@ from urllib.parse import parse_qs, urlsplit
 import gevent
 from gevent.lock import RLock
 
-from nova0 import native
-from nova0.host.virt.libvirt import libvirt, require_library
+from nova0.host.virt.libvirt.library import libvirt, require_library
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
+from nova0.system import threads
 
 LOG = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -54,7 +54,7 @@ def run_event_loop() -> None:
         while True:
             libvirt.virEventRunDefaultImpl()
 
-    native.thread(loop)
+    threads.thread(loop)
 
 
 class Connection:
@@ -68,7 +68,7 @@ class Connection:
         self._lock = RLock()
         self._closed = False
         self._refused = ""  # why it could not be opened again
-        self._gone: native.Mailbox | None = None
+        self._gone: threads.Mailbox | None = None
         self.uses_own = False
 
     def open(self) -> None:
@@ -77,12 +77,12 @@ class Connection:
         run_event_loop()
         self._closed = False
         with self._lock:
-            self._gone = self._gone or native.Mailbox(self._on_closed)
+            self._gone = self._gone or threads.Mailbox(self._on_closed)
             if self._conn is None:
                 uri = self._find()
-                conn, trouble = native.offload(_attempt, _open, uri)
+                conn, trouble = threads.offload(_attempt, _open, uri)
                 if trouble is None:
-                    _, trouble = native.offload(_attempt, self._prepare, conn)
+                    _, trouble = threads.offload(_attempt, self._prepare, conn)
                 if trouble is not None:
                     raise DriverError(f"{self.host}: cannot connect to libvirt at {uri}: {trouble}: {_remedy()}")
                 self._conn, self._refused = conn, ""
@@ -92,7 +92,7 @@ class Connection:
         with self._lock:
             conn, self._conn = self._conn, None
         if conn is not None:
-            native.offload(_close, conn)
+            threads.offload(_close, conn)
         if self._gone is not None:
             self._gone.close()
             self._gone = None
@@ -103,7 +103,7 @@ class Connection:
         for last in (False, True):
             self.open()
             conn = self._conn
-            outcome, error = native.offload(_attempt, work, conn)
+            outcome, error = threads.offload(_attempt, work, conn)
             if error is None:
                 return cast(T, outcome)
             if not isinstance(error, libvirt.libvirtError):
@@ -125,7 +125,7 @@ class Connection:
         with self._lock:
             if self._conn is conn:
                 self._conn = None
-                native.offload(_close, conn)
+                threads.offload(_close, conn)
 
     def _on_closed(self, conn: Any) -> None:
         """In the loop, once libvirt says the connection is gone though nobody asked anything: without one
@@ -156,7 +156,7 @@ class Connection:
         )
         if error.get_error_code() not in lost and error.get_error_domain() != libvirt.VIR_FROM_RPC:
             return False
-        answers, trouble = native.offload(_attempt, _answers, conn)
+        answers, trouble = threads.offload(_attempt, _answers, conn)
         return trouble is not None or not answers
 
     def tend(self) -> None:
@@ -209,12 +209,12 @@ class Connection:
                 raise DriverError(f"{self.host}: libvirtd is not running: systemctl enable --now libvirtd")
             return False
         run_event_loop()  # Without it, libvirt prints errors about keep-alive messages.
-        conn, error = native.offload(_attempt, _open, SYSTEM)
+        conn, error = threads.offload(_attempt, _open, SYSTEM)
         if error is not None:
             if SYSTEMD.is_dir() or os.geteuid() != 0:
                 raise DriverError(f"{self.host}: libvirtd does not answer: {error}: {_remedy()}") from error
             return False  # a socket left behind by a daemon that is gone
-        native.offload(_close, conn)
+        threads.offload(_close, conn)
         return True
 
 

@@ -6,7 +6,8 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.states import PowerState
 
 POWER = {

@@ -17,7 +17,6 @@ from gevent.lock import BoundedSemaphore, RLock
 from msgspec.structs import replace
 from oslo_config import cfg
 
-from nova0 import native
 from nova0.config import CONF, declare
 from nova0.drivers.findings import Finding, Look
 from nova0.host.disk import copies, file_server, ownership
@@ -64,10 +63,11 @@ from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from nova0.objects.numa import wanted as numa_wanted
 from nova0.objects.states import PowerState
-from nova0.system_packages import install_hint
+from nova0.system import threads
+from nova0.system.packages import install_hint
 
 T = TypeVar("T")
 NOT_OFFERED = "libvirt cannot use KVM; emulating (let QEMU's user open /dev/kvm, then restart libvirt and nova0)"
@@ -231,7 +231,7 @@ class LibvirtDriver(Driver):
         with self._errors_of(step):
             disk_files.make(instance, disks, self.owner())
             text = guest_xml.guest_xml(instance, disks, self._opened())
-            native.offload(self._tpm_states(instance.uuid).activate, instance.disk, bool(instance.devices.tpm_version))
+            threads.offload(self._tpm_states(instance.uuid).activate, instance.disk, bool(instance.devices.tpm_version))
         wanted = numa_wanted(instance.flavor, instance.image_properties)
 
         def work(conn: Any) -> None:
@@ -316,17 +316,17 @@ class LibvirtDriver(Driver):
 
     def read_firmware_state(self, instance: Instance, disk: str) -> FirmwareState:
         with self._errors_of(f"reading the firmware state of guest {instance.uuid}"):
-            return native.offload(self._state_files(instance).read, disk)
+            return threads.offload(self._state_files(instance).read, disk)
 
     def write_firmware_state(self, instance: Instance, state: FirmwareState) -> None:
         with self._errors_of(f"writing the firmware state of guest {instance.uuid}"):
-            native.offload(self._state_files(instance).write, state, guest_xml.firmware_of(instance, self._opened()))
+            threads.offload(self._state_files(instance).write, state, guest_xml.firmware_of(instance, self._opened()))
 
     def _state_files(self, instance: Instance) -> firmware_state.StateFiles:
         return firmware_state.StateFiles(instance, self.state_dir, self._owner, self._tpm_states(instance.uuid))
 
     def drop_tpm_state(self, uuid: str, disk: str) -> None:
-        native.offload(self._tpm_states(uuid).drop, disk)
+        threads.offload(self._tpm_states(uuid).drop, disk)
 
     def _tpm_states(self, uuid: str) -> firmware_state.TpmStates:
         own = self.connection.daemon.home / "lib" / "swtpm"
@@ -388,9 +388,9 @@ class LibvirtDriver(Driver):
         directory = self._call(f"removing guest {uuid}", work)
         for path in {Path(directory or self._directory(uuid)), self._directory(uuid)}:
             if path.name == uuid:  # never anything but a directory that is one guest's
-                native.offload(shutil.rmtree, path, ignore_errors=True)
+                threads.offload(shutil.rmtree, path, ignore_errors=True)
         if directory is not None:  # Otherwise the TPM may be that of another cluster's guest.
-            native.offload(self._tpm_states(uuid).drop_all)
+            threads.offload(self._tpm_states(uuid).drop_all)
         self._ours.discard(uuid)
 
     def intact(self, uuid: str) -> bool:
@@ -401,7 +401,7 @@ class LibvirtDriver(Driver):
         lacks = []
         if taps:
             try:
-                native.offload(tap_grip.hold, uuid, self._owner.uid, guest_xml.taps(text, taps))
+                threads.offload(tap_grip.hold, uuid, self._owner.uid, guest_xml.taps(text, taps))
             except OSError as error:
                 lacks.append(
                     f"the guest has no network: its tap was deleted, and the new one cannot be attached ({error})"
@@ -446,7 +446,7 @@ class LibvirtDriver(Driver):
     def console_log(self, uuid: str, most_bytes: int) -> bytes:
         about: dict[str, str] = self.on_guest("reading the console of", uuid, lambda domain: self._about(domain) or {})
         directory = Path(about.get("directory") or self._directory(uuid))
-        return native.offload(console_log.tail, directory / guest_xml.CONSOLE_LOG, most_bytes)
+        return threads.offload(console_log.tail, directory / guest_xml.CONSOLE_LOG, most_bytes)
 
     def sweep(self) -> list[str]:
         if self._capabilities is None:

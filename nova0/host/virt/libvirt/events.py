@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from nova0 import native
 from nova0.host.virt.driver import GuestEvent
-from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.library import libvirt
+from nova0.system import threads
 
 KINDS = {  # VIR_DOMAIN_EVENT_...
     2: "started",
@@ -33,7 +33,7 @@ class Events:
     def __init__(self, ours: Callable[[str], bool], heard: Callable[[GuestEvent], None]) -> None:
         self._ours, self._received = ours, heard
         self.paused: set[str] = set()
-        self._mailbox = native.Mailbox(self._tell)
+        self._mailbox = threads.Mailbox(self._tell)
 
     def subscribe(self, conn: Any) -> None:
         """For every new connection; runs on a real thread."""

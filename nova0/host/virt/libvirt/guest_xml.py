@@ -21,7 +21,7 @@ from nova0.objects.devices import VIF_ALIASES
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import Instance
-from nova0.objects.network import Port
+from nova0.objects.network.topology import Port
 from nova0.objects.volume import AttachedVolume
 
 NAMESPACE = "https://nova0.dev/xmlns/guest/1"

@@ -18,9 +18,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from nova0 import atomic_file, clock
 from nova0.objects.architecture import AARCH64, X86_64
-from nova0.system_packages import install_hint
+from nova0.system import atomic_file, clock
+from nova0.system.packages import install_hint
 
 log = logging.getLogger(__name__)
 

@@ -19,10 +19,10 @@ import time
 import uuid
 from pathlib import Path
 
-from nova0 import atomic_file, clock
 from nova0.host.virt.libvirt import confinement
 from nova0.objects.errors import DriverError
-from nova0.system_packages import install_hint
+from nova0.system import atomic_file, clock
+from nova0.system.packages import install_hint
 
 START_S = 30.0  # a cold capability cache takes about 8 s
 STOP_S = 10.0

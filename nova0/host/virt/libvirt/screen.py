@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from nova0.host.disk import ownership
-from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
 
 

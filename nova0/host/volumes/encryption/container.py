@@ -8,17 +8,17 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from nova0 import memfd
 from nova0.host.disk import overlay
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image
 from nova0.host.volumes.encryption import luks, luks2
-from nova0.native import offload
 from nova0.objects.errors import DriverError, ImageUnusable, VolumeError
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import LUKS_HEADER_BYTES, Volume, VolumeKey
+from nova0.system import memfd
+from nova0.system.threads import offload
 
 
 @contextlib.contextmanager

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 import gevent
 
-from nova0 import memfd
 from nova0.host.volumes.encryption import luks, luks2
 from nova0.host.volumes.storage_daemon import ANSWER_S, StorageDaemon
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import LUKS_HEADER_BYTES, VolumeKey
+from nova0.system import memfd
 
 LOOK_S = 0.005
 

@@ -15,7 +15,6 @@ import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.drivers.findings import OK, WARNING, Finding, Look
 from nova0.host.disk import copies, file_server, overlay
 from nova0.host.disk.copies import QemuImg
@@ -30,7 +29,8 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError, VolumeNotFound
 from nova0.objects.host import Trouble
 from nova0.objects.volume import CopyFormat, Export, NbdTarget, Pool, Source, Volume
-from nova0.system_packages import install_hint
+from nova0.system import atomic_file
+from nova0.system.packages import install_hint
 
 PROGRAMS = {storage_daemon.PROGRAM: storage_daemon.PACKAGE, "qemu-img": "qemu-utils", "setpriv": "util-linux"}
 MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes

@@ -24,19 +24,19 @@ from gevent import socket
 from gevent.lock import RLock
 from oslo_config import cfg, types
 
-from nova0 import atomic_file
 from nova0.config import CONF, declare
-from nova0.crashpoints import crash_point
 from nova0.host.disk import file_server, ownership
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.file.restarts import Restarts
 from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
-from nova0.native import offload
 from nova0.objects.errors import VolumeError
 from nova0.objects.fields import HostName, PortNumber, Word, one_machines
 from nova0.objects.volume import Export, NbdTarget
+from nova0.system import atomic_file
+from nova0.system.crashpoints import crash_point
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 FOLDER = "volume-exports"  # below state_path

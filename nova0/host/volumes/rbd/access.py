@@ -12,12 +12,12 @@ from typing import Any
 
 import msgspec
 
-from nova0 import memfd
 from nova0.host.disk.copies import QemuImg
 from nova0.host.volumes.driver import Check
 from nova0.objects.errors import NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import PathPart
 from nova0.objects.volume import RbdTarget
+from nova0.system import memfd
 
 PYTHON = "/usr/bin/python3"  # the one that Ceph's bindings are installed for
 CLIENT = Path(__file__).with_name("client.py")

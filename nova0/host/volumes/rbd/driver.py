@@ -29,7 +29,7 @@ from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale, Vol
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.volume import CopyFormat, Export, Pool, RbdTarget, RbdTargets, Source, Volume
-from nova0.system_packages import install_hint
+from nova0.system.packages import install_hint
 
 LOG = logging.getLogger(__name__)
 PROGRAMS = {"rbd": "ceph-common", "qemu-img": "qemu-utils", "setpriv": "util-linux"}

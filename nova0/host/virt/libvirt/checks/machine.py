@@ -10,7 +10,7 @@ from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
 from nova0.host.virt.libvirt import kvm_probe, uefi
 from nova0.host.virt.libvirt.connection import SYSTEM_SOCKETS
 from nova0.objects.architecture import AARCH64
-from nova0.system_packages import install_hint
+from nova0.system.packages import install_hint
 
 
 def check(look: Look) -> list[Finding]:

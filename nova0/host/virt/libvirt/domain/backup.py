@@ -12,8 +12,8 @@ import gevent
 
 from nova0.host.disk import copies
 from nova0.host.disk.ownership import Owner
-from nova0.host.virt.libvirt import libvirt
 from nova0.host.virt.libvirt.domain import guest_agent
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
 
 LOOK_S = 0.1

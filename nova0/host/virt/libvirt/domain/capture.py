@@ -15,8 +15,8 @@ from typing import Any
 
 from nova0.host.disk import copies, overlay
 from nova0.host.disk.ownership import Owner
-from nova0.host.virt.libvirt import libvirt
 from nova0.host.virt.libvirt.domain import backup
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.volumes import backup_job
 from nova0.host.volumes.storage_daemon import ANSWER_S, StorageDaemon
 from nova0.objects.backup import Bitmaps

@@ -6,7 +6,8 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 from typing import Any
 
-from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
 
 

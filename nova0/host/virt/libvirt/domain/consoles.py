@@ -20,12 +20,12 @@ from typing import Any
 
 from gevent import socket
 
-from nova0 import native
 from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
 from nova0.host.virt.libvirt.tap_grip import process_of
 from nova0.objects.errors import DriverError, NotRunning, NotSupported
 from nova0.objects.states import ConsoleKind
 from nova0.relay import PIECE, End
+from nova0.system import threads
 
 CONNECT_S = 5.0
 _DEVICES = {ConsoleKind.VNC: "devices/graphics[@type='vnc']", ConsoleKind.SERIAL: "devices/serial[@type='pty']"}
@@ -75,7 +75,7 @@ class DomainConsoles(GuestConsoles):
         path = "".join(source.get("path", "") for source in device.iterfind("source"))
         line = Terminal(path, self._uid, ended(self._host, uuid))
         try:
-            if not native.offload(_is_guests, path, uuid, self._uid):  # while it is open, nobody else gets its number
+            if not threads.offload(_is_guests, path, uuid, self._uid):  # while it is open, nobody else gets its number
                 raise NotRunning(ended(self._host, uuid))
         except BaseException:
             line.close()

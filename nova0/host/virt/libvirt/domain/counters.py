@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.host.virt.libvirt import libvirt
 from nova0.host.virt.libvirt.domain import interfaces
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, NicCounters
 
 _DISK = {"read_bytes": "rd.bytes", "read_requests": "rd.reqs", "write_bytes": "wr.bytes", "write_requests": "wr.reqs"}

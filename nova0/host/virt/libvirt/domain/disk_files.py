@@ -7,13 +7,13 @@ import struct
 import tempfile
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.disk import blank, copies, file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.libvirt import guest_xml
 from nova0.objects.errors import DriverError, ImageUnusable
 from nova0.objects.instance import Instance
+from nova0.system import atomic_file
 
 _HEADER = struct.Struct(">8sQ56xQ")  # magic and version, where the backing file's name is, incompatible features
 _DATA_FILE = 1 << 2

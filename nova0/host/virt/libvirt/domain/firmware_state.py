@@ -13,13 +13,13 @@ import zlib
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0 import atomic_file
 from nova0.host.disk.ownership import Owner, passage
 from nova0.host.virt.driver import nvram_name
 from nova0.host.virt.libvirt.uefi import Firmware
 from nova0.objects.devices import MAX_STATE_BYTES, FirmwareState
 from nova0.objects.errors import DriverError
 from nova0.objects.instance import Instance
+from nova0.system import atomic_file
 
 SYSTEM_TPM_DIRECTORY = Path("/var/lib/libvirt/swtpm")
 MAX_VARIABLES_BYTES = 64 << 20  # The store of an arm64 guest is padded to this size.

@@ -6,7 +6,8 @@ from __future__ import annotations
 import logging
 from typing import Any
 
-from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
 
 LOG = logging.getLogger(__name__)

@@ -11,7 +11,7 @@ from typing import Any
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.uefi import Firmware
 from nova0.objects.architecture import AARCH64, X86_64
 from nova0.objects.devices import BIOS, SECURE_BOOT, UEFI, offer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import xml.etree.ElementTree as ET
 from typing import Any
 
-from nova0.host.virt.libvirt import libvirt
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
 
 

@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from nova0.host.virt.driver import Found
-from nova0.host.virt.libvirt import console_log, domain_state, guest_xml, libvirt
+from nova0.host.virt.libvirt import console_log, domain_state, guest_xml
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.states import PowerState
 
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.host.virt.libvirt import confinement, libvirt
+from nova0.host.virt.libvirt import confinement
 from nova0.host.virt.libvirt.domain import interfaces
 from nova0.host.virt.libvirt.domain_state import STOPPED
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
 
 

@@ -12,13 +12,14 @@ from typing import Any
 
 import gevent
 
-from nova0.host.virt.libvirt import guest_xml, libvirt, platform_xml
+from nova0.host.virt.libvirt import guest_xml, platform_xml
 from nova0.host.virt.libvirt.domain import backup, guest_agent, nbd_disks
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration.block_copy import BlockCopies
 from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.volume import AttachedVolume
-from nova0.system_packages import install_hint
+from nova0.system.packages import install_hint
 
 LET_GO_S = 30.0  # for a guest to let go of a disk. It is asked again and again: one that boots misses the first time
 LOOK_S = 0.5

@@ -11,7 +11,8 @@ from typing import Any
 
 import gevent
 
-from nova0.host.virt.libvirt import guest_xml, libvirt
+from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.volumes import Mirrors, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.volume import Mirror

@@ -20,13 +20,13 @@ from gevent.pool import Group
 from gevent.util import wrap_errors
 from oslo_config import cfg
 
-from nova0 import native
 from nova0.config import CONF, declare
 from nova0.host.disk import copies, file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
-from nova0.host.virt.libvirt import confinement, guest_xml, libvirt, tap_grip
+from nova0.host.virt.libvirt import confinement, guest_xml, tap_grip
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain.backup import ROOT
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration import incoming_xml, rpc, sockets
 from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
 from nova0.mesh.errors import MeshError, NotAllowed
@@ -35,6 +35,7 @@ from nova0.objects.host import MigrationMode, MigrationProgress
 from nova0.objects.instance import Instance
 from nova0.objects.states import SourceState
 from nova0.relay import End, relay
+from nova0.system import threads
 
 LOG = logging.getLogger(__name__)
 RPC, MEMORY, DISK = "rpc", "ram", "nbd"  # the streams, and the names of their sockets: short, for a path's sake
@@ -169,7 +170,7 @@ class PeerToPeer(LiveMigration):
     def _process(self, uuid: str, until_its_end: ExitStack) -> int | None:
         """A descriptor that can be read once its QEMU has ended; None where this user does not see that."""
         try:
-            descriptor = os.pidfd_open(native.offload(tap_grip.process_of, uuid, self._driver.owner().uid))
+            descriptor = os.pidfd_open(threads.offload(tap_grip.process_of, uuid, self._driver.owner().uid))
         except OSError as error:
             LOG.info("%s: guest %s: %s: the destination will resume the guest slightly later", self._host, uuid, error)
             return None

@@ -1,0 +1,164 @@
+"""Delete: supersede whatever else is under way, have the host remove the guest, give everything back.
+
+With its host silent the server is gone for its user at once; claim and addresses stay taken, and the
+operation waits, until the host answers or is fenced: a guest that may still run keeps its address. Its volumes it
+loses at once: their hosts close its exports.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from nova0.controller.compute.consoles import tokens as console_tokens
+from nova0.controller.compute.operations.staged import close_exports
+from nova0.controller.compute.server_actions import system_context
+from nova0.controller.conductor import start_permission
+from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
+from nova0.controller.conductor.operation import (
+    Commit,
+    Done,
+    HostSilent,
+    Operation,
+    RetryAfter,
+    finish_action,
+    message_of,
+    record_fault,
+    set_instance,
+)
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
+from nova0.controller.hosts import migrations
+from nova0.controller.image import catalogue
+from nova0.controller.network import exposure
+from nova0.controller.network import facade as networks
+from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume import attachments
+from nova0.controller.volume.servers import exports, life
+from nova0.mesh.errors import MeshError
+from nova0.objects.states import PowerState, TaskState, VmState
+
+LOOK_S = 3.0  # how often a silent host is looked for
+TIMEOUT_S = 8.0  # how long a user's delete waits for a host not known to be down
+
+DELETE = Task(
+    name="delete",
+    allowed=Rule(task_states=ANY, must_have_launched=False),
+    state=TaskState.DELETING,
+    supersedes=True,
+    again=True,
+)
+
+
+class Delete(Operation):
+    kind = "delete"
+    actions = (ServerAction(name="forceDelete", task=DELETE),)
+    steps = ("supersede", "unhost", "release")
+
+    def supersede(self) -> Done:
+        """No other operation on this server can write since this one was taken up; from here on hosts refuse older
+        calls."""
+
+        def commit() -> None:
+            InstanceRow.update(
+                generation=InstanceRow.generation + 1, task_state=TaskState.DELETING, admin_password=None
+            ).where(InstanceRow.uuid == self.uuid).execute()
+            migrations.leave_other_hosts(self.uuid, self.context.scheduler)
+
+        return Done(commit=commit)
+
+    def unhost(self) -> Done | RetryAfter:
+        """Guest, disks, taps and metadata gone from its host."""
+        self.pay_debts()
+        row = self.instance()
+        outcome: Done | RetryAfter = Done()
+        try:
+            if row.host:
+                self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=TIMEOUT_S)
+        except HostSilent:
+            outcome = RetryAfter(seconds=LOOK_S, commit=self._hide, next="await_host")
+        if self.context.store.read(lambda: attachments.of_server(self.uuid)):  # before they are free for others
+            self.write(lambda: exports.withdraw_of_server(self.uuid))
+            close_exports(self)
+        return outcome
+
+    def await_host(self) -> Done | RetryAfter:
+        """The user's server is gone; its host still owes the removal."""
+        row, host = self.placed()
+        if self.context.store.read(lambda: _gone_for_good(host)):
+            return Done(next="release")
+        try:
+            self.ask(host, "delete", self.uuid, row.generation, timeout_s=0)
+        except HostSilent:
+            return RetryAfter(seconds=LOOK_S)
+        except MeshError as error:
+            self.next_round()
+            self.data["error"] = error.message
+            return RetryAfter(seconds=LOOK_S * 10)
+        return Done(next="release")
+
+    def release(self) -> Done:
+        """Claim, ports and addresses given back; the row stays as history."""
+        network_ids = self.context.store.read(lambda: networks.affected_networks(self.uuid))
+
+        def commit() -> None:
+            claims.free(self.uuid)
+            networks.release(self.uuid)
+            start_permission.withdraw(self.uuid)
+            self._hide()
+            set_instance(self.uuid, host=None, node=None)
+
+        def told() -> None:
+            self.context.scheduler.release(self.uuid)
+            self.context.networks_changed(network_ids)
+
+        return Done(commit=commit, then=told)
+
+    def gave_up(self, error: Exception) -> Commit:
+        row = self.instance()
+        message = message_of(error)
+
+        def commit() -> None:
+            set_instance(self.uuid, vm_state=VmState.ERROR, task_state=None)
+            record_fault(self.uuid, f"delete failed: {message}", row.host)
+
+        return commit
+
+    def _hide(self) -> None:
+        """In a transaction: gone for its user, and what it was told in confidence with it. Asked again: the
+        first time stays."""
+        row = InstanceRow.known("uuid", self.uuid)
+        if row.deleted_at is not None:
+            if row.task_state is not None:  # An earlier delete has ended since this one was accepted.
+                set_instance(self.uuid, task_state=None)
+                finish_action(self)
+            return
+        for group in ServerGroupRow.select().where(ServerGroupRow.members.has(self.uuid)):
+            group.members = [member for member in group.members if member != self.uuid]
+            group.save()
+        exposure.remove_all("server_id", self.uuid)
+        console_tokens.remove_all(self.uuid)
+        life.release_all(self.uuid, system_context(row))
+        if row.shelved_image_id:
+            catalogue.delete(row.shelved_image_id)
+        if row.shown_spec.devices.keeps_state:
+            ShelvedFirmwareRow.drop(self.uuid)
+        if row.shown_spec.files:
+            set_instance(self.uuid, spec=replace(row.spec, files={}))
+        set_instance(
+            self.uuid,
+            vm_state=VmState.DELETED,
+            task_state=None,
+            power_state=PowerState.NOSTATE,
+            deleted_at=now(),
+            terminated_at=now(),
+            admin_password=None,
+            encrypted_password=None,
+            user_data=None,
+        )
+        finish_action(self)
+
+
+def _gone_for_good(host: str) -> bool:
+    """In a transaction: it was fenced, or it left the cluster, with everything it ran."""
+    row = HostRow.one("host", host)
+    return row is None or row.forced_down

@@ -1,0 +1,186 @@
+"""Evacuate: a server of a fenced host is made again on another. Id, ports and addresses stay, and so does a disk on
+shared storage or a volume; any other is made again of its image. The old host loses its way to the volumes, and removes
+its guest when it returns. Decisions 39 and 48."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+
+from nova0.config import CONF
+from nova0.controller.api import validation as v
+from nova0.controller.api.request import Request
+from nova0.controller.compute import create
+from nova0.controller.compute.operations.move import Move
+from nova0.controller.conductor import start_permission
+from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent, RetryAfter
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.hosts import debts, migrations
+from nova0.controller.image import catalogue
+from nova0.mesh.errors import MeshError
+from nova0.objects.errors import NoValidHost
+from nova0.objects.instance import Cdrom, storage_of
+from nova0.objects.states import TaskState, VmState
+
+EVACUATE = Task(
+    name="evacuate",
+    allowed=on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.ERROR, lock_blocks=False),
+    state=TaskState.REBUILDING,
+)
+AUTOMATIC = replace(
+    EVACUATE, allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED, VmState.ERROR, lock_blocks=False)
+)
+_FIELDS = {"host": v.NAME, "adminPass": v.TEXT}
+_BODY = {
+    "2.1": v.obj(_FIELDS | {"onSharedStorage": v.BOOLEAN}, ["onSharedStorage"]),
+    "2.14": v.obj(_FIELDS),
+    "2.29": v.obj(_FIELDS | {"force": v.BOOLEAN}),
+    "2.68": v.obj(_FIELDS),
+}
+
+
+def _normalised(request: Request) -> dict[str, Any]:
+    """Below 2.29 a host that is named is forced; from 2.95 on the server stays stopped."""
+    host = request.body.get("host")
+    return {"force": bool(host) and not request.at_least("2.29"), "stopped": request.at_least("2.95")} | request.body
+
+
+def _answer(request: Request, operation: OperationRow) -> dict[str, str] | None:
+    shown = CONF.enable_instance_password and not request.at_least("2.14") and "secret" in operation.data
+    return {"adminPass": operation.data["secret"]["password"]} if shown else None
+
+
+class Evacuate(Move):
+    """In `data`: `self_fenced`, that its host has cut its power, and runs others on; only the controller says that."""
+
+    kind = "evacuate"
+    steps = ("begin", "schedule", "define", "power_off", "switch", "start", "finish")
+    ejects = True
+    actions = (
+        ServerAction(
+            name="evacuate",
+            task=EVACUATE,
+            body=_BODY,
+            normalised=_normalised,
+            needs="admin",
+            success=200,
+            answer=_answer,
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        host, forced, image = body.get("host"), v.truth(body["force"]), row.spec.image
+        if host is not None and HostRow.one("host", host) is None:
+            raise NotFound(f"Compute host {host} could not be found.")
+        if forced and not host:
+            raise BadRequest("force: a destination host must be specified.")
+        if host == row.host:
+            raise BadRequest("host: the target host can't be the same one.")
+        links = bool(storage_of(row.spec.disk))
+        keeps = links or bool(row.spec.root_volume)
+        if v.truth(body.get("onSharedStorage", links)) != links and not row.spec.root_volume:
+            where = "on shared storage, and is kept" if links else f"not on shared storage: it is lost with {row.host}"
+            raise BadRequest(f"onSharedStorage: the server's disk is {where}.")
+        if keeps and row.spec.devices.tpm_version:
+            raise BadRequest(
+                f"The state of the server's TPM is only on {row.host}, and its disk may be unreadable without it. "
+                "Repair that host, or delete the server and create another one."
+            )
+        if keeps and "adminPass" in body:
+            raise BadRequest("adminPass cannot be set, because the server keeps its disk and its existing password.")
+        if not (body.get("self_fenced") or _is_fenced(str(row.host))):
+            raise BadRequest(
+                f"Compute service of {row.host} is still in use and may be running the server. Power off that host, "
+                f"then run `nova0 fence {row.host}`."
+            )
+        for part in row.spec.made_of:
+            if not (links and part is image) and catalogue.ref(part.id) is None:
+                raise BadRequest(f"Image {part.id} is required to rebuild the server, but is no longer available.")
+        new_password = {
+            "columns": {"encrypted_password": None},
+            "secret": {"password": body.get("adminPass") or create.new_password()},
+        }
+        data = cls.recorded(row, context, "evacuation", row.spec.flavor)
+        if image and image.is_iso and not links:  # its disk is empty again
+            data["spec"]["cdrom"] = msgspec.to_builtins(Cdrom.for_image(image))
+        return data | {
+            "host": host,
+            "forced": forced,
+            "avoid": [row.host],
+            "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body["stopped"],
+            "links": links,
+            "self_fenced": bool(body.get("self_fenced")),
+            **({} if keeps else new_password),
+        }
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        migrations.set_status(row.data.get("migration", ""), "failed", was=migrations.MOVING)
+
+    def schedule(self) -> Done | RetryAfter:
+        """A disk that has outlived its host is never given up for want of a host that has it."""
+        if not self.data.get("links"):
+            return super().schedule()
+        self.data["avoid"] = [self.data["source"], *self.without_its_disk()]
+        try:
+            return super().schedule()
+        except NoValidHost as error:
+            raise NoValidHost(
+                f"{error.message}; only hosts with the shared storage of the server's disk were considered"
+            ) from error
+
+    def claimed(self) -> None:
+        migrations.set_target(self.data["migration"], "pre-migrating", self.target)
+        start_permission.give_ahead(self.uuid, self.target, after=self.data["source"])  # the old host may come back
+
+    def power_off(self) -> Done:
+        """A host that was fenced and answers all the same stops its guest first."""
+        if not self.context.liveness.is_down(self.data["source"]):
+            with suppress(HostSilent):
+                row = self.instance()
+                self.ask(self.data["source"], "hand_over", self.uuid, row.generation, 0.0, timeout_s=UNDO_TIMEOUT_S)
+        return Done()
+
+    def define(self) -> Done:
+        if self.data.get("links"):
+            self.link()
+            return super().define()
+        self.ask(self.target, "prepare", *self.planned(), on_progress=self.progress)
+        return Done()
+
+    def switched(self, old: InstanceRow) -> None:
+        source = self.data["source"]
+        if not (self.data.get("self_fenced") or _is_fenced(source)):
+            raise Failed(f"{source} is not fenced any more, so the server stays there")
+        super().switched(old)
+        migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
+        migrations.set_status(self.data["migration"], "done")
+        if self.data.get("links"):
+            debts.owe(self.target, "unlink_disk", self.uuid, source, old.spec.disk)
+
+    def start(self) -> Done:
+        """The old host loses its name for the disk first. Where that fails it stays owed."""
+        if self.data.get("links"):
+            old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).old_disk)
+            with suppress(MeshError):
+                self.ask(self.target, "unlink_disk", self.uuid, self.data["source"], old_disk)
+        return super().start()
+
+    def give_back(self, row: InstanceRow) -> None:
+        if self.data.get("self_fenced"):  # its host may have come back meanwhile, and was refused the start
+            self.data["restart"] = self.data.get("ran")
+        start_permission.take_back_ahead(self.uuid)
+        super().give_back(row)
+
+
+def _is_fenced(host: str) -> bool:
+    row = HostRow.one("host", host)
+    return row is not None and row.forced_down

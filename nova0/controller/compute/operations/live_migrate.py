@@ -1,0 +1,460 @@
+"""Live migration: the guest goes to another host while it runs, with its memory, and its whole root disk unless
+both have that on shared storage.
+
+From `send` on the two hosts may finish it between them, so the engine can't take it back. However the sending ends,
+`settle` asks both what became of the guest, and goes on or back by their word alone. Decision 38.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import Any
+
+import gevent
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.api import validation as v
+from nova0.controller.api.request import Request
+from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.conductor import start_permission
+from nova0.controller.conductor.instance_view import instance_of
+from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import (
+    Commit,
+    Done,
+    Failed,
+    HostSilent,
+    RetryAfter,
+    StepAgain,
+    raise_generation,
+    record_fault,
+    set_instance,
+)
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.hosts import debts, migrations
+from nova0.controller.network import facade as networks
+from nova0.controller.scheduler.hosts import claims, compatibility
+from nova0.mesh.errors import MeshError
+from nova0.objects.errors import NoValidHost, Stale
+from nova0.objects.host import MigrationMode
+from nova0.objects.instance import storage_of
+from nova0.objects.states import MigrationWish, PowerState, SourceState, TargetOrder, TargetState, TaskState, VmState
+
+log = logging.getLogger(__name__)
+
+declare(
+    [
+        cfg.IntOpt(
+            "max_concurrent_live_migrations",
+            default=1,
+            min=1,
+            max=4,
+            help="Maximum concurrent live migrations from one host; further migrations are queued. Set this on the "
+            "controller. Each migration uses one of libvirtd's five concurrent request slots.",
+        )
+    ]
+)
+
+QUEUED_S = 1.0  # between two looks for its turn
+UNSETTLED_S = 2.0  # between two questions to a host whose word is missing
+SETTLE_TIMEOUT_S = 5.0  # how long a host may be silent to one of them
+PASSING_ON_S = 1.0  # the source passes frames on for so long after the other hosts were told
+RESTART_S = 20.0  # after a cut: how long an agent may take to be back, for the guest to be sent again
+MOST_SENDS = 3
+MOST_NAMED = 3  # hosts in a refusal
+FENCED = "fenced"  # in place of a host's answer; None is no answer
+
+MIGRATE = Task(
+    name="os-migrateLive",
+    allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED),
+    state=TaskState.MIGRATING,
+    service_version=1,
+)
+_HOST = {"host": v.or_null(v.NAME)}
+_BLOCK = {"block_migration": {"enum": [*v.BOOLEAN["enum"], "auto"]}}
+_BODY = {
+    "2.1": v.obj(_HOST | {"block_migration": v.BOOLEAN, "disk_over_commit": v.BOOLEAN},
+                 ["host", "block_migration", "disk_over_commit"]),
+    "2.25": v.obj(_HOST | _BLOCK, ["host", "block_migration"]),
+    "2.30": v.obj(_HOST | _BLOCK | {"force": v.BOOLEAN}, ["host", "block_migration"]),
+    "2.68": v.obj(_HOST | _BLOCK, ["host", "block_migration"]),
+}  # fmt: skip
+
+
+def order_for(source: str | None, block: bool) -> TargetOrder:
+    """What the target is told, by the source's answer. A guest that is off for another reason than its move may have
+    run on after the target got it: then the source has the newer disk. Of a fenced source that is given up; but
+    a shared disk has what it wrote, and memory that is older would ruin it."""
+    if source is None:
+        return TargetOrder.HOLD
+    return TargetOrder.RESUME if source == SourceState.LEFT or (source == FENCED and block) else TargetOrder.DISCARD
+
+
+def has_arrived(source: str | None, target: str | None) -> bool | None:
+    """Whether the server is the target's by these answers, or the source's; None while nobody can know."""
+    if source == SourceState.RUNS or target in (TargetState.NOTHING, FENCED):
+        return False
+    return True if target in (TargetState.ARRIVED, TargetState.BROKEN) else None
+
+
+def _normalised(request: Request) -> dict[str, Any]:
+    """Below 2.30 a host that is named is forced."""
+    return {"force": request.body["host"] is not None and not request.at_least("2.30")} | request.body
+
+
+class LiveMigrate(Move):
+    """In `data`, beside `run` and `post_copy` of its MigrationMode:
+
+    - `block`: true, false or "auto", as it was asked for;
+    - `why` the sending ended early, and whether that was a `cut`; `sends`, how many were begun before;
+    - `run_ids` of both agents at its beginning, and `until` when one of them may be back with another;
+    - `unsettled`: the fault that it shows; `restored`: that the hosts know more than this store;
+    - `restart`: the source is to boot it; `owes_end`: the source has not heard that it is over;
+    - `broken`: it has arrived without all its memory."""
+
+    kind = "live_migrate"
+    shown_as = "live-migration"
+    notified_as = "live_migration"
+    steps = ("begin", "schedule", "queue", "prepare", "send", "copy", "settle", "release", "finish")
+    final = "send"
+    keeps_hardware = True
+    actions = (
+        ServerAction(
+            name="os-migrateLive",
+            task=MIGRATE,
+            body=_BODY,
+            normalised=_normalised,
+            needs="manager",
+            awaited=Awaited(status=400, until="target", before="2.34"),
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        host, forced = body["host"], v.truth(body.get("force", False))
+        if host and not context.is_admin:
+            raise Forbidden("Policy doesn't allow os_compute_api:os-migrate-server:migrate_live:host to be performed.")
+        if forced and not host:
+            raise BadRequest("force: a destination host must be specified.")
+        block = "auto" if body["block_migration"] == "auto" else v.truth(body["block_migration"])
+        if not block and (row.spec.blank_disks or not (storage_of(row.spec.disk) or row.spec.root_volume)):
+            raise BadRequest(
+                f"block_migration: the server's disk on {row.host} is not on shared storage: use true or auto "
+                f"(`openstack server migrate --live-migration --block-migration {row.uuid}`)."
+            )
+        cls.check_host(host)
+        if host == row.host:
+            raise BadRequest(f"host: the server is on {host} already.")
+        return cls.recorded(row, context, "live-migration", row.spec.flavor) | {
+            "host": host,
+            "forced": forced,
+            "run": row.vm_state == VmState.ACTIVE,
+            "block": block,
+            "blanks": bool(row.spec.blank_disks),
+        }
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        migration = MigrationRow.one("uuid", row.data.get("migration", ""))
+        if migration is not None:
+            status = "cancelled" if migration.wish == MigrationWish.ABORT else "error"
+            migrations.set_status(migration.uuid, status, was=migrations.MOVING)
+
+    @property
+    def source(self) -> str:
+        return str(self.data["source"])
+
+    @property
+    def mode(self) -> MigrationMode:
+        flags = {name: self.data.get(name, False) for name in ("run", "blanks", "post_copy")}
+        return MigrationMode(block=not self.data.get("links"), **flags)
+
+    def schedule(self) -> Done | RetryAfter:
+        """Among the hosts that can run its guest as it is; first those that have its disk."""
+        if self.context.liveness.is_down(self.source):
+            raise Failed(f"{self.source} is down: see `nova0 agents`; if it is dead, fence it and evacuate the server")
+        spec, states = self.instance().spec, {view.host: view.state for view in self.context.scheduler.views()}
+        if self.source not in states:
+            raise Failed(f"the report of {self.source} can't be read: see `nova0 doctor`")
+        unlike = {
+            host: why for host in states if (why := compatibility.refusal(spec, states[self.source], states[host]))
+        }
+        block = self.data.get("block", True)
+        apart = self.without_its_disk() if storage_of(spec.disk) and block is not True else []
+        if not block:
+            unlike |= {host: f"{host} does not have the shared storage of the server's disk" for host in apart}
+        if self.data["host"] in unlike:
+            raise NoValidHost(f"No valid host was found. {unlike[self.data['host']]}")
+        for avoided in (apart, []) if apart and block else ([],):
+            self.data["avoid"] = [self.source, *unlike, *avoided]
+            try:
+                scheduled = super().schedule()
+                break
+            except NoValidHost as error:
+                if not avoided:
+                    raise NoValidHost("; ".join([error.message, *list(unlike.values())[:MOST_NAMED]])) from error
+        both = (states.get(host) for host in (self.source, self.target))
+        self.data["post_copy"] = self.data["run"] and all(state and state.permits_post_copy for state in both)
+        shared = block is not True and storage_of(self.data["disk"]) == storage_of(spec.disk) != ""
+        self.data["links"] = shared or bool(spec.root_volume)
+        return scheduled
+
+    def claimed(self) -> None:
+        migrations.set_target(self.data["migration"], "queued", self.target)
+        set_instance(self.uuid, progress=0)
+
+    def queue(self) -> Done | RetryAfter:
+        """In the order in which they were asked for."""
+
+        def is_due() -> bool:
+            table, own = MigrationRow, MigrationRow.known("uuid", self.data["migration"])
+            ahead = table.status.in_(("preparing", "running")) | ((table.status == "queued") & (table.id < own.id))
+            others = table.select().where(table.source_compute == self.source, ahead).count()
+            return bool(others < CONF.max_concurrent_live_migrations)
+
+        def commit() -> None:
+            if not is_due():
+                raise StepAgain
+            migrations.set_status(self.data["migration"], "preparing")
+
+        return Done(commit=commit) if self.context.store.read(is_due) else RetryAfter(seconds=QUEUED_S, at_work=True)
+
+    def prepare(self) -> Done:
+        """Networks, a disk and a definition on the target, and its start permission ahead."""
+        self._prepare()
+
+        def commit() -> None:
+            for host in (self.source, self.target):  # an old fence would be taken for that host's word
+                if (row := HostRow.one("host", host)) is None or row.forced_down:
+                    raise Failed(
+                        f"{host} is fenced or has left the cluster: if it is healthy, run `nova0 fence --undo {host}`"
+                    )
+            start_permission.give_ahead(self.uuid, self.target, after=self.source)
+            migrations.set_status(self.data["migration"], "running")
+
+        return Done(commit=commit)
+
+    def _prepare(self) -> None:
+        self.data["run_ids"] = self._run_ids()
+        if not self.mode.block:
+            self.link()
+        self.ask(self.target, "prepare_incoming", *self.planned(), self.mode)
+        # QEMU sends the latest state too, but writes it to disk only when the guest resumes.
+        self.write_firmware_state(self.read_firmware_state())
+
+    def _run_ids(self) -> list[str | None]:
+        """None for a host that is fenced, or has left."""
+        rows = self.context.store.read(lambda: [HostRow.one("host", host) for host in (self.source, self.target)])
+        return [row.state.get("run_id", "") if row and not row.forced_down else None for row in rows]
+
+    def send(self) -> Done:
+        generation, mode = self.instance().generation, self.mode
+        try:
+            tickets = self.ask(self.target, "offer_incoming", self.uuid, generation, self.source, mode)
+            target = self.context.store.read(lambda: HostRow.one("host", self.target))
+            tunnel_address = target.state.get("tunnel_address", "") if target else ""
+            self.ask(self.source, "begin_outgoing", self.uuid, generation, self.target, tunnel_address, tickets, mode)
+        except MeshError as error:
+            return self._sent(error.message, isinstance(error, HostSilent))
+        return Done()
+
+    def copy(self) -> Done:
+        """Until the source has ended: its progress comes into the store, and what a person wishes goes to it."""
+        generation, migration = self.instance().generation, self.data["migration"]
+        while True:
+            wish = self.context.store.read(lambda: MigrationRow.known("uuid", migration).wish) or MigrationWish.NONE
+            try:
+                progress = self.ask(self.source, "watch_outgoing", self.uuid, generation, MigrationWish(wish))
+            except MeshError as error:
+                return self._sent(error.message, isinstance(error, HostSilent))
+            if progress.ended:
+                return self._sent(progress.error, progress.cut)
+
+            def show(progress: Any = progress) -> None:
+                migrations.set_status(migration, "running", progress=msgspec.to_builtins(progress))
+                InstanceRow.change({"uuid": self.uuid}, progress=progress.percent)
+
+            self.write(show)
+
+    def _sent(self, why: str, cut: bool) -> Done:
+        """A new generation ends what the hosts may still be doing."""
+        self.data |= {"why": why, "cut": cut}
+
+        def commit() -> None:
+            raise_generation(self.uuid)
+            migrations.set_status(self.data["migration"], "post-migrating")
+
+        return Done(commit=commit, next="settle")
+
+    def settle(self) -> Done | RetryAfter:
+        """The source first: where the guest runs there, nobody waits for the target."""
+        generation, run = self.instance().generation, self.data["run"]
+        try:
+            source, target = self._word_of(self.source, "end_outgoing", generation, run), None
+            if source != SourceState.RUNS:
+                target = self._word_of(self.target, "end_incoming", generation, order_for(source, self.mode.block), run)
+        except Stale as error:
+            self.data["restored"] = True
+            self.data["why"] = (
+                "the database was restored from a backup, and only the hosts know the migration's result "
+                f"({error.message})"
+            )
+            return Done(commit=self._let_go, next="stay")
+        arrived = has_arrived(source, target)
+        self.next_round()
+        if arrived is None:
+            return self._unsettled(source, target)
+        if arrived:
+            self.data["broken"] = target == TargetState.BROKEN
+            return self.switch()
+        if source in (SourceState.LEFT, SourceState.LOST):
+            self.data["restart"] = True
+            lost = (
+                f"{self.target} was fenced" if target == FENCED else f"{self.target} does not have the guest's memory"
+            )
+            self.data["why"] = (
+                f"the guest stopped on {self.source}, and {lost}: the server reboots from its disk on the source"
+            )
+        else:
+            self.data["restart"] = False
+        self.data["owes_end"] = source in (None, FENCED)
+        may_go_on = self.data.get("cut") and source in (None, SourceState.RUNS) and "unsettled" not in self.data
+        if not may_go_on or self.data.get("sends", 0) + 1 >= MOST_SENDS:
+            return Done(next="stay")
+        self.data["until"] = self.context.store.clock.now() + RESTART_S
+        return Done(commit=lambda: migrations.set_status(self.data["migration"], "running"), next="await_agent")
+
+    def await_agent(self) -> Done | RetryAfter:
+        """Streams end with their agent. If that was started again, the migration goes on; a cut link ends it."""
+        wish = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).wish)
+        run_ids = self._run_ids()
+        if wish == MigrationWish.ABORT or None in run_ids or self.context.store.clock.now() > self.data["until"]:
+            return Done(next="stay")
+        if run_ids == self.data["run_ids"]:
+            return RetryAfter(seconds=QUEUED_S, at_work=True)
+        generation, run = self.instance().generation, self.data["run"]
+        try:
+            source = self.ask(self.source, "end_outgoing", self.uuid, generation, run)
+            if source != SourceState.RUNS:
+                self.data["restart"] = source != SourceState.STOPPED
+                return Done(next="stay")
+            self.ask(self.target, "end_incoming", self.uuid, generation, TargetOrder.DISCARD, run)
+        except MeshError as error:
+            self.data["why"] = error.message
+            return Done(next="stay")
+        self.data["sends"] = self.data.get("sends", 0) + 1
+        return Done(commit=lambda: raise_generation(self.uuid), next="prepare_again")
+
+    def prepare_again(self) -> Done:
+        try:
+            self._prepare()
+        except MeshError as error:
+            self.data["why"] = error.message
+            return Done(next="stay")
+        return Done(next="stay" if None in self._run_ids() else "send")
+
+    def _word_of(self, host: str, method: str, *args: Any) -> str | None:
+        """A host that answers is believed, also one that was fenced."""
+        row = self.context.store.read(lambda: HostRow.one("host", host))
+        if row is None:
+            return FENCED
+        try:
+            return str(self.ask(host, method, self.uuid, *args, timeout_s=SETTLE_TIMEOUT_S))
+        except Stale:
+            raise
+        except MeshError as error:
+            log.warning("live migration of %s: %s", self.uuid, error.message)
+            return FENCED if row.forced_down and isinstance(error, HostSilent) else None
+
+    def _let_go(self) -> None:
+        """In a transaction: nothing is held for the target any more, and whatever it has stays there."""
+        start_permission.take_back_ahead(self.uuid)
+        claims.free(self.uuid, self.target, claims.MOVE)
+        networks.drop_binding(self.uuid, self.target)
+        self._as_before()
+
+    def _unsettled(self, source: str | None, target: str | None) -> RetryAfter:
+        """The server shows ERROR, and what is known."""
+        if target == TargetState.HELD:
+            silent, known = self.source, f"the server is paused on {self.target}, and may still run on {self.source}"
+        elif source is None:
+            silent, known = f"{self.source} and {self.target}", "the server is running on at most one of them"
+        else:
+            silent, known = self.target, f"the server is off on {self.source}, and may run on {self.target}"
+        message = f"The live migration is waiting for {silent}: {known}. "
+        lost = "data written since the migration will be lost" if self.mode.block else "the guest will reboot"
+        message += f"Fence a host only if it has failed permanently: {lost}"
+        is_new, self.data["unsettled"] = self.data.get("unsettled") != message, message
+
+        def commit() -> None:
+            set_instance(self.uuid, vm_state=VmState.ERROR)
+            record_fault(self.uuid, message, self.source)
+
+        return RetryAfter(seconds=UNSETTLED_S, at_work=True, commit=commit if is_new else None)
+
+    def switched(self, old: InstanceRow) -> None:
+        """The guest is there, whatever was said of that host since."""
+        if HostRow.one("host", self.target) is None:
+            raise StepAgain
+        migrations.arrive(old, self.target)
+        self._as_before(power_state=PowerState.RUNNING if self.data["run"] else PowerState.PAUSED)
+
+    def _as_before(self, **columns: Any) -> None:
+        set_instance(self.uuid, vm_state=VmState.ACTIVE if self.data["run"] else VmState.PAUSED, **columns)
+
+    def release(self) -> Done:
+        """The target learns what was changed of the server meanwhile; then the source gives up all it has."""
+        instance = self.context.store.read(
+            lambda: instance_of(InstanceRow.known("uuid", self.uuid), self.context.cluster_id)
+        )
+        with suppress(MeshError):  # it asks for it when it is back
+            self.ask(self.target, "update_metadata", instance, timeout_s=SETTLE_TIMEOUT_S)
+        gevent.sleep(PASSING_ON_S)
+
+        def commit() -> None:
+            old_disk = MigrationRow.known("uuid", self.data["migration"]).old_disk
+            debts.owe(self.target, "drop_disk", self.uuid, instance.generation, old_disk)  # and learn its generation
+            migrations.leave(self.uuid, self.source, self.context.scheduler, old_disk)
+            if self.data.get("broken"):
+                debts.owe(self.target, "start", self.uuid, instance.generation)
+
+        return Done(commit=commit)
+
+    def finish(self) -> Done:
+        if not self.data.get("broken"):
+            return super().finish()
+        self.pay_debts()
+        raise Failed(f"the server's memory was lost in post-copy ({self.data['why']}): it reboots on {self.target}")
+
+    def finished(self) -> None:
+        migrations.set_status(self.data["migration"], "completed")
+
+    def stay(self) -> Done:
+        """The way back, once the target is known not to run the guest."""
+        if "restored" not in self.data:
+            self.roll_back()
+        raise Failed(self.data["why"] or f"the transfer to {self.target} did not complete")
+
+    def give_back(self, row: InstanceRow) -> None:
+        if self.data.get("owes_end"):
+            debts.owe(self.source, "end_outgoing", self.uuid, row.generation, self.data["run"])
+        if "target" in self.data:
+            start_permission.take_back_ahead(self.uuid)
+            migrations.leave(self.uuid, self.target, self.context.scheduler, self.data["disk"])
+        if "unsettled" in self.data:
+            self._as_before()
+
+    def failure(self, error: Exception) -> str:
+        if self.step == "stay":
+            return f"the server stays on {self.source}: {getattr(error, 'message', error)}"
+        return super().failure(error)
+
+    def gave_up(self, error: Exception) -> Commit:
+        return StagedOperation.gave_up(self, error)

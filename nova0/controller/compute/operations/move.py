@@ -1,0 +1,158 @@
+"""What operations share that bring a server's disk to a host that the scheduler chooses."""
+
+from __future__ import annotations
+
+from typing import Any, ClassVar
+
+import msgspec
+from msgspec.structs import replace
+
+from nova0.controller.compute.operations.boot import CLAIM_TRIES
+from nova0.controller.compute.operations.replacement import Replacement
+from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
+from nova0.controller.errors import BadRequest, Conflict
+from nova0.controller.hosts import migrations
+from nova0.controller.image import catalogue
+from nova0.controller.network import facade as networks
+from nova0.controller.scheduler.hosts import claims
+from nova0.controller.scheduler.request import Request
+from nova0.mesh.errors import FileIncomplete
+from nova0.objects.errors import NoValidHost
+from nova0.objects.flavor import Flavor
+from nova0.objects.instance import storage_of
+
+
+class Move(Replacement):
+    """In `data`: `host`, the one that was asked for; `avoid`, those that will not do; `forced`, that the scheduler's
+    filters have no say; `links`, that the target gets the very disk that the source has, on shared storage or
+    a volume."""
+
+    keeps_hardware: ClassVar[bool] = False  # its processor and machine type, for it does not boot there
+    ejects: ClassVar[bool] = False  # a CD whose image is gone, for its user can't do that first
+
+    @staticmethod
+    def images_of(row: InstanceRow) -> list[str]:
+        """The ids of those that its next host may fetch."""
+        return [part.id for part in row.spec.made_of] + Replacement.ids_of(row.spec.medium)
+
+    @classmethod
+    def cdrom_of(cls, row: InstanceRow) -> dict[str, Any]:
+        """In a transaction: what changes of its spec where no other host could get its CD. Raises Conflict."""
+        cdrom = row.spec.cdrom
+        if cdrom is None or cdrom.image is None or catalogue.ref(cdrom.image.id):
+            return {}
+        if not cls.ejects:
+            raise Conflict(
+                f"Image {cdrom.image.id} in the CD drive of instance {row.uuid} is deleted or not active: eject it "
+                "first (`nova0 cdrom --eject`)."
+            )
+        return {"cdrom": msgspec.to_builtins(cdrom.holding(None))}
+
+    @staticmethod
+    def check_host(host: str | None) -> None:
+        """In a transaction. Raises BadRequest."""
+        if host is not None and HostRow.one("host", host) is None:
+            raise BadRequest(f"Compute host {host} could not be found.")
+
+    @classmethod
+    def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
+        """Write the migration's row; the operation's data. Raises Forbidden, Conflict."""
+        migration = migrations.record(row, context.user_id, migration_type, flavor)
+        spec = {"flavor": msgspec.to_builtins(flavor), "disk": new_disk_id()} | cls.cdrom_of(row)
+        data = {"migration": migration.uuid, "disk": spec["disk"], "spec": spec, "images": cls.images_of(row)}
+        return data | ({"skipped": ["export", "transfer"]} if row.spec.root_volume else {})
+
+    def without_its_disk(self) -> list[str]:
+        """The hosts that do not have the shared storage on which its disk is."""
+        storage = storage_of(self.instance().spec.disk)
+        return [view.host for view in self.context.scheduler.views() if view.state.shared_storage != storage]
+
+    def schedule(self) -> Done | RetryAfter:
+        """Choose a host by the server's zone, group and hints; claim it beside what the server has."""
+        scheduler, wanted, avoid = self.context.scheduler, self.data.get("host"), tuple(self.data.get("avoid", ()))
+        self.data.pop("target", None)
+        if self.row.attempt > CLAIM_TRIES:
+            raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
+
+        def asked() -> Request:
+            row = InstanceRow.known("uuid", self.uuid)
+            self.changes(row, self.data)
+            forced = wanted if self.data.get("forced") else None
+            return replace(Request.of(row, tried=avoid), forced_host=forced, wanted_host=wanted)
+
+        request = self.context.store.read(asked)
+        try:
+            fitting = [host for host in scheduler.select(request) if host not in avoid and wanted in (None, host)]
+            if not fitting:
+                raise NoValidHost("No valid host was found. The scheduler driver returned no eligible destination")
+        except NoValidHost:
+            if scheduler.still_gathering():
+                return RetryAfter(seconds=0.5, at_work=True)
+            raise
+        host = self.data["target"] = fitting[0]
+        limits = scheduler.limits(host)
+        pinned = scheduler.pinned(request, host)
+        self.data["disk"] = pinned.get("disk", request.disk)
+        self.data["spec"] |= msgspec.to_builtins({} if self.keeps_hardware else pinned) | {"disk": self.data["disk"]}
+
+        def commit() -> None:
+            try:
+                claims.claim(self.uuid, host, request.takes, limits, claims.MOVE)
+                claims.hold_to_group(request, host)
+            except claims.ClaimLost as lost:
+                raise StepAgain from lost
+            networks.prepare_binding(self.uuid, host, InstanceRow.known("uuid", self.uuid).generation)
+            self.claimed()
+
+        return Done(commit=commit)
+
+    def step_ended(self) -> None:
+        """Its claims are the store's alone: the scheduler reads them there."""
+        for host in filter(None, (self.data.get("source"), self.data.get("target"))):
+            self.context.scheduler.refused(host, self.uuid)
+
+    def claimed(self) -> None:
+        """In the transaction of the claim."""
+
+    def link(self) -> None:
+        """A volume needs none."""
+        spec = self.instance().spec
+        if not spec.root_volume:
+            self.ask(self.target, "link_disk", self.planned()[0], self.data["source"], spec.disk)
+
+    def transfer(self) -> Done | RetryAfter:
+        """The target fetches the copy by a stream, block by block, each checked."""
+        try:
+            offer = None if self.target == self.data["source"] else self.offered(self.target)
+            self.ask(
+                self.target,
+                "receive_disk",
+                self.planned()[0],
+                self.data["format"],
+                offer,
+                on_progress=self.progress,
+                timeout_s=TRANSFER_TIMEOUT_S,
+            )
+        except (HostSilent, FileIncomplete) as error:
+            return self.again(error)
+        return Done(commit=self.transferred)
+
+    def transferred(self) -> None:
+        """In the transaction that ends `transfer`."""
+
+    def switched(self, old: InstanceRow) -> None:
+        """Claim, ports and the right to start are the target's."""
+        target = self.target
+        if not ClaimRow.get_or_none(instance_uuid=self.uuid, host=target, purpose=claims.MOVE):
+            raise Failed(f"{target} has left the cluster")
+        if HostRow.known("host", target).forced_down:
+            raise Failed(f"{target} is forced down: see `openstack compute service list`")
+        migrations.arrive(old, target)
+
+    def give_back(self, row: InstanceRow) -> None:
+        super().give_back(row)
+        if "target" in self.data:
+            migrations.leave(self.uuid, self.target, self.context.scheduler, self.data["disk"])

@@ -1,0 +1,209 @@
+"""Rebuild: a new root disk of an image. Id, ports and addresses stay; the old disk goes once the new guest is ready.
+
+A root that is a volume is written over where it lies, after the point of no return."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from nova0.config import CONF
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.api.compute.views import server as views
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.compute import block_devices, boot_image, create, devices, server_actions
+from nova0.controller.compute.expiry import times as expiry
+from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
+from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement
+from nova0.controller.compute.operations.staged import new_disk_id
+from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfter, message_of, record_fault
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.hosts import debts
+from nova0.controller.network import facade as networks
+from nova0.controller.quota import check as quota
+from nova0.controller.volume import attachments, volumes, work
+from nova0.controller.volume.servers import exports, life, mappings
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.objects import numa
+from nova0.objects.devices import device_path
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import Cdrom, GuestCpu, RootVolume, disk_on
+from nova0.objects.states import TaskState, VmState
+
+REBUILD = Task(
+    name="rebuild", allowed=on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.ERROR), state=TaskState.REBUILDING
+)
+
+
+def _answer(request: Request, operation: OperationRow) -> Answer:
+    """The server as it will be."""
+
+    def closure() -> tuple[InstanceRow, views.Gathered]:
+        row = InstanceRow.known("uuid", operation.subject)
+        return row, views.gather(request, [row], one=True)
+
+    row, known = request.store.read(closure)
+    Replacement.changes(row, operation.data)
+    row.task_state = TaskState.REBUILDING
+    server = views.updated(request, row, known)
+    server.pop("OS-EXT-SRV-ATTR:user_data", None)
+    if request.at_least("2.54"):
+        server["key_name"] = row.key_name
+    if request.at_least("2.57"):
+        server["user_data"] = row.user_data
+    if CONF.enable_instance_password:
+        server["adminPass"] = operation.data["secret"]["password"]
+    return Answer({"server": server}, headers={"Location": server["links"][0]["href"]})
+
+
+def _normalised(request: Request) -> dict[str, Any]:
+    return request.body | {"reimages": request.at_least("2.93")}
+
+
+def _root_to_overwrite(uuid: str) -> VolumeRow:
+    """Asked again at the point of no return: volumes change while a rebuild prepares. Raises BadRequest."""
+    volume = mappings.root_of(uuid)
+    work.require(volume, "be rebuilt", "in-use", "error")
+    work.refuse_while_copied(volume)
+    if volume.read_only or len(attachments.of_volume(volume.id)) > 1:
+        raise BadRequest(f"Volume {volume.id} cannot be overwritten: it is read-only or attached to other servers.")
+    return volume
+
+
+def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, reimages: bool) -> RootVolume | None:
+    """What it is to have. Below 2.93 its bytes stay. Raises BadRequest."""
+    if not reimages:
+        if image.id != row.spec.image_properties.get("image_id"):
+            raise BadRequest(
+                "Unable to rebuild with a different image for a volume-backed server: use microversion 2.93 or later."
+            )
+        return row.spec.root_volume
+    volume = _root_to_overwrite(row.uuid)
+    return life.root_with(volumes.image_properties(volumes.usable_image(image.id, volume.size_gb, context)), context)
+
+
+class Rebuild(Replacement):
+    kind = "rebuild"
+    steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "await_volume", "start", "finish")
+    actions = (
+        ServerAction(
+            name="rebuild",
+            task=REBUILD,
+            body=schemas.REBUILD,
+            normalised=_normalised,
+            answer=_answer,
+            awaited=IMAGE_PASSED,
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        if v.truth(body.get("preserve_ephemeral", False)):
+            raise BadRequest("preserve_ephemeral: the current driver does not support preserving ephemeral partitions.")
+        if body.get("trusted_image_certificates"):
+            raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
+        image, flavor = boot_image.ref(body["imageRef"].rsplit("/", 1)[-1], context), row.spec.flavor
+        if image.properties.get(block_devices.PROPERTY):
+            raise BadRequest("imageRef: the image is backed by volume snapshots. Create a new server from it instead.")
+        root = row.spec.root_volume and _root_volume(row, context, image, body.get("reimages", False))
+        reimages = bool(root and body.get("reimages"))
+        create.check_fit(flavor, root or image)
+        if numa.wanted(flavor, image.properties) != numa.wanted(flavor, row.spec.image_properties):
+            raise BadRequest(
+                "imageRef: the image requires a different NUMA topology or CPU pinning than the server has."
+            )
+        expiry.check_of_server(body.get("metadata", {}), row.metadata)
+        quota.metadata_items(row.project_id, len(body.get("metadata", ())))
+        host = HostRow.one("host", row.host)
+        storage = host.state.get("shared_storage", "") if host and not root else ""
+        spec: dict[str, Any] = {
+            **({"root_volume": root} if root else {"image": image, "cdrom": Cdrom.for_image(image)}),
+            "disk": disk_on(storage, new_disk_id()),
+        }
+        spec |= {
+            ours: body[name]
+            for name, ours in (("description", "description"), ("OS-DCF:diskConfig", "disk_config"))
+            if name in body
+        }
+        spec |= {f"access_ip_v{n}": create.canonical(body[f"accessIPv{n}"]) for n in (4, 6) if f"accessIPv{n}" in body}
+        if host and row.spec.cpu is None and (cpu := host.state.get("hardware", {}).get("emulated_cpu")):
+            spec["cpu"] = msgspec.convert(cpu, GuestCpu)
+        keeps_disk = bool(root and not reimages)
+        if not keeps_disk:
+            wanted = devices.requested(flavor, (root or image).properties)
+            offered = tuple(host.state.get("hardware", {}).get("devices", ())) if host else ()
+            is_qemu = host is not None and host.state.get("hypervisor_type") == "QEMU"
+            # A libvirt host of release 0.1.0 reports no devices. The request stays as it is, so check_image refuses it.
+            spec["devices"] = wanted if is_qemu and not offered else wanted.on_host(offered)
+            spec["root_device_name"] = device_path("vda", spec["devices"].disk_bus)
+        if "key_name" in body:
+            spec["keypair"] = create.keypair(context, body["key_name"])
+        files = create.files(row.project_id, body.get("personality", []))
+        create.checked(replace(row.spec, files=files, **spec))
+        columns = {name: body[name].strip() for name in ("name", "hostname") if name in body}
+        columns |= {"metadata": body["metadata"]} if "metadata" in body else {}
+        return {
+            "disk": spec["disk"],
+            "images": [part.id for part in replace(row.spec, **spec).made_of],
+            **({"reimage": image.id} if reimages else {"skipped": ["await_volume"]}),
+            "keeps_disk": keeps_disk,
+            "runs": row.vm_state != VmState.STOPPED,
+            "spec": msgspec.to_builtins(spec),
+            "columns": columns | {"encrypted_password": None},
+            "secret": {
+                "password": body.get("adminPass") or create.new_password(),
+                "spec": {"files": files},
+                "columns": {"user_data": create.user_data(body["user_data"])} if "user_data" in body else {},
+            },
+        }
+
+    @classmethod
+    def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
+        return "InstanceActionRebuildPayload", "1.9", {"trusted_image_certificates": None}
+
+    def define(self) -> Done:
+        state = self.read_firmware_state() if self.data.get("keeps_disk") else None
+        self.ask(self.target, "prepare", *self.planned())
+        self.write_firmware_state(state)
+        return Done()
+
+    def switched(self, old: InstanceRow) -> None:
+        debts.owe(self.target, "drop_disk", self.uuid, old.generation, old.spec.disk)
+        networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
+        if (bus := InstanceRow.known("uuid", self.uuid).spec.devices.disk_bus) != old.spec.devices.disk_bus:
+            VolumeAttachmentRow.change({"server_id": self.uuid}, bus=bus)
+        if "reimage" in self.data:
+            exports.withdraw_of_server(self.uuid)
+            volumes.reimage(_root_to_overwrite(self.uuid), self.data["reimage"], server_actions.system_context(old))
+
+    def await_volume(self) -> Done | RetryAfter:
+        if "reimage" not in self.data:  # begun by an earlier version
+            return Done()
+        volume = self.context.store.read(lambda: mappings.root_of(self.uuid))
+        if volume.status in life.BEING_MADE:
+            return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
+        if volume.status != "in-use":
+            raise Failed(
+                f"the image could not be written to volume {volume.id}: see `openstack volume message list`, then "
+                "rebuild again"
+            )
+        return Done()
+
+    def gave_up(self, error: Exception) -> Commit:
+        """ERROR, as in Nova: clients take ACTIVE for a rebuild that worked."""
+        if (self.row.past_return and self.step != "await_volume") or self.row.cancel or self.step == "check_image":
+            return super().gave_up(error)
+
+        def commit() -> None:
+            self.rest(VmState.ERROR)
+            message = f"The server still has its old disk, and a hard reboot clears this error: {message_of(error)}"
+            record_fault(self.uuid, message, self.data.get("source"))
+
+        return commit

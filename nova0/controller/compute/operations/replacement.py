@@ -1,0 +1,145 @@
+"""What operations share that give a server another guest: of another disk, another flavor, or on another host.
+
+The new guest is made beside the old one, which is only stopped. One commit, `switch`, decides: before it there is a way
+back that loses nothing; after it the old guest is never started again.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from nova0.controller.compute import server_actions
+from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.conductor.instance_view import plan
+from nova0.controller.conductor.kinds import Awaited
+from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
+from nova0.controller.db.compute_tables import InstanceRow, spec_columns
+from nova0.controller.scheduler.request import Request
+from nova0.objects.devices import FirmwareState
+from nova0.objects.fields import STRIDE
+from nova0.objects.image import ImageRef
+from nova0.objects.instance import Instance
+from nova0.objects.network.topology import NetworkPiece
+from nova0.objects.server_spec import ServerSpec
+from nova0.objects.states import VmState
+
+IMAGE_PASSED = Awaited(status=400, until="image_passed")
+
+
+class Replacement(StagedOperation):
+    """In `data`: `spec` and `columns`, what changes of the server (also both under `secret`, with a `password` for its
+    config drive); `target`, where that is another host; `images`, the ids of those that its host may fetch."""
+
+    starts_guest = True
+
+    @staticmethod
+    def ids_of(image: ImageRef | None) -> list[str]:
+        return [part.id for part in image.parts()] if image else []
+
+    @staticmethod
+    def changes(row: InstanceRow, data: dict[str, Any]) -> dict[str, Any]:
+        """The columns of the server that is to be. They are set in `row`, too, and not saved."""
+        secret = data.get("secret", {})
+        spec = msgspec.to_builtins(row.spec) | data.get("spec", {}) | secret.get("spec", {})
+        columns = spec_columns(msgspec.convert(spec, ServerSpec)) | data.get("columns", {}) | secret.get("columns", {})
+        for name, value in columns.items():
+            setattr(row, name, value)
+        return columns
+
+    @property
+    def target(self) -> str:
+        return str(self.data.get("target") or self.data["source"])
+
+    @property
+    def runs(self) -> bool:
+        """Whether the new guest is started."""
+        return bool(self.data.get("runs", self.data["ran"]))
+
+    def planned(self) -> tuple[Instance, list[NetworkPiece]]:
+        """The server that is to be, as its host must know it."""
+
+        def closure() -> tuple[Instance, list[NetworkPiece]]:
+            row = InstanceRow.known("uuid", self.uuid)
+            self.changes(row, self.data)
+            row.admin_password = self.data.get("secret", {}).get("password") if row.spec.config_drive else None
+            return plan(row, self.target, self.context.cluster_id)
+
+        return self.context.store.read(closure)
+
+    def check_image(self) -> Done:
+        """Before `begin`, and before the request is answered: another image must pass the scheduler's filters."""
+        row, host = self.placed()
+        request = self.context.store.read(lambda: Request.of(row))
+        self.changes(row, self.data)
+        image = row.spec.rescue.image if row.spec.rescue else row.spec.image
+        devices = row.spec.boot_devices
+        if (image, row.spec.root_volume, devices) != (request.image, request.root_volume, request.devices):
+            wanted = msgspec.structs.replace(request, image=image, root_volume=row.spec.root_volume, devices=devices)
+            self.context.scheduler.check_image(host, wanted)
+        self.data[IMAGE_PASSED.until] = True
+        return Done()
+
+    def fetch_image(self) -> Done:
+        """While the old guest still runs."""
+        instance = self.planned()[0]
+        if image := instance.rescue.image if instance.rescue else instance.image:
+            self.ask(self.target, "cache_image", image, on_progress=self.progress)
+        return Done()
+
+    def define(self) -> Done:
+        self.ask(self.target, "redefine", *self.planned())
+        return Done()
+
+    def write_firmware_state(self, state: FirmwareState | None) -> None:
+        """Give UEFI variables and TPM state to the new guest, which is defined but has not started."""
+        if state is not None:
+            self.ask(
+                self.target, "write_firmware_state", self.uuid, self.instance().generation, self.data["disk"], state
+            )
+
+    def switch(self) -> Done:
+        """From here on the server is the new guest."""
+
+        def commit() -> None:
+            set_instance(self.uuid, generation=(InstanceRow.known("uuid", self.uuid).generation // STRIDE + 1) * STRIDE)
+            old = InstanceRow.known("uuid", self.uuid)
+            set_instance(self.uuid, **self.changes(InstanceRow.known("uuid", self.uuid), self.data))
+            self.switched(old)
+
+        return Done(commit=commit, no_return=True, then=self.tell_networks)
+
+    def switched(self, old: InstanceRow) -> None:
+        """In the transaction of `switch`. `old`: the server as it was, at its new generation."""
+
+    def start(self) -> Done:
+        if not self.runs:
+            return Done()
+        row, host = self.placed()
+        found = self.ask_to_start(host, "start", self.uuid, row.generation)
+        return Done(commit=lambda: set_instance(self.uuid, power_state=int(found.power_state)))
+
+    def finished(self) -> None:
+        row = InstanceRow.known("uuid", self.uuid)
+        self.rest(server_actions.held_state(row) or (VmState.ACTIVE if self.runs else VmState.STOPPED))
+
+    def gave_up(self, error: Exception) -> Commit:
+        """Past `switch` only the start can have failed."""
+        if not self.row.past_return:
+            return super().gave_up(error)
+        self.pay_debts()
+
+        def commit() -> None:
+            row = InstanceRow.known("uuid", self.uuid)
+            self.rest(server_actions.held_state(row) or VmState.ERROR)
+            message = (
+                f"{self.kind} completed, but the server failed to start (retry with a hard reboot): {message_of(error)}"
+            )
+            record_fault(self.uuid, message, row.host)
+            self.did_not_start()
+
+        return commit
+
+    def did_not_start(self) -> None:
+        """In the last transaction."""

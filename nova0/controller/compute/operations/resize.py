@@ -1,0 +1,137 @@
+"""Resize: the server is stopped, copied to a host with room for its new flavor, and started there.
+
+The operation ends at VERIFY_RESIZE. Until a confirm or a revert the source keeps the old disk and its claim, and
+nothing else is held.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import msgspec
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.compute import create, devices
+from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S
+from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, set_instance
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.hosts import debts, migrations
+from nova0.controller.volume.servers import blank_disks
+from nova0.mesh.errors import FileIncomplete
+from nova0.objects.flavor import Flavor
+from nova0.objects.states import TaskState, VmState
+
+declare(
+    [
+        cfg.BoolOpt(
+            "allow_resize_to_same_host", default=True, help="Allow a resize to stay on the server's current host."
+        )
+    ]
+)
+
+MOVABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED)
+HAS_A_HOST = Awaited(status=400, until="target")
+
+
+class Resize(Move):
+    """In `data`: how many ephemeral disks it `carries`, and has `carried`."""
+
+    kind = "resize"
+    steps = ("begin", "schedule", "power_off", "export", "transfer", "carry", "define", "switch", "start", "finish")
+    actions = (
+        ServerAction(
+            name="resize",
+            task=Task(name="resize", allowed=MOVABLE, state=TaskState.RESIZE_PREP),
+            body=v.obj({"flavorRef": schemas.FLAVOR_REF, "OS-DCF:diskConfig": schemas.DISK_CONFIG}, ["flavorRef"]),
+            awaited=HAS_A_HOST,
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        old, new = row.spec.flavor, create.flavor_for(context, str(body["flavorRef"]).rsplit("/", 1)[-1])
+        if new.flavor_id == old.flavor_id:
+            raise BadRequest("flavorRef: when resizing, instances must change flavor.")
+        if row.spec.image:
+            create.check_has_disk(context, new, row.spec.image)
+        if new.root_gb < old.root_gb and not row.spec.root_volume:
+            raise BadRequest(
+                f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, but {new.name} has {new.root_gb} "
+                "GiB."
+            )
+        create.check_fit(new, row.spec.origin)
+        devices.check_resize(row.spec, new)
+        data = cls.recorded(row, context, "resize", new)
+        data["spec"]["blanks"] = msgspec.to_builtins(blank_disks.of_resize(row, new))
+        if "OS-DCF:diskConfig" in body:
+            data["spec"]["disk_config"] = body["OS-DCF:diskConfig"]
+        return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host]}
+
+    @classmethod
+    def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
+        return super().recorded(row, context, migration_type, flavor) | {"carries": len(row.spec.ephemeral_disks)}
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        migrations.set_status(row.data.get("migration", ""), "error", was=migrations.MOVING)
+
+    def schedule(self) -> Done | RetryAfter:
+        if self.context.liveness.is_down(self.data["source"]):
+            raise Failed(f"{self.data['source']} is down, and has the server's disk: see `nova0 agents`")
+        return super().schedule()
+
+    def claimed(self) -> None:
+        migrations.set_target(self.data["migration"], "pre-migrating", self.target)
+
+    def exported(self) -> None:
+        migrations.set_status(self.data["migration"], "migrating")
+        set_instance(self.uuid, task_state=TaskState.RESIZE_MIGRATING, progress=0)
+
+    def transferred(self) -> None:
+        migrations.set_status(self.data["migration"], "post-migrating")
+        set_instance(self.uuid, task_state=TaskState.RESIZE_FINISH)
+
+    def following(self, step: str) -> str | None:
+        following = super().following(step)
+        return "define" if following == "carry" and not self.data.get("carries") else following
+
+    def carry(self) -> Done | RetryAfter:
+        """One of its ephemeral disks each time, as the root's two steps do. Swap is made again."""
+        row, source, at = self.instance(), self.data["source"], self.data.get("carried", 0)
+        blank = row.spec.ephemeral_disks[at]
+        copy, ask = blank.beside(self.data["disk"]), partial(self.ask, timeout_s=TRANSFER_TIMEOUT_S)
+        try:
+            disk_format = ask(source, "export_disk", self.uuid, row.generation, blank.beside(row.spec.disk), copy)
+            offer = None if self.target == source else ask(source, "offer_disk", self.uuid, copy, self.target)
+            ask(self.target, "receive_disk", self.planned()[0], disk_format, offer, blank.device)
+        except (HostSilent, FileIncomplete) as error:
+            return self.again(error)
+        self.data["carried"] = at + 1
+        self.next_round()
+        return Done(next="carry" if at + 1 < self.data["carries"] else "define")
+
+    def define(self) -> Done:
+        state = self.read_firmware_state()
+        done = super().define()
+        self.write_firmware_state(state)
+        return done
+
+    def switched(self, old: InstanceRow) -> None:
+        super().switched(old)
+        migrations.set_status(self.data["migration"], "finished")
+        if self.target != old.host:
+            debts.owe(self.data["source"], "drop_disk", self.uuid, old.generation, self.data["disk"])
+
+    def did_not_start(self) -> None:
+        """Back, unless the target may be running it. Either way it is never confirmed but by a person."""
+        set_instance(self.uuid, rests_since=None)
+        self.follow_with("revertResize")

@@ -1,0 +1,181 @@
+"""Snapshot: the root disk, as it is at one moment, becomes an image. The server stays as it is.
+
+Of a server whose root is a volume each volume gets a snapshot, and the image is empty and names them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, ClassVar
+
+from nova0.controller.api import validation as v
+from nova0.controller.api.compute.schemas import server as schemas
+from nova0.controller.api.image import fields
+from nova0.controller.api.request import Answer, Request
+from nova0.controller.compute import block_devices, server_actions
+from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
+from nova0.controller.compute.operations.image_upload import ImageUpload
+from nova0.controller.compute.operations.staged import StagedOperation, new_disk_id
+from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
+from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation, set_instance
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.hosts import debts
+from nova0.controller.image import catalogue, storage
+from nova0.controller.quota import check as quota
+from nova0.controller.quota import images as image_quota
+from nova0.controller.volume.servers import snapshot_images
+from nova0.mesh.errors import FileIncomplete
+from nova0.objects.states import TaskState, VmState
+from nova0.system import atomic_file
+from nova0.system.threads import offload
+
+HAS_A_DISK = on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.SUSPENDED, lock_blocks=False)
+_NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_", "cache_in_nova", "bittorrent")
+
+
+def image_answer(request: Request, operation: OperationRow) -> Answer:
+    image_id = operation.data["image_id"]
+    if request.at_least("2.45"):
+        return Answer({"image_id": image_id})
+    return Answer(headers={"Location": request.services.url(f"/image/v2/images/{image_id}")})
+
+
+class Snapshot(StagedOperation, ImageUpload):
+    kind = "snapshot"
+    shown_as = "createImage"
+    steps: ClassVar[tuple[str, ...]] = ("begin", "export", "upload", "finish")
+    uploading: ClassVar[TaskState] = TaskState.IMAGE_UPLOADING
+    actions = (
+        ServerAction(
+            name="createImage",
+            task=Task(name="createImage", allowed=HAS_A_DISK, state=TaskState.IMAGE_SNAPSHOT),
+            body=v.obj({"name": v.TITLE, "metadata": schemas.METADATA}, ["name"]),
+            answer=image_answer,
+        ),
+    )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        if not row.spec.root_volume:
+            return cls.queued(row, context, body, {})
+        ids, marks = snapshot_images.take(row, context, body["name"].strip())
+        data = {"snapshots": ids, "format": "raw", "quiesces": snapshot_images.is_quiesced(row)}
+        return cls.queued(row, context, body, marks) | data
+
+    @staticmethod
+    def queued(
+        row: InstanceRow, context: RequestContext, body: Any, marks: dict[str, str], **columns: Any
+    ) -> dict[str, Any]:
+        """Write the image's row, with the properties of the server's own image; the operation's data."""
+        owner, spec, given = context.project_id or row.project_id, row.spec, body.get("metadata", {})
+        quota.metadata_items(owner, len(given))
+        for name in given:
+            if name in fields.READ_ONLY or name in fields.CHECKS or name.startswith(("os_glance", "locations")):
+                raise BadRequest(f"metadata: {name} is a reserved image attribute and cannot be used as a property.")
+        properties = {name: text for name, text in spec.image_properties.items() if not name.startswith(_NOT_INHERITED)}
+        if spec.root_volume:  # its image metadata has also what was an attribute of the image
+            own = (*fields.READ_ONLY, *fields.CHECKS, "image_id", "image_name", "locations")
+            properties = {
+                name: text for name, text in properties.items() if name not in own and not name.startswith("os_glance")
+            }
+        properties.pop(block_devices.PROPERTY, None)
+        fields.check_protected(context, properties, properties | given)
+        properties |= {"image_type": "snapshot"} | given
+        properties |= {"instance_uuid": row.uuid, "user_id": row.user_id, "base_image_ref": row.image_id or ""}
+        try:
+            image_quota.one_more(owner)
+            image_quota.bytes_more(owner, 1)
+            image_quota.properties(owner, {}, properties | marks)
+        except image_quota.OverLimit as error:
+            raise Forbidden(str(error)) from None
+        image = ImageRow.create(
+            name=body["name"].strip(),
+            owner=owner,
+            visibility="private",
+            container_format="bare",
+            min_disk=0 if spec.root_volume else spec.flavor.root_gb,
+            min_ram=spec.image.min_ram_mb if spec.image else 0,
+            properties=properties | marks,
+            **columns,
+        )
+        return {"image_id": image.id, "disk": new_disk_id()}
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        """An image that is whole stays."""
+        if not catalogue.ref(row.data.get("image_id", "")):
+            catalogue.delete(row.data.get("image_id", ""))
+            if ids := row.data.get("snapshots"):
+                snapshot_images.drop(ids, server_actions.system_context(InstanceRow.known("uuid", row.subject)))
+
+    @classmethod
+    def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
+        return "InstanceActionSnapshotPayload", "1.9", {"snapshot_image_id": data.get("image_id")}
+
+    def export(self) -> Done | RetryAfter:
+        if "snapshots" not in self.data:
+            return super().export()
+        if self.data.get("quiesces") and "frozen" not in self.data:
+            return self._freeze()
+        statuses = self.context.store.read(lambda: snapshot_images.statuses(self.data["snapshots"]))
+        if statuses - {"creating", "available"}:
+            raise Failed("a volume snapshot failed or was deleted: see `openstack volume message list`")
+        if "creating" in statuses:
+            return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
+        if self.data.get("quiesces"):
+            self._see_quiesced(self.ask(self.data["source"], "thaw", self.uuid))
+        return Done(commit=self.exported)
+
+    def _freeze(self) -> Done:
+        """All snapshots are of the one moment at which the guest stands still."""
+        row, host = self.placed()
+        self.data["frozen"] = self.ask(host, "freeze", self.uuid, row.generation)
+        self._see_quiesced(self.data["frozen"])
+        context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
+        return Done(commit=lambda: snapshot_images.begin(self.data["snapshots"], context), next="export")
+
+    def _see_quiesced(self, is_frozen: bool) -> None:
+        if not is_frozen and self.instance().spec.image_says("os_require_quiesce"):
+            raise Failed(
+                "the image sets os_require_quiesce, but the guest could not be quiesced: stop the server first"
+            )
+
+    def give_back(self, row: InstanceRow) -> None:
+        super().give_back(row)
+        if self.data.get("quiesces") and self.row.state == "undoing" and row.host:
+            debts.owe(row.host, "thaw", self.uuid)
+
+    def _fetch(self, path: Path) -> None:
+        if "snapshots" in self.data:
+            offload(atomic_file.write, path, b"")
+        else:
+            super()._fetch(path)
+
+    def exported(self) -> None:
+        if self.data["format"] not in ("qcow2", "raw"):
+            raise Failed(f"{self.data['source']} made a copy in the unknown format {self.data['format']}")
+        set_instance(self.uuid, task_state=self.uploading, progress=0)
+
+    def upload(self) -> Done | RetryAfter:
+        try:
+            self.make_image()
+        except (HostSilent, FileIncomplete) as error:
+            return self.again(error)
+
+        def commit() -> None:
+            raise_generation(self.uuid)  # an export that comes late would make the copy again
+            self.give_back(InstanceRow.known("uuid", self.uuid))
+            self.uploaded()
+
+        return Done(commit=commit, no_return=True)
+
+    def uploaded(self) -> None:
+        """In the transaction that ends `upload`."""
+
+    def roll_back(self) -> Done:
+        if "image_id" in self.data:
+            offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
+        return super().roll_back()

@@ -1,0 +1,203 @@
+"""What operations of several steps share: they begin at a generation of their own, and leave their cleaning up to
+debts, so that neither their end nor their way back waits for a silent host. Why: decision 37."""
+
+from __future__ import annotations
+
+import secrets
+from contextlib import suppress
+from typing import Any, ClassVar
+
+from nova0.controller.compute import server_actions
+from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
+from nova0.controller.conductor import reports
+from nova0.controller.conductor.operation import (
+    UNDO_TIMEOUT_S,
+    Commit,
+    Done,
+    HostSilent,
+    Operation,
+    RetryAfter,
+    finish_action,
+    message_of,
+    raise_generation,
+    record_fault,
+    set_instance,
+)
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.errors import ApiError
+from nova0.controller.hosts import debts, migrations
+from nova0.controller.network import facade as networks
+from nova0.controller.volume.servers import exports
+from nova0.mesh.errors import MeshError
+from nova0.mesh.streams.files import FileOffer
+from nova0.objects.devices import FirmwareState
+from nova0.objects.states import PowerState, VmState
+from nova0.rpcapi.compute import ComputeAPI
+
+TRANSFER_TRIES = 30  # of a copy or a stream that was cut; each goes on where the last one ended
+TRANSFER_PAUSE_S = 2.0
+TRANSFER_TIMEOUT_S = 5.0  # how long a host may be silent in one try
+
+
+def new_disk_id() -> str:
+    return secrets.token_hex(8)
+
+
+def close_exports(operation: Operation) -> None:
+    """Those of its server's volumes that were withdrawn, as far as their hosts answer."""
+    context = operation.context
+    owed = context.store.read(lambda: exports.owed(operation.uuid))
+    exports.pay(context.store, context.bus, context.liveness.is_down, owed)
+
+
+class StagedOperation(Operation):
+    """No step before `begin` changes anything; the last is `finish`.
+
+    In `data`: `source`, the host it was on at the beginning; `ran`, whether its
+    guest was meant to run; `disk`, the id of the disk or copy that this operation makes, if any; `skipped`, steps
+    that this server does not need."""
+
+    undo: ClassVar[dict[str, str]] = {"begin": "roll_back", "power_off": "note_restart"}
+
+    def failure(self, error: Exception) -> str:
+        return f"{self.kind} failed at {self.step}: {message_of(error)}"
+
+    def pay_debts(self) -> None:
+        super().pay_debts()
+        close_exports(self)
+
+    def following(self, step: str) -> str | None:
+        following = super().following(step)
+        return self.following(following) if following and following in self.data.get("skipped", ()) else following
+
+    def begin(self) -> Done:
+        """What is owed from before comes first; then calls of earlier operations are fenced off."""
+        self.pay_debts()
+
+        def found() -> dict[str, Any]:
+            row = InstanceRow.known("uuid", self.uuid)
+            migration = migrations.unconfirmed(self.uuid)
+            ran = (migration.old_vm_state if migration else row.vm_state) in (VmState.ACTIVE, VmState.RESCUED)
+            return {"source": row.host, "ran": ran, "networks": networks.affected_networks(self.uuid)}
+
+        self.data |= self.context.store.read(found)
+        return Done(commit=lambda: raise_generation(self.uuid))
+
+    def power_off(self) -> Done:
+        row, host = self.placed()
+        self.ask(host, "hand_over", self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
+        return Done(commit=lambda: set_instance(self.uuid, power_state=PowerState.SHUTDOWN))
+
+    def export(self) -> Done | RetryAfter:
+        """Its host copies its root disk."""
+        row, host = self.placed()
+        try:
+            self.data["format"] = self.ask(
+                host,
+                "export_disk",
+                self.uuid,
+                row.generation,
+                row.spec.disk,
+                self.data["disk"],
+                timeout_s=TRANSFER_TIMEOUT_S,
+            )
+        except HostSilent as error:
+            return self.again(error)
+        return Done(commit=self.exported)
+
+    def read_firmware_state(self) -> FirmwareState | None:
+        """Return the server's UEFI variables and TPM state from its host, or None if it has neither device."""
+        row = self.instance()
+        if not row.spec.devices.keeps_state:
+            return None
+        state: FirmwareState = self.ask(
+            self.placed()[1], "read_firmware_state", self.uuid, row.generation, row.spec.disk
+        )
+        return state
+
+    def exported(self) -> None:
+        """In the transaction that ends `export`."""
+
+    def offered(self, peer: str) -> FileOffer:
+        """The copy, for that host to fetch."""
+        return self.ask(
+            self.data["source"], "offer_disk", self.uuid, self.data["disk"], peer, timeout_s=TRANSFER_TIMEOUT_S
+        )
+
+    def again(self, error: MeshError) -> RetryAfter:
+        """Run this step once more; raises the error when that was done often enough."""
+        self.next_round()
+        if self.data["round"] >= TRANSFER_TRIES:
+            raise error
+        return RetryAfter(seconds=TRANSFER_PAUSE_S, at_work=True)
+
+    def finish(self) -> Done:
+        """Hosts clean up, and the server is free."""
+        self.pay_debts()
+        self.tell_networks()
+
+        def commit() -> None:
+            finish_action(self)
+            self.rest()
+            self.finished()
+
+        return Done(commit=commit)
+
+    def finished(self) -> None:
+        """In the last transaction: where the server rests."""
+
+    def rest(self, vm_state: str | None = None) -> None:
+        """In a transaction: nothing is being done to it; it is in that state from now on."""
+        entered = {"vm_state": vm_state, "rests_since": self.context.store.clock.now()} if vm_state else {}
+        set_instance(self.uuid, task_state=None, progress=100, **entered)
+
+    def follow_with(self, action: str) -> None:
+        """In the last transaction: that server action comes next, unless something else was asked for meanwhile or it
+        is refused."""
+        if not server_actions.unfinished(self.uuid):
+            with suppress(ApiError):
+                server_actions.begin(
+                    action, self.uuid, server_actions.system_context(InstanceRow.known("uuid", self.uuid))
+                )
+
+    def tell_networks(self) -> None:
+        self.context.networks_changed(self.data.get("networks", []))
+
+    def note_restart(self) -> Done:
+        self.data["restart"] = self.data["ran"] and self.row.cancel is None
+        return Done()
+
+    def roll_back(self) -> Done:
+        """The store never changed what the server is made of. A new generation has its host define it so again."""
+
+        def commit() -> None:
+            raise_generation(self.uuid)
+            row = InstanceRow.known("uuid", self.uuid)
+            self.give_back(row)
+            if self.data.get("restart") and row.host:
+                debts.owe(row.host, "start", self.uuid, row.generation)
+
+        self.write(commit)
+        self.pay_debts()
+        self.tell_networks()
+        return Done()
+
+    def give_back(self, row: InstanceRow) -> None:
+        """In a transaction of the way back: what this operation made or took."""
+        if "disk" in self.data and row.host:
+            debts.owe(row.host, "drop_disk", self.uuid, row.generation, self.data["disk"])
+
+    def gave_up(self, error: Exception) -> Commit:
+        """The server rests where it was, with the power that its host says it has."""
+        host, found = self.instance().host, None
+        if host and "restart" in self.data and not self.context.liveness.is_down(host):
+            with suppress(MeshError):
+                found = self.context.bus.stub(ComputeAPI, host, timeout_s=UNDO_TIMEOUT_S).inspect(self.uuid)
+
+        def commit() -> None:
+            self.rest()
+            record_fault(self.uuid, message_of(error), host)
+            if found:
+                reports.power_reported(InstanceRow.known("uuid", self.uuid), found.power_state, message_of(error))
+
+        return commit

@@ -1,0 +1,28 @@
+"""Start: a stopped server runs again, with the controller's permission."""
+
+from __future__ import annotations
+
+from nova0.controller.compute.operations.power import PowerOperation
+from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.objects.host import GuestInfo
+from nova0.objects.states import PowerState, TaskState, VmState
+
+
+class Start(PowerOperation):
+    kind = "start"
+    notified_as = "power_on"
+    rests = (VmState.ACTIVE, PowerState.RUNNING)
+    starts_guest = True
+    actions = (
+        ServerAction(
+            name="os-start",
+            task=Task(
+                name="start",
+                allowed=Rule(vm_states=frozenset({VmState.STOPPED}), must_have_host=True),
+                state=TaskState.POWERING_ON,
+            ),
+        ),
+    )
+
+    def on_host(self, host: str, generation: int) -> GuestInfo:
+        return self.ask_to_start(host, "start", self.uuid, generation)

@@ -1,0 +1,92 @@
+"""The two databases that a store can be in, and which one it is: a file is SQLite's, a URL PostgreSQL's."""
+
+from __future__ import annotations
+
+import importlib
+import re
+from pathlib import Path
+from typing import Any, cast
+
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
+from nova0.controller.db.backends.sqlite import SqliteConnection, SqliteStore
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.store import Store, StoreUnavailable
+
+Location = Path | str  # a file, or a URL
+
+declare(
+    [
+        cfg.StrOpt(
+            "store",
+            secret=True,
+            help="URL of a PostgreSQL database (version 15 or later): postgresql://USER@HOST/DATABASE. Any libpq URL "
+            "is accepted, including multiple hosts (docs/how-to/postgresql.md). Default: SQLite, in "
+            "STATE_PATH/store.sqlite.",
+        ),
+        cfg.IntOpt(
+            "store_connections",
+            default=4,
+            min=2,
+            max=64,
+            help="Maximum PostgreSQL connections per process. One is used for writes and the others for reads.",
+        ),
+        cfg.FloatOpt(
+            "store_timeout_s",
+            default=10.0,
+            min=0.1,
+            help="Seconds that a request waits when PostgreSQL is down, unresponsive or out of connections, before it "
+            "fails with HTTP 503.",
+        ),
+    ]
+)
+
+
+def configured(state_dir: Path) -> Location:
+    """Where this controller's store is. Raises StoreUnavailable for an option that names none."""
+    found = located(CONF.store) if CONF.store else state_dir / "store.sqlite"
+    if CONF.store and isinstance(found, Path):
+        raise StoreUnavailable(
+            "the option store is not a URL", "use postgresql://USER@HOST/DATABASE, or unset the option"
+        )
+    return found
+
+
+def located(text: str) -> Location:
+    """Of what a person typed. Raises StoreUnavailable for a URL of another database."""
+    scheme = re.match(r"([A-Za-z0-9+]{1,32})://", text)
+    if scheme is None:
+        return Path(text).absolute()
+    if scheme[1] not in ("postgresql", "postgres"):
+        raise StoreUnavailable(
+            f"the database type {scheme[0]} is not supported", "use postgresql://, or a plain file for SQLite"
+        )
+    return text
+
+
+def open_store(location: Location) -> Store:
+    """Made if absent. Raises StoreTooNew, StoreUnavailable."""
+    if isinstance(location, Path):
+        return SqliteStore(location)
+    store: Store = _postgresql("postgresql").PostgresqlStore(location, CONF.store_connections, CONF.store_timeout_s)
+    return store
+
+
+def connect(location: Location, *, write: bool = False) -> Connection:
+    """One blocking connection, for a command. It migrates nothing, and without `write` makes no file. Raises
+    StoreUnavailable."""
+    if isinstance(location, Path):
+        return SqliteConnection(location, write=write)
+    found = _postgresql("postgresql_connection").PostgresqlConnection(location, CONF.store_timeout_s)
+    if write:  # whole tables at a time
+        found.timeout_s = _postgresql("postgresql").MIGRATION_S
+    return cast(Connection, found)
+
+
+def _postgresql(name: str) -> Any:
+    try:
+        return importlib.import_module(f"{__package__}.{name}")
+    except ImportError as error:
+        remedy = "run pip install '.[postgresql]' in nova0's source directory and Python environment"
+        raise StoreUnavailable(f"PostgreSQL's driver is not installed ({error})", remedy, full=False) from None

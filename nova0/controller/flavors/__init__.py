@@ -1,1 +1,0 @@
-"""Flavors, and the extra specs they may carry."""

@@ -1,1 +1,0 @@
-"""What servers have used in the last hour."""

@@ -1,0 +1,85 @@
+"""Keeps the former import paths of moved modules working. Each use issues a DeprecatedNameWarning.
+
+Every process imports this module, so it loads its dependencies only when a former path is used.
+"""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+
+# The entry of a package also covers the modules in it. Both names are relative to `nova0`.
+MOVED = {
+    "atomic_file": "system.atomic_file",
+    "clock": "system.clock",
+    "controller.api.compute.long_poll": "controller.compute.long_poll",
+    "controller.backup_plans": "controller.compute.backup_plans",
+    "controller.consoles": "controller.compute.consoles",
+    "controller.discovery": "system.plugins",
+    "controller.expiry": "controller.compute.expiry",
+    "controller.exposure.exposed_ports": "controller.network.exposure",
+    "controller.flavors.extra_specs": "controller.compute.extra_specs",
+    "controller.flavors.flavors": "controller.compute.flavors",
+    "controller.operations": "controller.compute.operations",
+    "controller.routing": "controller.network.routing",
+    "controller.network.routing.own_ports": "controller.network.routing.router_ports",
+    "controller.network.routing.reach": "controller.network.routing.reachability",
+    "controller.network.routing.tending": "controller.network.routing.reconcile",
+    "controller.server_metrics.samples": "controller.compute.metrics",
+    "controller.testing.gate": "controller.api.fault_injection",
+    "controller.timeouts": "controller.compute.timeouts",
+    "controller.turns": "system.cooperative",
+    "controller.volume.types.qos": "controller.volume.qos",
+    "controller.wireguard": "controller.network.wireguard",
+    "crashpoints": "system.crashpoints",
+    "memfd": "system.memfd",
+    "native": "system.threads",
+    "places": "system.paths",
+    "programs": "system.programs",
+    "system_packages": "system.packages",
+    "user_text": "system.user_text",
+}
+DISSOLVED_PACKAGES = ("controller.exposure", "controller.flavors", "controller.server_metrics")
+
+
+class Finder:
+    """An import hook that resolves a former path to the same module object as the current path."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        root, _, relative = name.partition(".")
+        if root != "nova0":
+            return None
+        if relative in DISSOLVED_PACKAGES:
+            return ModuleSpec(name, None, is_package=True)
+        package, _, module = relative.rpartition(".")
+        current = MOVED.get(relative) or (package in MOVED and f"{MOVED[package]}.{module}")
+        return ModuleSpec(name, self, loader_state=f"nova0.{current}") if current else None  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        from nova0.deprecation import warn
+
+        assert module.__spec__ is not None
+        sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
+        warn(module.__name__, module.__spec__.loader_state)
+
+
+def forward_names(package: str, module: str) -> None:
+    """Let a package resolve the names that its `__init__.py` defined before they moved to one of its modules."""
+
+    def resolve(name: str) -> object:
+        from importlib.util import find_spec
+
+        from nova0.deprecation import warn
+
+        if name.startswith("_") or find_spec(f"{package}.{name}"):
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
+        found = getattr(import_module(f"{package}.{module}"), name)
+        warn(f"{package}.{name}", f"{package}.{module}.{name}")
+        return found
+
+    vars(sys.modules[package])["__getattr__"] = resolve
