@@ -1,13 +1,21 @@
-"""What the API front end is given: the store and two doors to the rest, so that it knows no mesh."""
+"""The resources that the service layer works with: the store, shared state, and interfaces that hide the mesh."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
+from nova0 import deprecation
+from nova0.controller.changes.feed import Changes, Feed, Source
+from nova0.controller.compute.long_poll import LongPoll
 from nova0.controller.db.store import Store
 from nova0.controller.hosts import privacy
+from nova0.controller.identity.attempts import Attempts
+from nova0.controller.identity.policy import Policy
+from nova0.controller.identity.tokens import Tokens
+from nova0.controller.quota.images import Uploads
 from nova0.objects.diagnostics import Check, Diagnostics
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
@@ -133,8 +141,18 @@ class Traces(Protocol):
         """As that caller may see it. None: it is not kept, or another project's. Hosts are waited for 2 s at most."""
 
 
+class TestCloud(Protocol):
+    """The controls that only an ephemeral cloud has."""
+
+    faults: Any  # A testing.faults.Faults, whose module depends on this one.
+
+    def reset(self) -> None: ...
+
+
 @dataclass(kw_only=True)
 class Services:
+    """The state that all requests of a process share. An API worker replaces some fields with proxies."""
+
     store: Store
     hosts: Hosts
     guests: Guests
@@ -145,7 +163,34 @@ class Services:
     mesh: Mesh | None = None  # None: no node in this process
     placement: Placement | None = None
     traces: Traces | None = None
-    extras: dict[str, Any] = field(default_factory=dict)
+    attempts: Attempts = field(default_factory=Attempts)
+    uploads: Uploads = field(default_factory=Uploads)
+    policy: Policy | None = None
+    testing: TestCloud | None = None
+    newest_event: tuple[float, int] = (0.0, 0)  # The monotonic time of the last read, and the notification ID it found.
+
+    @cached_property
+    def tokens(self) -> Tokens:
+        return Tokens(self.store, self.state_dir)
+
+    @cached_property
+    def long_poll(self) -> LongPoll:
+        return LongPoll(self.store)
+
+    @cached_property
+    def changes(self) -> Source:
+        return Changes(self.store)
+
+    @cached_property
+    def feed(self) -> Source:
+        return Feed(self.changes)
+
+    @property
+    def extras(self) -> dict[str, Any]:
+        """Return the attributes as a mutable mapping. This is deprecated."""
+        deprecation.warn("Services.extras", "the attributes of Services")
+        _ = self.tokens, self.long_poll, self.feed
+        return vars(self)
 
     def redacted(self, context: RequestContext, message: str) -> str:
         """Return a host's or an operation's error message as the caller may read it. Call it outside a transaction."""

@@ -52,7 +52,7 @@ def user(cloud):
 @pytest.fixture
 def delays(cloud, monkeypatch):
     """Return a list that receives the length in seconds of each delay that the server imposes on a login."""
-    imposed, judge = [], cloud.services.extras["attempts"]
+    imposed, judge = [], cloud.services.attempts
     judged = judge.judged
 
     def recording(account, address, wait):
@@ -180,7 +180,7 @@ def test_a_good_log_in_is_quick_beside_a_hundred_guesses(cloud, user, timed):
     try:
         attacker.stdout.readline()
         deadline = time.monotonic() + 20
-        while cloud.services.extras["attempts"]._sleeping.total() < 1 and time.monotonic() < deadline:
+        while cloud.services.attempts._sleeping.total() < 1 and time.monotonic() < deadline:
             time.sleep(0.02)
         known = [sent(cloud, login(user, "demo")) for _ in range(5)]
         strange = [sent(cloud, login(user, "demo"), address=f"127.0.1.{n}") for n in range(5)]

@@ -254,7 +254,7 @@ def test_a_download_is_whole_and_bounded_in_size(cloud, project, web, options):
     assert "image_size_total" in failure(cloud, project, web.url(endless(OK + b"\r\n", DATA)))
     options(download_max_mb=1)
     assert "download_max_mb" in failure(cloud, project, web.url(endless(OK + b"\r\n", DATA)))
-    assert cloud.services.extras["uploads"].add(project.project_id, 0) == 0
+    assert cloud.services.uploads.add(project.project_id, 0) == 0
 
 
 @pytest.mark.once

@@ -51,7 +51,7 @@ def test_no_more_than_some_looks_are_held(cloud, begun, monkeypatch):
     monkeypatch.setattr(long_poll, "HOLD_S", 60.0)
     first = gevent.spawn(cloud.demo.get, begun)
     server = begun.rpartition("/")[2]
-    wait_until(lambda: server in cloud.services.extras["long_poll"]._held.values(), "the first request is held")
+    wait_until(lambda: server in cloud.services.long_poll._held.values(), "the first request is held")
     assert cloud.admin.get(begun).json()["server"]["status"] == "BUILD"
     assert not first.ready()
     first.kill()
@@ -64,7 +64,7 @@ def test_a_held_look_is_answered_though_there_is_no_room_for_more_connections(cl
     with compute.held("define"):
         server = compute.boot("soon", wait=False)
         look = gevent.spawn(first.get, f"/v2.1/servers/{server}")
-        while server not in cloud.services.extras["long_poll"]._held.values():
+        while server not in cloud.services.long_poll._held.values():
             gevent.sleep(0.01)
         assert [other.get("/v2.1/flavors").status_code for other in others] == [200] * 3
         assert not look.ready()

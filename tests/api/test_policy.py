@@ -19,7 +19,7 @@ def load(cloud):
 
     yield of
     CONF.clear_override("policy_file")
-    cloud.services.extras.pop("policy", None)
+    cloud.services.policy = None
 
 
 def holder(cloud, role, project):

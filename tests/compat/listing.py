@@ -239,12 +239,12 @@ def _all_options() -> Entries:
 
 
 def _all_routes() -> Entries:
-    from nova0.controller.api.application import make_app
+    from nova0.controller.api.application import mounted_apis
 
     with tempfile.TemporaryDirectory() as folder:
-        services = MagicMock(extras={}, state_dir=Path(folder))
-        make_app(services)
-    for service in services.extras["apis"]:
+        services = MagicMock(state_dir=Path(folder))
+        apis = mounted_apis(services)
+    for _, service in apis:
         if service.legacy:  # It serves the routes of /v2.1 under another prefix.
             yield f"route * {service.mount}/*", {}
         else:

@@ -119,7 +119,7 @@ def test_a_batch_is_bounded_and_who_falls_behind_reads_everything(world):
     assert len(many._ids) <= batch.MOST_ENTRIES + 1
     member = {"servers": [batch.EVERYONE, "project9999"], "hosts": [batch.EVERYONE]}
     assert batch.seen([many], member) == {"servers": None}
-    changes = world.services.extras["changes"]
+    changes = world.services.changes
     first, _ = changes.after(None)
     for _ in range(feed.KEPT + 1):
         changes.take_in(many)
@@ -132,7 +132,7 @@ def test_a_batch_is_bounded_and_who_falls_behind_reads_everything(world):
 
 def test_without_listeners_no_statement_is_watched(world, monkeypatch):
     monkeypatch.setattr(feed, "IDLE_S", 0.0)
-    world.services.extras["changes"].after(None)
+    world.services.changes.after(None)
     wait_until(lambda: world.only(*HOSTS) or world.store.write(lambda: DATABASE.watcher) is None)
 
 

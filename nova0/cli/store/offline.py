@@ -85,7 +85,7 @@ class Api:
         CONF.set_override("wsgi_filters", [], "api")
         CONF.set_override("enabled_apis", ["compute", "identity", "network", "volume"], "api")
         services = Services(store=opened, hosts=alone, guests=alone, state_dir=Path(CONF.state_path), public_url="")
-        services.extras["tokens"] = alone
+        services.tokens = alone
         self._app = make_app(services)
 
     def ask(self, method: str, target: str, body: Any = None) -> Any:

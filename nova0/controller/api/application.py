@@ -26,12 +26,7 @@ from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
 from nova0.controller.api.volume.service import VolumeService
-from nova0.controller.changes.feed import Changes, Feed
-from nova0.controller.compute.long_poll import LongPoll
-from nova0.controller.identity.attempts import Attempts
 from nova0.controller.identity.policy import Policy, call_name
-from nova0.controller.identity.tokens import Tokens
-from nova0.controller.quota.images import Uploads
 from nova0.controller.services import Services
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
@@ -72,17 +67,9 @@ def load() -> None:
 
 
 def add_shared(services: Services) -> None:
-    """What all requests of a controller share, where it is not there yet. API workers have stand-ins for each.
-    Raises ValueError for a policy_file that can't be used."""
-    services.extras.setdefault("attempts", Attempts())
-    services.extras.setdefault("uploads", Uploads())
-    if CONF.policy_file and "policy" not in services.extras:
-        services.extras["policy"] = Policy(Path(CONF.policy_file), calls())
-    if "long_poll" not in services.extras:
-        services.extras["long_poll"] = LongPoll(services.store)
-    if "changes" not in services.extras:
-        services.extras["changes"] = Changes(services.store)
-    services.extras.setdefault("feed", Feed(services.extras["changes"]))
+    """Load the policy file, unless it is loaded already. Raise ValueError if the file is invalid."""
+    if CONF.policy_file and services.policy is None:
+        services.policy = Policy(Path(CONF.policy_file), calls())
 
 
 def calls() -> dict[str, str]:
@@ -96,19 +83,15 @@ def _rank(named: tuple[str, Route]) -> int:
     return ROLES.index(named[1].needs)
 
 
-def make_app(services: Services) -> WsgiApp:
-    """The APIs over `services`. Any number of processes may each serve one: no state is held here.
-
-    Makes the token key file in services.state_dir if absent. Raises ValueError for options that can't be used.
-    """
-    add_shared(services)
-    tokens = services.extras.setdefault("tokens", Tokens(services.store, services.state_dir))
+def mounted_apis(services: Services) -> list[tuple[str, Service]]:
+    """Return each API with its path prefix, in the order in which the prefixes are matched."""
+    tokens = services.tokens
     compute_routes = routes_of(compute)
 
     def service(name: str, mount: str, routes: Iterable[Route], **kind: Any) -> tuple[str, Service]:
         return mount, Service(name, mount, routes, services, tokens, **kind)
 
-    mounted = [
+    return [
         service("compute", "/v2.1", [*compute_routes, *compute_versions.one_version("v2.1").routes],
                 versioned=True, project_in_path=True),
         service("compute", "/v2", [*compute_routes, *compute_versions.one_version("v2.0").routes],
@@ -127,13 +110,23 @@ def make_app(services: Services) -> WsgiApp:
         service("volume", "/volume", volume_versions.EVERY),
         service("compute", "", routes_in(compute_versions)),
     ]  # fmt: skip
+
+
+def make_app(services: Services) -> WsgiApp:
+    """The APIs over `services`. Any number of processes may each serve one: no state is held here.
+
+    Makes the token key file in services.state_dir if absent. Raises ValueError for options that can't be used.
+    """
+    add_shared(services)
+    mounted = mounted_apis(services)
     enabled = known_apis("enabled_apis", CONF.api.enabled_apis, APIS)
-    services.extras["apis"] = [one for _, one in mounted]
+    apis = [one for _, one in mounted]
     for _, one in mounted:
         one.is_enabled = one.name in enabled
 
     def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path: str = environ["PATH_INFO"]
+        environ["nova0.apis"] = apis
         for mount, app in mounted:
             if path == mount or path.startswith(mount + "/"):
                 environ["SCRIPT_NAME"], environ["PATH_INFO"] = mount, path[len(mount) :] or "/"

@@ -68,7 +68,7 @@ def _fits(pattern: str, path: str) -> bool:
 
 
 def login(request: Request) -> Login:
-    return Login(request.store, request.services.extras["tokens"], vault(request), partial(_judged, request))
+    return Login(request.store, request.services.tokens, vault(request), partial(_judged, request))
 
 
 def vault(request: Request) -> Vault:
@@ -80,7 +80,7 @@ def _judged(request: Request, account: str) -> Iterator[Attempt]:
     """Around the look at a secret that proves `account`: see Attempts.judged."""
     connection = connections.of(request.environ)
     try:
-        with request.services.extras["attempts"].judged(account, connection.address, connection.wait) as attempt:
+        with request.services.attempts.judged(account, connection.address, connection.wait) as attempt:
             yield attempt
     except GaveWay:
         raise ApiError(

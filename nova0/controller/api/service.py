@@ -184,7 +184,7 @@ class Service:
         chosen, value = _choose(offered, body)
         if identity is not None and not _only_reads(chosen):
             self._begin_trace(environ, chosen, context)
-        if policy := self.services.extras.get("policy"):
+        if policy := self.services.policy:
             call = call_name(self.name, chosen.method, chosen.path, chosen.action)
             context = policy.widened(context, call, chosen.needs)
         authentication.authorize(chosen.needs, context, chosen.policy)

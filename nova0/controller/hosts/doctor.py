@@ -22,6 +22,6 @@ def checks(services: Services, host: str) -> list[Check]:
     if not services.hosts.is_alive(host):
         raise HostDoesNotAnswer(f"{host} is down: {_REMEDY}.")
     try:
-        return [_EPHEMERAL] if "testing" in services.extras else services.guests.doctor(host)
+        return [_EPHEMERAL] if services.testing else services.guests.doctor(host)
     except MeshError as error:
         raise HostDoesNotAnswer(f"{host} is unreachable ({error.message}): {_REMEDY}.") from None

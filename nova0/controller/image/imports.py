@@ -150,7 +150,7 @@ def sweep(store: Store, state_dir: Path) -> bool:
 
 class _Import:
     def __init__(self, services: Services, image: ImageRow, task_id: str, wanted: Wanted, lock: int) -> None:
-        self._store, self._state_dir, self._uploads = services.store, services.state_dir, services.extras["uploads"]
+        self._store, self._state_dir, self._uploads = services.store, services.state_dir, services.uploads
         self._image, self._task_id, self._wanted, self._lock = image, task_id, wanted, lock
         self._digest = wanted.digest
         self._deadline = time.monotonic() + CONF.image.import_timeout_s

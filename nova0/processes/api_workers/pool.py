@@ -60,7 +60,7 @@ class Pool:
         self._generation = os.memfd_create("nova0-identity")
         os.ftruncate(self._generation, GENERATION_BYTES)
         generation = mmap.mmap(self._generation, GENERATION_BYTES)
-        services.extras["tokens"] = self._tokens = Tokens(services.store, services.state_dir, generation)
+        services.tokens = self._tokens = Tokens(services.store, services.state_dir, generation)
         self._forking = RLock()
         if settings.count:
             self._fork_server, self._orders = _fork_server()

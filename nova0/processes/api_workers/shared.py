@@ -11,13 +11,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import gevent
 from gevent.event import AsyncResult, Event
 
 from nova0.controller.changes import statements
 from nova0.controller.changes.batch import Batch
+from nova0.controller.changes.feed import Source
+from nova0.controller.compute.long_poll import LongPoll
 from nova0.controller.db.backends.factory import Location
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import unknown_status
@@ -62,7 +64,7 @@ class ForWorker:
     def service(self, name: str, method: str, /, *args: Any, **options: Any) -> Any:
         if name == "guests" and self._services.traces:
             self._services.traces.resume()
-        found = self._services.extras.get(name) or getattr(self._services, name)
+        found = getattr(self._services, name)
         return getattr(found, method)(*args, **options)
 
     def begin_trace(self, request_id: str, *args: Any) -> None:
@@ -95,7 +97,7 @@ class ForWorker:
 
         def judge() -> None:
             try:
-                with self._services.extras["attempts"].judged(account, address) as attempt:
+                with self._services.attempts.judged(account, address) as attempt:
                     begun.set(attempt.proven)
                     attempt.good = good.get()
             except TooMany as error:
@@ -143,20 +145,19 @@ def services_of_worker(channel: Channel, store: Store, settings: Settings) -> Se
     remote: dict[str, Any] = {name: _Remote(channel, name) for name in ("mesh", "placement")}
     remote["guests"] = _Guests(channel, "guests")
     remote["traces"] = _Traces(channel, "traces")
-    return Services(
+    remote["attempts"] = _Attempts(channel, "attempts")
+    services = Services(
         store=store,
         hosts=_Hosts(partial(on_loop, channel.call, "service", "hosts")),
         state_dir=settings.state_dir,
         public_url=settings.public_url,
         own_urls=api_ports.own_urls(settings.places, settings.public_url),
-        extras={
-            "attempts": _Attempts(channel, "attempts"),
-            "changes": _Remote(channel, "changes"),
-            "long_poll": _LongPoll(channel, "long_poll"),
-            "uploads": _Uploads(channel),
-        },
+        uploads=_Uploads(channel),
         **remote,
     )
+    services.changes = cast(Source, _Remote(channel, "changes"))
+    services.long_poll = cast(LongPoll, _LongPoll(channel, "long_poll"))
+    return services
 
 
 def _pass_changes_on(channel: Channel, store: Store) -> None:

@@ -96,7 +96,7 @@ def opened(channel: Channel, generation: mmap.mmap, settings: Settings) -> tuple
     store = open_store(settings.store)
     try:
         services = services_of_worker(channel, store, settings)
-        services.extras["tokens"] = Tokens(store, settings.state_dir, generation)
+        services.tokens = Tokens(store, settings.state_dir, generation)
         return store, application.make_app(services)
     except BaseException:
         store.close()

@@ -44,7 +44,7 @@ class EphemeralProcess:
         self.faults = Faults()
         self._controller.context.instead_of_step = self.faults.instead_of_step
         self._gate = Gate(make_app(services), self.faults)
-        services.extras["testing"] = self
+        services.testing = self
         server.serve_at([server.Port(listener, self._gate, None)], server.CONNECTIONS_MOST)  # clients share an address
         process.node.settings.usual_door_port = 0  # which is a lasting cloud's
         process.node.start()
@@ -63,15 +63,15 @@ class EphemeralProcess:
 
     def reset(self) -> None:
         """In a request. Other requests and operations that are under way are ended."""
-        controller, extras = self._controller, self._controller.services.extras
+        controller = self._controller
         self._gate.step_aside()
         with self._resetting, self._gate.closed(), controller.paused():
             self._remove_guests()
             self._remove_volumes()
             self._saved.restore()
             self.faults.forget()
-            extras["tokens"].forget()
-            extras["attempts"] = Attempts()
+            controller.services.tokens.forget()
+            controller.services.attempts = Attempts()
         machine = self._host.machine
         if machine is not None and machine.exposure.known.ports:
             machine.exposure.known.refresh()

@@ -49,7 +49,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
         return row, views.gather(request, [row], one=True), long_poll.began(row)
 
     row, known, began = request.store.read(closure)
-    if request.header("Prefer") != "wait=0" and request.services.extras["long_poll"].wait(row.uuid, began):
+    if request.header("Prefer") != "wait=0" and request.services.long_poll.wait(row.uuid, began):
         row, known, _ = request.store.read(closure)
     return {"server": views.full_text(request, row, known, one=True)}
 

@@ -76,7 +76,7 @@ _NOCATALOG = {"nocatalog": v.TEXT}
 
 
 def _tokens(request: Request) -> Tokens:
-    return request.services.extras["tokens"]
+    return request.services.tokens
 
 
 def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> dict[str, Any]:

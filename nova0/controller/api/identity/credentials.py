@@ -216,7 +216,7 @@ def _signed_in(request: Request, is_signed_with: Callable[[str], bool]) -> tuple
         claims = login.fresh(request.store, found[1], "ec2credential", str(found[0].project_id))
         with suppress(TokenInvalid):
             claims = replace(claims, ec2_credential_id=found[0].id, source_mark=mark_of(found[0]))
-            text, identity = request.services.extras["tokens"].issue(claims)
+            text, identity = request.services.tokens.issue(claims)
             return text, auth.view(request, identity)
     raise authentication.unauthorized(
         request.services.public_url, "The signature is incorrect or expired, or the access key is invalid."

@@ -63,7 +63,7 @@ def _receive(request: Request, image_id: str, length: int | None, to_stage: bool
 
     names, state_dir = stores.asked(request), request.services.state_dir
     owner = request.store.read(lambda: _awaiting(request, image_id, to_stage)).owner or ""
-    uploads: images.Uploads = request.services.extras["uploads"]
+    uploads: images.Uploads = request.services.uploads
     keep: storage.Keep = partial(storage.renamed, storage.staged(state_dir, image_id))
     if not to_stage:
         stores.check(request, names)

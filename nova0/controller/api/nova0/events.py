@@ -66,7 +66,7 @@ def _events(request: Request, project_id: str | None, last: int, newest: int) ->
                 connections.of(request.environ).wait(None, LOOK_S)
                 newest, frames = _newest(request), changes.frames()
             if (
-                authentication.identify(request.environ, services.extras["tokens"], services.public_url).roles
+                authentication.identify(request.environ, services.tokens, services.public_url).roles
                 != request.who.roles
             ):
                 return
@@ -93,7 +93,7 @@ class _Changes:
             else mine
             for kind in KINDS
         }
-        self._feed: Source | None = request.services.extras["feed"] if v.truth(request.query.get("changes")) else None
+        self._feed: Source | None = request.services.feed if v.truth(request.query.get("changes")) else None
         self._number = self._feed.after(None)[0] if self._feed else 0
 
     def frames(self) -> bytes:
@@ -107,12 +107,12 @@ class _Changes:
 
 
 def _newest(request: Request) -> int:
-    extras = request.services.extras
-    read_at, newest = extras.get("newest_event", (0.0, 0))
+    services = request.services
+    read_at, newest = services.newest_event
     if time.monotonic() - read_at >= LOOK_S / 2:
-        extras["newest_event"] = time.monotonic(), newest  # the others do not read it, too
+        services.newest_event = time.monotonic(), newest  # the others do not read it, too
         newest = request.store.read(outbox.kept)[1]
-        extras["newest_event"] = time.monotonic(), newest
+        services.newest_event = time.monotonic(), newest
     return int(newest)
 
 

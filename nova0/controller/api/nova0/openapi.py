@@ -44,7 +44,7 @@ def document(request: Request) -> dict[str, Any]:
     """This document, at the microversions that are named, else at the newest."""
     paths: dict[str, dict[str, Any]] = {}
     errors: dict[str, Any] = {}
-    for api in request.services.extras["apis"]:
+    for api in request.environ["nova0.apis"]:
         if api.is_enabled and not api.legacy:
             own_paths, own_errors = _described(api, _version(request, api))
             paths |= own_paths

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Any, Protocol
+from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import Forbidden
+from nova0.controller.services import TestCloud
 from nova0.controller.testing.faults import KINDS, MOST_SECONDS, Fault, Faults
 
 _ORDER = v.wrapped(
@@ -22,14 +23,6 @@ _ORDER = v.wrapped(
     },
     ["kind"],
 )
-
-
-class Ephemeral(Protocol):
-    """What the process of such a cloud puts into `Services.extras`, as "testing"."""
-
-    faults: Faults
-
-    def reset(self) -> None: ...
 
 
 @route("POST", "/testing/reset", needs="admin", success=204, raw=True)
@@ -59,8 +52,8 @@ def _faults(request: Request) -> Faults:
     return _ephemeral(request, "Fault injection").faults
 
 
-def _ephemeral(request: Request, what: str) -> Ephemeral:
-    found: Ephemeral | None = request.services.extras.get("testing")
+def _ephemeral(request: Request, what: str) -> TestCloud:
+    found = request.services.testing
     if found is None:
         raise Forbidden(f"{what} is available only in a test cloud, started with `nova0 up --fake --ephemeral`.")
     return found
