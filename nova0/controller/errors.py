@@ -8,12 +8,17 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Any, ClassVar
 
+# Python 3.13 changed the phrases of these statuses.
+_STATUS_NAMES = {413: "TooLarge", 414: "UriTooLong", 416: "InvalidRange", 422: "Unprocessable"}
+
 
 class ApiError(Exception):
-    """A request is refused with this HTTP `code` and `message`; the API puts them into the service's own error body.
+    """A service refuses a request. Each front end turns the error into its own response format.
 
-    `kind` is Neutron's error type (NetworkNotFound ...) or the mesh's (BadArguments ...), `data` what the latter
-    says more; other services don't show them.
+    `code` is the HTTP status. Programs distinguish errors by `error_code` and `resource`, never by `message`.
+    `kind` names a specific cause, such as SecurityGroupInUse; the Network, Placement and mesh APIs show it to clients.
+    `resource` is the kind of resource that the error is about, such as `security_group`. `data` holds the additional
+    fields of a mesh or Placement error.
     """
 
     def __init__(
@@ -22,12 +27,18 @@ class ApiError(Exception):
         message: str,
         *,
         kind: str = "",
+        resource: str = "",
         headers: dict[str, str] | None = None,
         data: dict[str, Any] | None = None,
     ) -> None:
         super().__init__(message)
         self.code, self.message, self.kind, self.headers = code, message, kind, headers or {}
-        self.data = data or {}
+        self.data, self.resource = data or {}, resource
+
+    @property
+    def error_code(self) -> str:
+        """Return the stable name of the cause: `kind`, or else the name of the status, such as NotFound."""
+        return self.kind or _STATUS_NAMES.get(self.code) or self.title.replace(" ", "")
 
     @property
     def title(self) -> str:
@@ -40,8 +51,8 @@ class Refused(ApiError):
     status: ClassVar[int] = 400
     usual_kind: ClassVar[str] = ""
 
-    def __init__(self, message: str, kind: str = "") -> None:
-        super().__init__(self.status, message, kind=kind or self.usual_kind)
+    def __init__(self, message: str, kind: str = "", *, resource: str = "") -> None:
+        super().__init__(self.status, message, kind=kind or self.usual_kind, resource=resource)
 
 
 class BadRequest(Refused):
@@ -65,7 +76,8 @@ class NotFound(Refused):
     @classmethod
     def of(cls, what: str, name: str, kind: str = "") -> NotFound:
         """`NotFound.of("Network", id)`: "Network <id> could not be found."."""
-        return cls(f"{what} {name} could not be found.", kind or f"{what.replace(' ', '')}NotFound")
+        resource = what.lower().replace(" ", "_").replace("instance", "server")
+        return cls(f"{what} {name} could not be found.", kind or f"{what.replace(' ', '')}NotFound", resource=resource)
 
 
 class Conflict(Refused):
@@ -85,3 +97,10 @@ class Unimplemented(Refused):
     """nova0 does not do this."""
 
     status = 501
+
+
+class OverQuota(ApiError):
+    """The request exceeds a quota. Each OpenStack service reports that with a different status."""
+
+    def __init__(self, code: int, message: str, *, resource: str = "", headers: dict[str, str] | None = None) -> None:
+        super().__init__(code, message, kind="OverQuota", resource=resource, headers=headers)

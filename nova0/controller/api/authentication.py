@@ -109,12 +109,3 @@ def context_of(
         roles=identity.effective_roles,
         traceparent=traceparent,
     )
-
-
-def authorize(needs: str, context: RequestContext, policy: str) -> None:
-    """ApiError 403 when the roles of the token don't reach what the route needs."""
-    if needs in ("public", "any") or needs in context.roles or (needs == "service" and context.is_admin):
-        return
-    raise ApiError(
-        403, f"Policy doesn't allow {policy} to be performed: it needs the role {needs}.", kind="PolicyNotAuthorized"
-    )

@@ -8,11 +8,7 @@ from typing import Any
 
 from nova0.controller.api.http import bodies
 from nova0.controller.api.microversion import MINIMUM, Version, parse
-from nova0.controller.context import RequestContext
-from nova0.controller.db.store import Store
-from nova0.controller.errors import BadRequest
-from nova0.controller.identity.tokens import Identity
-from nova0.controller.services import Services
+from nova0.controller.caller import Caller
 
 
 class Query:
@@ -36,15 +32,13 @@ class Query:
 
 
 @dataclass(kw_only=True)
-class Request:
+class Request(Caller):
     """One request after every check of its route: token, role, version, schema.
 
     `body` is the decoded JSON (for an action: the value under its key), `prefix` the service's URL as clients
     reach it (http://host:8774/v2.1), for links.
     """
 
-    context: RequestContext
-    services: Services
     query: Query
     prefix: str
     path: str
@@ -52,29 +46,10 @@ class Request:
     version: Version = MINIMUM
     legacy: bool = False
     body: Any = None
-    identity: Identity | None = None  # None on public routes
-
-    @property
-    def store(self) -> Store:
-        return self.services.store
 
     def at_least(self, version: str) -> bool:
         """`request.at_least("2.19")`: the client asked for that microversion or a later one."""
         return self.version >= parse(version)
-
-    @property
-    def who(self) -> Identity:
-        """Who asks, with scope and roles in full; only on routes that need a token."""
-        if self.identity is None:
-            raise RuntimeError(f"{self.path}: a public route asked who is there")
-        return self.identity
-
-    @property
-    def project_id(self) -> str:
-        """The project in which something is to be made. ApiError 400 for a token of a domain or the whole system."""
-        if not self.context.project_id:
-            raise BadRequest("project_id: use a token scoped to a project.")
-        return self.context.project_id
 
     def header(self, name: str) -> str | None:
         return self.environ.get("HTTP_" + name.upper().replace("-", "_"))

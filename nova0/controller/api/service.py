@@ -21,6 +21,7 @@ from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
 from nova0.controller.api.request import Answer, Query, Request
 from nova0.controller.api.resource import Route, at
+from nova0.controller.caller import authorize
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError
@@ -187,7 +188,7 @@ class Service:
         if policy := self.services.policy:
             call = call_name(self.name, chosen.method, chosen.path, chosen.action)
             context = policy.widened(context, call, chosen.needs)
-        authentication.authorize(chosen.needs, context, chosen.policy)
+        authorize(chosen.needs, context, chosen.policy)
         value = self._checked_body(chosen, version, value)
         request = Request(
             context=context,
@@ -200,6 +201,7 @@ class Service:
             legacy=self.legacy,
             body=value,
             identity=identity,
+            policy_applied=True,
         )
         try:
             return _made(chosen.function(request, **params), at(chosen.success, version) or 200)
