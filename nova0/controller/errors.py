@@ -97,10 +97,3 @@ class Unimplemented(Refused):
     """nova0 does not do this."""
 
     status = 501
-
-
-class OverQuota(ApiError):
-    """The request exceeds a quota. Each OpenStack service reports that with a different status."""
-
-    def __init__(self, code: int, message: str, *, resource: str = "", headers: dict[str, str] | None = None) -> None:
-        super().__init__(code, message, kind="OverQuota", resource=resource, headers=headers)

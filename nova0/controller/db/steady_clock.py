@@ -1,9 +1,9 @@
 """The store's own count of seconds, by which tokens, leases and waits are judged: nobody can set it, and it never goes
 back.
 
-It runs with the kernel's boottime (`nova0.system.clock`), so that a clock of the day that is ahead or behind, or jumps, moves
-nothing; only across a restart of the machine the clock of the day says how long that took. It is kept in the store
-with every use that something is forgotten by, so that what was forgotten stays past.
+It runs with the kernel's boottime (`nova0.system.clock`), so that a clock of the day that is ahead or behind, or
+jumps, moves nothing; only across a restart of the machine the clock of the day says how long that took. It is kept in
+the store with every use that something is forgotten by, so that what was forgotten stays past.
 """
 
 from __future__ import annotations

@@ -4,11 +4,11 @@ Others are added by an administrator. All but `id_of` runs inside a closure of t
 from __future__ import annotations
 
 import re
-import uuid
 from functools import cache
 from typing import Any
 
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
+from nova0.controller.identity.catalog_ids import id_of
 from nova0.controller.services import Services
 
 # (type, name, path under the public address)
@@ -22,16 +22,11 @@ SERVICES = (
     ("volumev3", "cinderv3", "/volume/v3"),  # the same, by the name that older clients look for
 )
 INTERFACES = ("public", "internal", "admin")
-_SPACE = uuid.UUID("6ff6ac4c-9b7a-4d77-9d2c-6f6a6e6f7661")
+
 PLACEHOLDER = re.compile(r"[$%]\((project_id|tenant_id|user_id)\)s")  # in a URL
 
 
 @cache
-def id_of(*parts: str) -> str:
-    """Of one of our services by its type, or of its endpoint: the same over restarts without being stored."""
-    return uuid.uuid5(_SPACE, "/".join(parts)).hex
-
-
 def regions(own: str) -> list[dict[str, Any]]:
     added = [_shown(row) for row in RegionRow.where("id != ? ORDER BY id", own)]
     return [{"id": own, "description": "", "parent_region_id": None}, *added]

@@ -7,7 +7,7 @@ words are Glance's. Functions without a note run inside a transaction of the sto
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -17,7 +17,8 @@ from peewee import fn
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.quota.limits import IMAGE, UNLIMITED, overridden, set_limits
+from nova0.controller.quota.enforcement import UNLIMITED, effective_limits, exceeded
+from nova0.controller.quota.limits import IMAGE, set_limits
 
 MIB = 1 << 20
 COUNT, SIZE = "image_count_total", "image_size_total"
@@ -45,7 +46,7 @@ class OverLimit(Exception):
 
 def limits_of(project_id: str) -> dict[str, int]:
     """Limits that hold for a project; -1 is no limit. Sizes in MiB, as they are configured."""
-    return overridden({name: int(CONF.quota[name]) for name in RESOURCES}, IMAGE, project_id)
+    return effective_limits({name: int(CONF.quota[name]) for name in RESOURCES}, (IMAGE,), project_id)
 
 
 def change(project_id: str, wanted: dict[str, int | None]) -> dict[str, int]:
@@ -69,10 +70,8 @@ def staged_by(project_id: str) -> int:
 
 def one_more(project_id: str) -> None:
     """Raises OverLimit."""
-    limit = limits_of(project_id)[COUNT]
-    used, _ = _used(project_id)
-    if limit != UNLIMITED and used + 1 > limit:
-        raise _over(project_id, COUNT, limit, used, 1)
+    for over in exceeded(limits_of(project_id), {COUNT: 1}, lambda: used_by(project_id)):
+        raise _over(project_id, COUNT, over.limit, over.used, 1)
 
 
 def properties(project_id: str, before: dict[str, Any], after: dict[str, Any]) -> None:
@@ -83,16 +82,15 @@ def properties(project_id: str, before: dict[str, Any], after: dict[str, Any]) -
         (BYTES, _length, "the bytes of image properties"),
     ):
         number, limit = measure(after), limits[name]
-        if limit != UNLIMITED and number > limit and number > measure(before):
+        if exceeded(limits, {name: number}) and number > measure(before):
             raise OverLimit(f"The limit has been exceeded on {what} ({name}). Attempted: {number}, Maximum: {limit}.")
 
 
 def bytes_more(project_id: str, size: int) -> None:
     """Whether an image of `size` bytes still fits beside what is stored. Raises OverLimit."""
-    left = room(project_id)
-    if left is not None and size > max(left, 0):
-        limit = limits_of(project_id)[SIZE]
-        raise _over(project_id, SIZE, limit, used_by(project_id)[SIZE], max(1, -(-size // MIB)))
+    limit = limits_of(project_id)[SIZE]
+    for over in exceeded({SIZE: limit * MIB}, {SIZE: size}, lambda: {SIZE: _used(project_id)[1]}):
+        raise _over(project_id, SIZE, limit, -(-over.used // MIB), -(-size // MIB))
 
 
 def room(project_id: str) -> int | None:
@@ -130,7 +128,7 @@ class Uploads:
         pieces: Iterable[bytes],
         room: Callable[[], int | None],
         length: int | None,
-    ) -> Iterator[bytes]:
+    ) -> Generator[bytes, None, None]:
         """The pieces as they come. Raises OverLimit before the first where the known `length` does not fit beside what
         others of the project have said, later where no length was said. `room` asks the store."""
         counted = came = looked_at = 0

@@ -1,5 +1,4 @@
-"""How much a project may have. Of these the last that says anything holds: the configuration, a registered limit, the
-class "default", the project's limit, the project's quota. A user may have a lower quota of its own in a project.
+"""The compute quotas and the stored limits of all services. A user may have a lower quota within a project.
 
 Everything here runs inside a transaction of the store; usage is counted from the rows themselves, so
 there is no separate count that could drift.
@@ -15,9 +14,9 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.identity import catalog
+from nova0.controller.identity.catalog_ids import id_of
+from nova0.controller.quota.enforcement import UNLIMITED, effective_limits
 
-UNLIMITED = -1
 CLASS = "default"  # project_id of rows that replace the configured defaults
 
 declare(
@@ -72,8 +71,8 @@ NETWORK_RESOURCES = ("fixed_ips", "floating_ips", "security_groups", "security_g
 # the network service has its own; old clients set and read them here
 COUNTED = ("instances", "cores", "ram", "server_groups")  # the fields of Used
 OF_USERS = (*COUNTED, "key_pairs")  # what a user's own quota may name
-COMPUTE, IMAGE = catalog.id_of("compute"), catalog.id_of("image")
-NETWORK, VOLUME = (catalog.id_of("network"),), (catalog.id_of("block-storage"), catalog.id_of("volumev3"))
+COMPUTE, IMAGE = id_of("compute"), id_of("image")
+NETWORK, VOLUME = (id_of("network"),), (id_of("block-storage"), id_of("volumev3"))
 UNIFIED = {  # by service: our names of the resources of unified limits, where they differ
     COMPUTE: {
         "servers": "instances",
@@ -87,13 +86,6 @@ UNIFIED = {  # by service: our names of the resources of unified limits, where t
     },
     **{service: {} for service in (IMAGE, *NETWORK, *VOLUME)},
 }
-_SET = """
-    SELECT CASE WHEN owner_id = '' THEN 0 ELSE 2 END AS turn, region_id, resource_name, value FROM unified_limit
-        WHERE owner_id IN ('', ?) AND service_id = ?
-    UNION ALL SELECT CASE WHEN project_id = 'default' THEN 1 ELSE 3 END, '', resource, hard_limit FROM quota
-        WHERE project_id IN ('default', ?)
-    ORDER BY turn, region_id
-"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,20 +114,7 @@ def set_class_limits(name: str, limits: dict[str, int]) -> None:
 
 def limits_of(project_id: str) -> dict[str, int]:
     """Limits that hold for a project; -1 is no limit."""
-    return overridden(_configured(), COMPUTE, project_id)
-
-
-def overridden(configured: dict[str, int], service_id: str, project_id: str) -> dict[str, int]:
-    """Those limits of a service, as they hold for a project."""
-    rows = DATABASE.rows(_SET, (project_id, service_id, project_id))
-    found = {UNIFIED[service_id].get(name, name): value for _, _, name, value in rows}
-    return {name: found.get(name, value) for name, value in configured.items()}
-
-
-def unified(service_ids: tuple[str, ...], owner: str) -> dict[str, int]:
-    """Return the unified limits of a project by resource name, or the registered limits if `owner` is empty."""
-    query = "SELECT service_id, resource_name, value FROM unified_limit WHERE owner_id = ? ORDER BY region_id"
-    return {name: value for service, name, value in DATABASE.rows(query, (owner,)) if service in service_ids}
+    return effective_limits(_configured(), (COMPUTE,), project_id, UNIFIED[COMPUTE])
 
 
 def set_limits(project_id: str, limits: dict[str, int]) -> None:
@@ -176,10 +155,6 @@ def used_by(project_id: str, user_id: str | None = None) -> Used:
 
 def keypairs_of(user_id: str) -> int:
     return KeypairRow.select().where(KeypairRow.user_id == user_id).count()
-
-
-def fits(limit: int, used: int, wanted: int) -> bool:
-    return limit == UNLIMITED or used + wanted <= limit
 
 
 def _configured() -> dict[str, int]:

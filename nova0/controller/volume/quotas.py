@@ -13,7 +13,8 @@ from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import ApiError
-from nova0.controller.quota.limits import CLASS, UNLIMITED, VOLUME, fits, unified
+from nova0.controller.quota.enforcement import UNLIMITED, effective_limits, exceeded
+from nova0.controller.quota.limits import VOLUME
 from nova0.controller.volume import types
 from nova0.controller.volume.tables import NO_PROJECT
 from nova0.controller.volume.type_tables import VolumeTypeRow
@@ -57,7 +58,7 @@ _BACKUPS = "SELECT count(*), coalesce(sum(size_gb), 0) FROM volume_backup WHERE 
 
 class OverQuota(ApiError):
     def __init__(self, message: str) -> None:
-        super().__init__(413, message, headers={"Retry-After": "0"})
+        super().__init__(413, message, kind="OverQuota", headers={"Retry-After": "0"})
 
 
 def resources(rows: list[VolumeTypeRow] | None = None) -> dict[str, str]:
@@ -68,15 +69,11 @@ def resources(rows: list[VolumeTypeRow] | None = None) -> dict[str, str]:
 
 
 def limits_of(owner: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:
-    """Of a project, or of a quota class as `quota.limits` names its rows. The configuration, the class "default", its
-    own: the last that says anything holds. Each of the last two overrides the matching unified limit."""
-    found = UNBUILT | {name: int(CONF.quota[name]) for name in CONFIGURED}
+    """Return the limits of a project or a quota class, under the names that the API shows."""
     kept_as = kept_as or resources()
-    for whose in (CLASS, owner):
-        limits = unified(VOLUME, "" if whose == CLASS else whose)
-        found |= {kept_as[name]: value for name, value in limits.items() if name in kept_as}
-        found |= {row.resource: row.hard_limit for row in QuotaRow.where("project_id = ?", whose)}
-    return {name: found.get(kept, UNLIMITED) for name, kept in kept_as.items()}
+    configured = UNBUILT | {name: int(CONF.quota[name]) for name in CONFIGURED}
+    found = effective_limits(dict.fromkeys(kept_as.values(), UNLIMITED) | configured, VOLUME, owner, kept_as)
+    return {name: found[kept] for name, kept in kept_as.items()}
 
 
 def used_by(project_id: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:
@@ -109,27 +106,27 @@ def check(
     kept_as = resources([type])
     limits, used = limits_of(project_id, kept_as), used_by(project_id, kept_as)
     size_gb = size_gb or (gigabytes if volumes == 1 and not snapshots and not type_only else 0)
-    if not fits(limits["per_volume_gigabytes"], 0, size_gb):
+    if exceeded(limits, {"per_volume_gigabytes": size_gb}):
         raise OverQuota(
             f"VolumeSizeExceedsLimit: Requested volume size {size_gb}G is larger than maximum allowed limit "
             f"{limits['per_volume_gigabytes']}G."
         )
     for what, more in (("gigabytes", gigabytes), ("volumes", volumes), ("snapshots", snapshots)):
         for name in (what, f"{what}_{type.name}")[type_only:]:
-            if more > 0 and not fits(limits[name], used[name], more):
-                raise OverQuota(_exceeded(what, name, more, used[name], limits[name]))
+            if exceeded(limits, {name: more}, lambda: used):
+                raise OverQuota(_message(what, name, more, used[name], limits[name]))
 
 
 def check_backup(project_id: str, size_gb: int) -> None:
     """Whether the project may have one more backup, of a volume of that size. Raises OverQuota."""
     kept_as = resources([])
     limits, used = limits_of(project_id, kept_as), used_by(project_id, kept_as)
-    if not fits(limits["backup_gigabytes"], used["backup_gigabytes"], size_gb):
+    if exceeded(limits, {"backup_gigabytes": size_gb}, lambda: used):
         raise OverQuota(
             "VolumeBackupSizeExceedsAvailableQuota: Requested backup exceeds allowed backup_gigabytes quota. Requested "
             f"{size_gb}G, quota is {limits['backup_gigabytes']}G and {used['backup_gigabytes']}G has been consumed."
         )
-    if not fits(limits["backups"], used["backups"], 1):
+    if exceeded(limits, {"backups": 1}, lambda: used):
         raise OverQuota(f"BackupLimitExceeded: Maximum number of backups allowed ({limits['backups']}) exceeded.")
 
 
@@ -143,7 +140,7 @@ def forget_type(type_id: str) -> None:
     QuotaRow.delete().where(QuotaRow.resource.in_([f"{what}_{type_id}" for what in COUNTED])).execute()
 
 
-def _exceeded(what: str, name: str, more: int, used: int, limit: int) -> str:
+def _message(what: str, name: str, more: int, used: int, limit: int) -> str:
     if what == "gigabytes":
         return (
             f"VolumeSizeExceedsAvailableQuota: Requested volume or snapshot exceeds allowed {name} quota. "

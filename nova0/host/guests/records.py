@@ -1,7 +1,7 @@
 """What this host remembers of its instances, on disk before it acts: instance, generation, lease, tombstones.
 
-One file an instance, written whole (`nova0.system.atomic_file`); tombstones are lines appended to one file. No hypervisor
-and no network may enter.
+One file an instance, written whole (`nova0.system.atomic_file`); tombstones are lines appended to one file. No
+hypervisor and no network may enter.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ import pytest  # noqa: E402
 from nova0.controller.context import RequestContext  # noqa: E402
 from nova0.controller.db.backends import factory  # noqa: E402
 from nova0.controller.db.compute_tables import HostRow, InstanceRow  # noqa: E402
-from nova0.controller.db.migrations import (
+from nova0.controller.db.migrations import (  # noqa: E402
     dialects,
     runner,
 )

@@ -6,8 +6,8 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api.network.resources import Resource, declared
-from nova0.controller.db.compute_tables import QuotaRow
-from nova0.controller.quota.limits import NETWORK, unified
+from nova0.controller.quota.enforcement import effective_limits, exceeded
+from nova0.controller.quota.limits import NETWORK
 
 
 def defaults() -> dict[str, int]:
@@ -17,10 +17,7 @@ def defaults() -> dict[str, int]:
 
 def of_project(project_id: str) -> dict[str, int]:
     """Inside a store closure: the limits of a project, -1 for none."""
-    registered = unified(NETWORK, "") | unified(NETWORK, project_id)
-    known = {name: registered.get(name, value) for name, value in defaults().items()}
-    rows = QuotaRow.select().where(QuotaRow.project_id == project_id, QuotaRow.resource.in_(list(known)))
-    return known | {row.resource: row.hard_limit for row in rows}
+    return effective_limits(defaults(), NETWORK, project_id)
 
 
 def used(project_id: str, resource: Resource) -> int:
@@ -30,6 +27,5 @@ def used(project_id: str, resource: Resource) -> int:
 
 def check(resource: Resource, project_id: str) -> None:
     """Inside a store closure, before one more is made: ApiError 409 when the project has as many as it may."""
-    limit = of_project(project_id)[resource.name]
-    if limit >= 0 and used(project_id, resource) >= limit:
+    if exceeded(of_project(project_id), {resource.name: 1}, lambda: {resource.name: used(project_id, resource)}):
         raise errors.Conflict(f"Quota exceeded for resources: ['{resource.name}'].", "OverQuota")

@@ -31,7 +31,6 @@ from nova0.host.virt.libvirt import (
     console_log,
     guest_xml,
     kvm_probe,
-    libvirt,
     screen,
     tap_grip,
     uefi,
@@ -56,6 +55,7 @@ from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
 from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
+from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
 from nova0.objects.backup import Bitmaps
 from nova0.objects.devices import FirmwareState
