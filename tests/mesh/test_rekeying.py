@@ -7,6 +7,7 @@ import msgspec
 import pytest
 from cluster import Cluster
 from contract import PaintAgent, PaintAPI
+from gevent.event import Event
 
 from nova0.mesh.bus import Status
 from nova0.mesh.cluster.machine_key_rotation import RETIRING, WANTED
@@ -136,6 +137,20 @@ def test_all_processes_of_the_machine_change_together(lab):
     third.start()
     all_up(lab.main, one, other, third)
     assert not other.out and not one.out
+
+
+@pytest.mark.design("Y3")
+def test_the_old_key_is_not_revoked_before_a_slow_process_has_announced_the_new_one(lab, monkeypatch):
+    one, slow = host(lab), host(lab, process="second")
+    all_up(lab.main, one, slow)
+    peer = lab.main.roster.peers[slow.node]
+    lab.main.call_client.ask_node(peer, "cards")
+    follow, retire, asked = slow.key_rotation.follow, lab.main.key_rotation.retire, Event()
+    monkeypatch.setattr(one.key_rotation, "_behind", lambda key: False)  # It has not discovered the other process yet.
+    monkeypatch.setattr(slow.key_rotation, "follow", lambda: (asked.wait(), gevent.sleep(0.3), follow()))
+    monkeypatch.setattr(lab.main.key_rotation, "retire", lambda *args: (asked.set(), retire(*args))[1])
+    assert one.key_rotation.order()["retired"]
+    assert lab.main.roster.peers.get(slow.node) is peer and peer.info.key == one.identity.pair.public
 
 
 @pytest.mark.design("Y1", "Y3")

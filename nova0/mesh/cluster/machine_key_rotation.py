@@ -34,6 +34,7 @@ LOG = logging.getLogger(__name__)
 TELL_S = 5.0  # peers may take so long to answer before the old listeners go
 SIBLINGS_S = 20.0  # and this machine's other processes to change
 AGAIN_S = 2.0
+RETIRE_GRACE_S = 3.0  # A process notices a new key on disk within a second.
 AHEAD = 1 << 20  # starts; so that of two copies the one that is to have a new key is heard
 RETIRING, WANTED = "retiring.cert", "rekey.wanted"
 
@@ -248,7 +249,15 @@ class MachineKeyRotation:
             this.identity.signer(), now.cluster, before.key, f"{now.host} (its key before)", "changed its key",
             now.host, node_id=before.node_id, serial=before.serial,
         )  # fmt: skip
+        # The caller may not know all processes of its machine yet. Revoking their key now would fail calls to them.
+        deadline = time.monotonic() + RETIRE_GRACE_S
+        while self._is_linked_under(now.host, before.key) and time.monotonic() < deadline:
+            gevent.sleep(0.05)
         self._eviction.evict([tombstone])
+
+    def _is_linked_under(self, host: str, key: bytes) -> bool:
+        peers = self._roster.peers.of_host(host)
+        return any(peer.info.key == key and peer.status is Status.UP and peer.link is not None for peer in peers)
 
     def moved(self, peer: Peer, chain: Chain, info: NodeInfo) -> None:
         """A peer says over its old session under which key and at which ports it goes on. Raises JoinRefused."""
