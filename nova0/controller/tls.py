@@ -12,16 +12,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from nova0.controller import certificates
 from nova0.system import atomic_file
 
 CA_DAYS = 3650
 SERVER_DAYS = 825  # what the strictest clients accept
 RENEW_BEFORE_DAYS = 30
-CLOCK_SKEW = datetime.timedelta(days=1)  # lab boxes start with clocks that lie
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ def ensure(folder: Path, names: list[str]) -> TlsFiles:
     ca_key_path = folder / "ca.key"
     if not (files.ca.exists() and ca_key_path.exists()):
         ca_key = ec.generate_private_key(ec.SECP256R1())
-        atomic_file.write(ca_key_path, _private(ca_key), 0o600)
+        atomic_file.write(ca_key_path, certificates.private_bytes(ca_key), 0o600)
         atomic_file.write(files.ca, _authority(ca_key).public_bytes(serialization.Encoding.PEM), 0o644)
     wanted = sorted({*names, "localhost", "127.0.0.1", socket.gethostname()})
     if _serves(files, wanted):
@@ -51,8 +51,16 @@ def ensure(folder: Path, names: list[str]) -> TlsFiles:
     assert isinstance(ca_key_read, ec.EllipticCurvePrivateKey)
     authority = x509.load_pem_x509_certificate(files.ca.read_bytes())
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = _server(authority, ca_key_read, key, wanted)
-    atomic_file.write(files.key, _private(key), 0o600)
+    certificate = certificates.issue(
+        "nova0 API",
+        key.public_key(),
+        ca_key_read,
+        issuer=authority,
+        lifetime=datetime.timedelta(days=SERVER_DAYS),
+        names=[_name(name) for name in wanted],
+        purposes=[ExtendedKeyUsageOID.SERVER_AUTH],
+    )
+    atomic_file.write(files.key, certificates.private_bytes(key), 0o600)
     atomic_file.write(files.certificate, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
     return files
 
@@ -68,49 +76,8 @@ def _serves(files: TlsFiles, wanted: list[str]) -> bool:
 
 
 def _authority(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"nova0 CA of {socket.gethostname()}"[:64])])
-    return (
-        _certificate(name, name, key, CA_DAYS)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(
-            x509.KeyUsage(
-                digital_signature=False, content_commitment=False, key_encipherment=False, data_encipherment=False,
-                key_agreement=False, key_cert_sign=True, crl_sign=True, encipher_only=False, decipher_only=False,
-            ),
-            critical=True,
-        )
-        .sign(key, hashes.SHA256())
-    )  # fmt: skip
-
-
-def _server(
-    authority: x509.Certificate, ca_key: ec.EllipticCurvePrivateKey, key: ec.EllipticCurvePrivateKey, names: list[str]
-) -> x509.Certificate:
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "nova0 API")])
-    return (
-        _certificate(subject, authority.subject, key, SERVER_DAYS)
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(x509.SubjectAlternativeName([_name(name) for name in names]), critical=False)
-        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
-        .sign(ca_key, hashes.SHA256())
-    )
-
-
-def _certificate(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
-) -> x509.CertificateBuilder:
-    now = datetime.datetime.now(datetime.UTC)
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCK_SKEW)
-        .not_valid_after(now + datetime.timedelta(days=days))
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-    )
+    name = f"nova0 CA of {socket.gethostname()}"[:64]
+    return certificates.issue(name, key.public_key(), key, lifetime=datetime.timedelta(days=CA_DAYS), is_authority=True)
 
 
 def _name(name: str) -> x509.GeneralName:
@@ -118,9 +85,3 @@ def _name(name: str) -> x509.GeneralName:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
         return x509.DNSName(name)
-
-
-def _private(key: ec.EllipticCurvePrivateKey) -> bytes:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )

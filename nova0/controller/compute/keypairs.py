@@ -13,10 +13,10 @@ import hashlib
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from nova0.controller import numbers
+from nova0.controller import certificates, numbers
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest, Conflict, NotFound
@@ -77,24 +77,12 @@ def listed(user_id: str, marker: str | None = None, limit: int = numbers.MOST - 
 
 def _certified(private: rsa.RSAPrivateKey) -> tuple[str, str, str]:
     """A self-signed certificate as the public half, for guests that log in by one."""
-    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "nova0")])
-    begin = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=1)
-    certificate = (
-        x509.CertificateBuilder()
-        .subject_name(name)
-        .issuer_name(name)
-        .public_key(private.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(begin)
-        .not_valid_after(begin + CERTIFICATE_LIFE)
-        .add_extension(x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
-        .sign(private, hashes.SHA256())
+    purposes = [x509.ExtendedKeyUsageOID.CLIENT_AUTH]
+    certificate = certificates.issue(
+        "nova0", private.public_key(), private, lifetime=CERTIFICATE_LIFE, purposes=purposes
     )
     text = certificate.public_bytes(serialization.Encoding.PEM).decode()
-    pem = private.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
-    return pem.decode(), text, read_public(text, "x509")
+    return certificates.private_bytes(private).decode(), text, read_public(text, "x509")
 
 
 def _colons(digits: str) -> str:
