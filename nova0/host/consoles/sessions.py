@@ -23,6 +23,7 @@ from nova0.mesh.streams.tickets import Ticket
 from nova0.objects.errors import DriverError, TooManyConsoles
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End, relay
+from nova0.system import fair_share
 
 LOG = logging.getLogger(__name__)
 
@@ -33,7 +34,7 @@ HERE = ""  # in place of a project: people at this machine
 
 
 class Slots:
-    """So many at once, and no project more than it leaves to others."""
+    """A limited number of slots, of which each project gets its fair share."""
 
     def __init__(self, host: str, most: int, what: str) -> None:
         self._host, self._most, self._what = host, most, what
@@ -41,7 +42,7 @@ class Slots:
 
     def take(self, project_id: str) -> Callable[[], object]:
         """Returns what gives the slot back, however often it is called. Raises TooManyConsoles."""
-        if self._most - len(self.taken) <= list(self.taken.values()).count(project_id):
+        if not fair_share.admits(self._most, used=len(self.taken), own=list(self.taken.values()).count(project_id)):
             raise TooManyConsoles(
                 f"{self._host}: {len(self.taken)} {self._what}: close some of yours, or try again later"
             )

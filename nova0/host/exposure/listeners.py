@@ -18,6 +18,7 @@ from gevent.pool import Group
 
 from nova0.host.exposure import tunnels
 from nova0.objects.network.exposed import ExposedPort
+from nova0.system import fair_share
 
 LOG = logging.getLogger(__name__)
 APART_S = 0.01  # between two connections of one project: each costs a call and a stream
@@ -72,7 +73,7 @@ class Listeners:
             socket.wait_read(listener.fileno())
             with self._turns[project]:
                 # nobody has more than is left to others
-                while tunnels.TUNNELS_MOST - self._open.total() <= self._open[project]:
+                while not fair_share.admits(tunnels.TUNNELS_MOST, used=self._open.total(), own=self._open[project]):
                     self._ended.wait()
                 try:
                     connection, _ = listener.accept()

@@ -16,6 +16,7 @@ from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
 from nova0.objects.errors import NetworkError
 from nova0.relay import SocketEnd, notice_death, relay
+from nova0.system import fair_share
 
 TUNNELS_MOST = 64
 CONNECT_S = 5.0
@@ -54,8 +55,7 @@ class Tunnels:
     def open(self, network_id: str, ip: str, port: int, project_id: str) -> Ticket:
         """See NetworkAPI.tunnel."""
         place = object()
-        free = TUNNELS_MOST - len(self._open)
-        if free <= list(self._open.values()).count(project_id):  # nobody has more than is left to others
+        if not fair_share.admits(TUNNELS_MOST, used=len(self._open), own=list(self._open.values()).count(project_id)):
             raise Busy(f"{self._bus.host}: {len(self._open)} connections into guests are open: close some of yours")
         self._open[place] = project_id
         try:

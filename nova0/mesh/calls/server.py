@@ -36,6 +36,7 @@ from nova0.mesh.transport.zap import peer_address, source, user_id
 from nova0.mesh.trust.keys import key_bytes, key_text
 from nova0.mesh.trust.operators import Operators
 from nova0.mesh.trust.stores import Stores
+from nova0.system import fair_share
 from nova0.system.clock import until_next
 from nova0.system.crashpoints import crash_point
 
@@ -304,8 +305,8 @@ class CallServer:
     def _is_full(self, peer: Peer) -> bool:
         """A host holds no more places than it leaves free, so that no few of them take all. Controllers take what
         there is."""
-        free = self._settings.calls_running - self.running
-        return free <= 0 or (not peer.is_certified_controller and self._running_of.get(peer.info.host, 0) >= free)
+        own = 0 if peer.is_certified_controller else self._running_of.get(peer.info.host, 0)
+        return not fair_share.admits(self._settings.calls_running, used=self.running, own=own)
 
     def caller_of(self, peer: Peer, call: wire.Call) -> Caller:
         roles: tuple[str, ...] = (str(Role.MEMBER),) if call.plain else peer.roles

@@ -11,6 +11,7 @@ from nova0.mesh.calls import dispatcher as dispatch
 from nova0.mesh.errors import Busy, MeshError, StreamBroken
 from nova0.mesh.streams.stream import Stream, StreamHandler
 from nova0.mesh.streams.tickets import Ticket, TicketStore
+from nova0.system import fair_share
 
 LOG = logging.getLogger(__name__)
 MOST_OPEN = 256  # streams, whoever opened them; more get Busy
@@ -34,9 +35,8 @@ class Service:
 
     def check_room(self, host: str = "") -> None:
         """Raises Busy at the bound of open streams, and where `host` has as many as it would leave to others."""
-        free = self._most - len(self.open)
         theirs = sum(stream.peer.partition("/")[0] == host for stream in self.open) if host else 0
-        if free <= 0 or theirs >= free:
+        if not fair_share.admits(self._most, used=len(self.open), own=theirs):
             raise Busy(f"{self.node}: {len(self.open)} streams are open; try again later")
 
     def add(self, stream: Stream) -> None:

@@ -14,6 +14,7 @@ import msgspec
 
 from nova0.mesh.errors import Busy, NotAllowed, StreamRefused
 from nova0.mesh.surface import Role
+from nova0.system import fair_share
 
 LOG = logging.getLogger(__name__)
 REMEMBER_S = 600.0  # an ended ticket is told from a forged one for so long
@@ -64,8 +65,9 @@ class TicketStore:
         if not peer or not purpose or expires_s <= 0 or uses < 1:
             raise ValueError("a ticket requires a peer, a purpose, a positive lifetime and at least one use")
         self._sweep()
-        host, free = peer.partition("/")[0], self._most - len(self._open)
-        if sum(terms.peer.partition("/")[0] == host for terms in self._open.values()) >= free:
+        host = peer.partition("/")[0]
+        own = sum(terms.peer.partition("/")[0] == host for terms in self._open.values())
+        if not fair_share.admits(self._most, used=len(self._open), own=own):
             raise Busy(f"{self._node}: too many unused tickets ({len(self._open)}); try again later")
         ticket = Ticket(node=self._node, purpose=purpose, secret=secrets.token_bytes(24))
         terms = _Terms(peer, purpose, handler, expires_s, self._clock() + expires_s, uses)

@@ -8,12 +8,13 @@ from nova0.mesh.surface import HOST
 from nova0.objects.errors import TooManyConsoles
 from nova0.objects.states import ConsoleKind
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.system import fair_share
 
 SESSIONS_MOST = 160  # of a node's 256 streams
 
 
 class ConsoleStreams:
-    """No project has more than it leaves to others."""
+    """Opens console streams, and limits each project to its fair share of them."""
 
     def __init__(self) -> None:
         self._open: dict[Stream, str] = {}  # project of each
@@ -23,7 +24,7 @@ class ConsoleStreams:
         """Raises what ComputeAPI.open_console does, or the mesh's errors."""
         self._open = {stream: project for stream, project in self._open.items() if not stream.closed}
         projects = [*self._open.values(), *self._opening]
-        if SESSIONS_MOST - len(projects) <= projects.count(project_id):
+        if not fair_share.admits(SESSIONS_MOST, used=len(projects), own=projects.count(project_id)):
             raise TooManyConsoles(f"{bus.host}: {len(projects)} consoles are open in this cloud: close some of yours")
         self._opening.append(project_id)
         try:
