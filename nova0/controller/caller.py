@@ -81,6 +81,16 @@ def service_call(
     return decorate
 
 
+def transactional(function: Callable[Concatenate[Caller, P], R]) -> Callable[Concatenate[Caller, P], R]:
+    """Run a whole service function in one write transaction. The store may run it more than once."""
+
+    @functools.wraps(function)
+    def in_transaction(caller: Caller, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        return caller.store.write(lambda: function(caller, *args, **kwargs))
+
+    return in_transaction
+
+
 def authorize(needs: str, context: RequestContext, policy: str) -> None:
     """Raise ApiError with status 403 unless the context has the role `needs`. The message names `policy`."""
     if needs in ("public", "any") or needs in context.roles or (needs == "service" and context.is_admin):

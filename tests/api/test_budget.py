@@ -25,9 +25,9 @@ from served import PASSWORD, FakeGuests, FakeHosts, login
 from stretches import Stretches
 
 from nova0.controller.api.application import make_app
-from nova0.controller.api.compute.server_create import ITEMS_MOST, SERVERS_MOST
 from nova0.controller.assembly import Controller
 from nova0.controller.compute.flavors import seed_flavors
+from nova0.controller.compute.service.servers import MAX_ITEMS, MAX_SERVERS
 from nova0.controller.db.compute_tables import FlavorRow, InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.image_tables import ImageRow
@@ -446,8 +446,8 @@ def test_much_in_one_request_does_not_keep_the_loop_or_the_store(crowd, host):
         measured("ports of many groups", "/network/v2.0/ports", {"ports": [port] * 100})
         server = {"name": "one", "imageRef": image, "flavorRef": "1", "networks": [{"uuid": network}] * 64}
         measured("a server of 64 ports", "/v2.1/servers", {"server": server})
-        server = server | {"max_count": SERVERS_MOST, "networks": "none", "user_data": "eHh4" * 16_000}
-        server["metadata"] = {f"k{number}": "v" * 255 for number in range(ITEMS_MOST // SERVERS_MOST)}
+        server = server | {"max_count": MAX_SERVERS, "networks": "none", "user_data": "eHh4" * 16_000}
+        server["metadata"] = {f"k{number}": "v" * 255 for number in range(MAX_ITEMS // MAX_SERVERS)}
         assert crowd.ask("POST", "/v2.1/servers", {"server": server | {"tags": ["one more"]}})[0] == 400
         host.controller.stop()  # that they are asked for is what is measured
         store = []
@@ -458,7 +458,7 @@ def test_much_in_one_request_does_not_keep_the_loop_or_the_store(crowd, host):
         if os.environ.get("NOVA0_BUDGET_SHOWN"):
             print(f"    store {min(store) * 1000:6.1f} ms many servers")
         if min(store) > STORE_S:
-            over.append(f"{SERVERS_MOST} servers: store {min(store) * 1000:.0f} ms at a stretch")
+            over.append(f"{MAX_SERVERS} servers: store {min(store) * 1000:.0f} ms at a stretch")
     assert over == []
 
 

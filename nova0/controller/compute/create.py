@@ -10,7 +10,6 @@ import ipaddress
 import re
 import secrets
 import string
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -58,13 +57,19 @@ _RESERVATION_LETTERS = string.ascii_lowercase + string.digits
 
 @dataclass(frozen=True, kw_only=True)
 class Wanted:
-    """A checked request for `at_most` (at least `at_least`) equal servers. `spec` makes their ServerSpec once `boot`
-    has looked up what the request names: a functools.partial with all that it says itself."""
+    """A request for at least `at_least` and at most `at_most` identical servers."""
 
     name: str
     flavor_id: str
     image_id: str
-    spec: Callable[..., ServerSpec] = ServerSpec
+    description: str | None = None
+    zone: str | None = None
+    forced_host: str | None = None  # This host is used without the scheduler's filters.
+    wanted_host: str | None = None  # This host is used if it passes the filters.
+    hints: dict[str, Any] = field(default_factory=dict)
+    config_drive: bool = False
+    access_ip_v4: str | None = None
+    access_ip_v6: str | None = None
     devices: list[dict[str, Any]] = field(default_factory=list)  # as `block_devices.normalised`
     multiattach: bool = False  # its microversion knows such volumes
     names_image: bool = False  # also where a volume takes its place
@@ -72,7 +77,7 @@ class Wanted:
     at_most: int = 1
     hostname: str | None = None
     key_name: str | None = None
-    networks: Any = None  # "auto" | "none" | [{uuid|port|fixed_ip|tag}] | None
+    networks: str | list[dict[str, Any]] | None = None  # "auto" | "none" | [{uuid|port|fixed_ip|tag}] | None
     security_groups: tuple[str, ...] = ()
     disk_config: str | None = None  # None: as the image says
     metadata: dict[str, str] = field(default_factory=dict)
@@ -97,7 +102,15 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
     hardware = guest_devices.requested(flavor, origin.properties)
     guest_devices.check_block_devices(devices, hardware)
     spec = checked(
-        wanted.spec(
+        ServerSpec(
+            description=wanted.description,
+            zone=wanted.zone,
+            forced_host=wanted.forced_host or None,
+            wanted_host=wanted.wanted_host,
+            hints=wanted.hints,
+            config_drive=wanted.config_drive,
+            access_ip_v4=wanted.access_ip_v4,
+            access_ip_v6=wanted.access_ip_v6,
             flavor=flavor,
             devices=hardware,
             root_device_name=device_path("vda", hardware.disk_bus),

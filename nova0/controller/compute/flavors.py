@@ -45,7 +45,7 @@ def get(flavor_id: str, context: RequestContext) -> FlavorRow:
     """As `find`; raises NotFound."""
     row = find(flavor_id, context)
     if row is None:
-        raise NotFound(f"Flavor {flavor_id} could not be found.")
+        raise NotFound(f"Flavor {flavor_id} could not be found.", resource="flavor")
     return row
 
 

@@ -49,7 +49,7 @@ def get(uuid: str, context: RequestContext, *, deleted: bool = False) -> Instanc
     """A server of the caller's project (any, for an admin). `deleted`: gone ones too. Raises NotFound."""
     row = InstanceRow.one("uuid", uuid)
     if row is None or (row.deleted_at is not None and not deleted) or not context.can_see(row.project_id):
-        raise NotFound(f"Instance {uuid} could not be found.")
+        raise NotFound(f"Instance {uuid} could not be found.", resource="server")
     return row
 
 

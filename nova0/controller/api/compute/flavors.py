@@ -11,6 +11,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import flavors
 from nova0.controller.compute.server_filters import Pattern
+from nova0.controller.compute.service import flavors as service
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest
@@ -65,43 +66,39 @@ def full_list(request: Request) -> dict[str, Any]:
 
 @route("GET", "/flavors/<flavor_id>", needs="any")
 def show(request: Request, flavor_id: str) -> dict[str, Any]:
-    return {"flavor": views.full(request, request.store.read(lambda: flavors.get(flavor_id, request.context)))}
+    return {"flavor": views.full(request, service.get(request, flavor_id))}
 
 
 @route("POST", "/flavors", needs="admin", body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["flavor"]
     flavor_id = wanted.get("id")
-    values = {
-        "flavor_id": None if flavor_id is None else str(flavor_id),
-        "name": wanted["name"].strip(),
-        "vcpus": _int(wanted, "vcpus", 1),
-        "memory_mb": _int(wanted, "ram", 1),
-        "root_gb": _int(wanted, "disk"),
-        "ephemeral_gb": _int(wanted, "OS-FLV-EXT-DATA:ephemeral"),
-        "swap_mb": _int(wanted, "swap"),
-        "rxtx_factor": float(wanted.get("rxtx_factor", 1.0)),
-        "is_public": v.truth(wanted.get("os-flavor-access:is_public", True)),
-        "description": wanted.get("description"),
-    }
+    row = service.create(
+        request,
+        flavor_id=None if flavor_id is None else str(flavor_id),
+        name=wanted["name"].strip(),
+        vcpus=_int(wanted, "vcpus", 1),
+        memory_mb=_int(wanted, "ram", 1),
+        root_gb=_int(wanted, "disk"),
+        ephemeral_gb=_int(wanted, "OS-FLV-EXT-DATA:ephemeral"),
+        swap_mb=_int(wanted, "swap"),
+        rxtx_factor=float(wanted.get("rxtx_factor", 1.0)),
+        is_public=v.truth(wanted.get("os-flavor-access:is_public", True)),
+        description=wanted.get("description"),
+    )
 
-    return {"flavor": views.full(request, request.store.write(lambda: flavors.create(values)))}
+    return {"flavor": views.full(request, row)}
 
 
 @route("PUT", "/flavors/<flavor_id>", needs="admin", since="2.55",
        body=v.wrapped("flavor", {"description": _DESCRIPTION}, ["description"]))  # fmt: skip
 def describe(request: Request, flavor_id: str) -> dict[str, Any]:
-    def closure() -> FlavorRow:
-        row = flavors.get(flavor_id, request.context)
-        flavors.set_description(row, request.body["flavor"]["description"])
-        return row
-
-    return {"flavor": views.full(request, request.store.write(closure))}
+    return {"flavor": views.full(request, service.describe(request, flavor_id, request.body["flavor"]["description"]))}
 
 
 @route("DELETE", "/flavors/<flavor_id>", needs="admin", success=202)
 def delete(request: Request, flavor_id: str) -> None:
-    request.store.write(lambda: flavors.delete(flavors.get(flavor_id, request.context)))
+    service.delete(request, flavor_id)
 
 
 def _list(request: Request, view: Any) -> dict[str, Any]:

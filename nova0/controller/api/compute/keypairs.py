@@ -9,11 +9,9 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import key_formats, keypairs
+from nova0.controller.compute import keypairs
+from nova0.controller.compute.service import keypairs as service
 from nova0.controller.db.compute_tables import KeypairRow
-from nova0.controller.errors import Forbidden
-from nova0.controller.quota import check
-from nova0.system.threads import offload
 
 _NAME = {**v.TITLE, "pattern": r"[a-zA-Z0-9 _-]*"}
 _NAME_2_92 = {**v.TITLE, "pattern": r"[a-zA-Z0-9 @._-]*"}
@@ -34,7 +32,7 @@ _QUERY_ONE = {"2.1": {}, "2.10": _USER}
 
 @route("GET", "/os-keypairs", needs="any", query=_QUERY, query_strict="2.75")
 def listed(request: Request) -> dict[str, Any]:
-    user_id = _owner(request, request.query.get("user_id"))
+    user_id = service.owner(request, request.query.get("user_id"))
     if not request.at_least("2.35"):
         rows, _ = request.store.read(lambda: keypairs.listed(user_id))
         return {"keypairs": [{"keypair": _brief(request, row)} for row in rows]}
@@ -49,19 +47,13 @@ def listed(request: Request) -> dict[str, Any]:
 @route("POST", "/os-keypairs", needs="any", success={"2.1": 200, "2.2": 201}, body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["keypair"]
-    user_id, kind = _owner(request, wanted.get("user_id")), wanted.get("type", "ssh")
-    private = None
-    if "public_key" in wanted:
-        public = key_formats.to_openssh(wanted["public_key"]) if kind == "ssh" else wanted["public_key"]
-        fingerprint = keypairs.read_public(public, kind)
-    else:
-        private, public, fingerprint = offload(keypairs.generate, kind)
-
-    def closure() -> KeypairRow:
-        check.key_pairs(user_id, request.context.project_id)
-        return keypairs.create(user_id, wanted["name"].strip(), kind, public, fingerprint)
-
-    row = request.store.write(closure)
+    row, private = service.create(
+        request,
+        wanted["name"].strip(),
+        wanted.get("public_key"),
+        kind=wanted.get("type", "ssh"),
+        user_id=wanted.get("user_id"),
+    )
     view = _brief(request, row) | {"user_id": row.user_id}
     if private is not None:
         view["private_key"] = private
@@ -70,8 +62,7 @@ def create(request: Request) -> dict[str, Any]:
 
 @route("GET", "/os-keypairs/<name>", needs="any", query=_QUERY_ONE, query_strict="2.75")
 def show(request: Request, name: str) -> dict[str, Any]:
-    user_id = _owner(request, request.query.get("user_id"))
-    row = request.store.read(lambda: keypairs.get(user_id, name))
+    row = service.get(request, name, request.query.get("user_id"))
     view = _brief(request, row) | {
         "user_id": row.user_id,
         "created_at": times.micro(row.created_at),
@@ -86,16 +77,7 @@ def show(request: Request, name: str) -> dict[str, Any]:
 @route("DELETE", "/os-keypairs/<name>", needs="any", success={"2.1": 202, "2.2": 204}, query=_QUERY_ONE,
        query_strict="2.75")  # fmt: skip
 def delete(request: Request, name: str) -> None:
-    user_id = _owner(request, request.query.get("user_id"))
-    request.store.write(lambda: keypairs.get(user_id, name).delete_instance())
-
-
-def _owner(request: Request, named: str | None) -> str:
-    """The caller, or whom an admin names."""
-    own = request.context.user_id
-    if named and named != own and not request.context.is_admin:
-        raise Forbidden("Policy doesn't allow os_compute_api:os-keypairs to be performed for another user.")
-    return named or own
+    service.delete(request, name, request.query.get("user_id"))
 
 
 def _brief(request: Request, row: KeypairRow) -> dict[str, Any]:

@@ -7,8 +7,8 @@ from typing import Any
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.identity_tables import ProjectRow, UserRow
-from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.compute.service import quotas as service
+from nova0.controller.errors import BadRequest
 from nova0.controller.quota import limits
 
 _FILES = ("injected_files", "injected_file_content_bytes", "injected_file_path_bytes")
@@ -42,12 +42,15 @@ _CLASS = {"2.1": _body("quota_class_set", True, True), "2.50": _body("quota_clas
 
 @route("GET", "/os-quota-sets/<project_id>", needs="reader", query=_QUERY, query_strict="2.75")
 def show(request: Request, project_id: str) -> dict[str, Any]:
-    return {"quota_set": {"id": project_id} | _shown(request, _limits(request, project_id))}
+    return {
+        "quota_set": {"id": project_id}
+        | _shown(request, service.get(request, project_id, request.query.get("user_id")))
+    }
 
 
 @route("GET", "/os-quota-sets/<project_id>/detail", needs="reader", query=_QUERY, query_strict="2.75")
 def detail(request: Request, project_id: str) -> dict[str, Any]:
-    quota = _shown(request, _limits(request, project_id))
+    quota = _shown(request, service.get(request, project_id, request.query.get("user_id")))
     used = request.store.read(lambda: limits.used_by(project_id, request.query.get("user_id")))
     counts = {name: getattr(used, name) for name in limits.COUNTED}
     return {
@@ -58,43 +61,20 @@ def detail(request: Request, project_id: str) -> dict[str, Any]:
 
 @route("GET", "/os-quota-sets/<project_id>/defaults", needs="any")
 def defaults(request: Request, project_id: str) -> dict[str, Any]:
-    _check_project(request, project_id)
-    return {"quota_set": {"id": project_id} | _shown(request, request.store.read(limits.defaults))}
+    return {"quota_set": {"id": project_id} | _shown(request, service.defaults(request, project_id))}
 
 
 @route("PUT", "/os-quota-sets/<project_id>", needs="admin", body=_SET, query=_QUERY, query_strict="2.75")
 def update(request: Request, project_id: str) -> dict[str, Any]:
     """A limit below what is used needs `force`; -1 is no limit."""
-    _check_project(request, project_id)
     body, user_id = request.body["quota_set"], request.query.get("user_id")
-    wanted = _wanted(body)
-    forced = v.truth(body.get("force", False))
-
-    def closure() -> dict[str, int]:
-        used = limits.used_by(project_id, user_id)
-        for name in limits.COUNTED:
-            limit = wanted.get(name, limits.UNLIMITED)
-            if limit != limits.UNLIMITED and limit < getattr(used, name) and not forced:
-                raise BadRequest(
-                    f"Quota limit {limit} for {name} must be greater than or equal to already used and reserved "
-                    f"{getattr(used, name)}."
-                )
-        if user_id:
-            _check_for_user(project_id, user_id, wanted, forced)
-            limits.set_of_user(project_id, user_id, limits.of_user(project_id, user_id) | wanted)
-        else:
-            limits.set_limits(project_id, wanted)
-        return limits.limits_of(project_id) | limits.of_user(project_id, user_id or "")
-
-    return {"quota_set": _shown(request, request.store.write(closure))}
+    quota = service.update(request, project_id, _wanted(body), user_id=user_id, force=v.truth(body.get("force", False)))
+    return {"quota_set": _shown(request, quota)}
 
 
 @route("DELETE", "/os-quota-sets/<project_id>", needs="admin", success=202, query=_QUERY, query_strict="2.75")
 def delete(request: Request, project_id: str) -> None:
-    user_id = request.query.get("user_id")
-    request.store.write(
-        lambda: limits.set_of_user(project_id, user_id, {}) if user_id else limits.forget_limits(project_id)
-    )
+    service.reset(request, project_id, request.query.get("user_id"))
 
 
 @route("GET", "/os-quota-class-sets/<name>", needs="admin")
@@ -108,41 +88,7 @@ def show_class(request: Request, name: str) -> dict[str, Any]:
 @route("PUT", "/os-quota-class-sets/<name>", needs="admin", body=_CLASS)
 def update_class(request: Request, name: str) -> dict[str, Any]:
     wanted = _wanted(request.body["quota_class_set"])
-
-    def closure() -> dict[str, int]:
-        limits.set_class_limits(name, wanted)
-        return limits.class_limits(name)
-
-    return {"quota_class_set": _shown_class(request, request.store.write(closure))}
-
-
-def _limits(request: Request, project_id: str) -> dict[str, int]:
-    _check_project(request, project_id)
-    user_id = request.query.get("user_id") or ""
-    return request.store.read(lambda: limits.limits_of(project_id) | limits.of_user(project_id, user_id))
-
-
-def _check_for_user(project_id: str, user_id: str, wanted: dict[str, int], forced: bool) -> None:
-    if UserRow.one("id", user_id) is None:
-        raise BadRequest(f"user_id: there is no user {user_id}.")
-    quota = limits.limits_of(project_id)
-    for name, limit in wanted.items():
-        if name not in limits.OF_USERS and limit != quota[name]:
-            raise BadRequest(
-                f"{name}: this quota can be set only per project. Per-user quotas are {', '.join(limits.OF_USERS)}."
-            )
-        if not forced and quota[name] != limits.UNLIMITED and not 0 <= limit <= quota[name]:
-            raise BadRequest(f"Quota limit {limit} for {name} must be less than or equal to {quota[name]}.")
-
-
-def _check_project(request: Request, project_id: str) -> None:
-    """One's own project always exists; another one is for admins to ask about."""
-    if project_id == request.context.project_id:
-        return
-    if not request.context.is_admin:
-        raise Forbidden("Policy doesn't allow os_compute_api:os-quota-sets:show to be performed for another project.")
-    if request.store.read(lambda: ProjectRow.get_or_none(ProjectRow.id == project_id)) is None:
-        raise BadRequest(f"Project ID {project_id} is not a valid project.")
+    return {"quota_class_set": _shown_class(request, service.update_class(request, name, wanted))}
 
 
 def _wanted(body: dict[str, Any]) -> dict[str, int]:

@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views.links import pair
-from nova0.controller.api.network import auto_allocated
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
-from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.errors import BadRequest, Forbidden, Unimplemented
-from nova0.controller.network.routing.candidates import Liveness
-from nova0.objects.server_spec import ServerSpec
-
-ITEMS_MOST = 5000  # tags and items of metadata of all servers of one request: each is a row
-SERVERS_MOST = 250  # of one request, in one transaction; a project's quota mostly says less
+from nova0.controller.compute.service import servers as service
+from nova0.controller.errors import BadRequest, Unimplemented
 
 
 @route("POST", "/servers", needs="member", success=202, body=schemas.CREATE, also=(501,))
@@ -28,16 +21,7 @@ SERVERS_MOST = 250  # of one request, in one transaction; a project's quota most
 def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
     wanted = _wanted(request)
-    request.project_id  # noqa: B018 - raises without one
-    liveness = Liveness.of(request.services.hosts) if wanted.networks == "auto" else None
-
-    def closure() -> list[InstanceRow]:
-        if liveness:
-            auto_allocated.for_server(request, liveness)
-        return create.boot(request.context, wanted)
-
-    rows = request.store.write(closure)
-    first = rows[0]
+    first = service.create(request, wanted)[0]
     if v.truth(request.body["server"].get("return_reservation_id", False)):
         return Answer({"reservation_id": first.reservation_id})
     links = pair(request, "servers", first.uuid)
@@ -54,8 +38,9 @@ def create_servers(request: Request) -> Answer:
 
 def _wanted(request: Request) -> Wanted:
     body = request.body["server"]
-    at_least, at_most = _counts(body)
-    zone, forced_host, wanted_host = _place(request, body)
+    at_least = int(body.get("min_count", 1))
+    at_most = int(body.get("max_count", at_least))
+    zone, forced_host, wanted_host = _place(body)
     if body.get("trusted_image_certificates"):
         raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
     image_id, devices = block_devices.normalised(
@@ -64,12 +49,6 @@ def _wanted(request: Request) -> Wanted:
         body.get("block_device_mapping_v2") or [],
     )
     networks = body.get("networks")
-    if at_most > 1 and isinstance(networks, list) and any(one.get("port") or one.get("fixed_ip") for one in networks):
-        raise BadRequest("Unable to launch multiple instances with a single configured port ID or fixed IP address.")
-    if at_most > 1 and body.get("hostname"):
-        raise BadRequest("hostname: a hostname cannot be specified when creating multiple servers.")
-    if at_most > 1 and any(device.get("source_type") == "volume" for device in devices):
-        raise BadRequest("Cannot attach one or more volumes to multiple instances.")
     hints = request.body.get("os:scheduler_hints") or request.body.get("OS-SCH-HNT:scheduler_hints") or {}
     for name in ("target_cell", "different_cell"):
         if name in hints:
@@ -96,48 +75,22 @@ def _wanted(request: Request) -> Wanted:
         personality=body.get("personality") or [],
         disk_config=body.get("OS-DCF:diskConfig"),
         admin_password=body.get("adminPass") or create.new_password(),
-        spec=partial(
-            ServerSpec,
-            description=body.get("description") if request.at_least("2.19") else body["name"].strip(),
-            zone=zone,
-            forced_host=forced_host,
-            wanted_host=wanted_host,
-            hints=hints or body.get("os:scheduler_hints") or {},
-            config_drive=v.truth(body.get("config_drive") or False),
-            access_ip_v4=create.canonical(body.get("accessIPv4")),
-            access_ip_v6=create.canonical(body.get("accessIPv6")),
-        ),
+        description=body.get("description") if request.at_least("2.19") else body["name"].strip(),
+        zone=zone,
+        forced_host=forced_host,
+        wanted_host=wanted_host,
+        hints=hints or body.get("os:scheduler_hints") or {},
+        config_drive=v.truth(body.get("config_drive") or False),
+        access_ip_v4=create.canonical(body.get("accessIPv4")),
+        access_ip_v6=create.canonical(body.get("accessIPv6")),
     )
 
 
-def _counts(body: dict[str, Any]) -> tuple[int, int]:
-    at_least = int(body.get("min_count", 1))
-    at_most = int(body.get("max_count", at_least))
-    if at_least < 1 or at_most < 1:
-        raise BadRequest("min_count and max_count must be 1 or more.")
-    if at_least > at_most:
-        raise BadRequest("min_count must be <= max_count")
-    if at_most > SERVERS_MOST:
-        raise BadRequest(
-            f"max_count: {at_most} servers were requested, but one request can create at most {SERVERS_MOST}."
-        )
-    if at_most * (len(body.get("metadata") or ()) + len(body.get("tags") or ())) > ITEMS_MOST:
-        raise BadRequest(
-            f"max_count: one request can create at most {ITEMS_MOST} tags and metadata items. Request fewer servers."
-        )
-    return at_least, at_most
-
-
-def _place(request: Request, body: dict[str, Any]) -> tuple[str | None, str | None, str | None]:
+def _place(body: dict[str, Any]) -> tuple[str | None, str | None, str | None]:
     """(zone, forced host, wanted host) from `zone:host:node`, which skips the scheduler's filters, or, from 2.74,
     `host` and `hypervisor_hostname`, which do not."""
     text = body.get("availability_zone")
     host, node = body.get("host"), body.get("hypervisor_hostname")
-    if (host or node) and not request.context.is_admin:
-        raise Forbidden(
-            "Policy doesn't allow compute:servers:create:requested_destination to be performed: only an admin can "
-            "specify a host."
-        )
     if not text or ":" not in text:
         return text, None, host or node
     if host or node:
@@ -145,10 +98,8 @@ def _place(request: Request, body: dict[str, Any]) -> tuple[str | None, str | No
     zone, *rest = text.split(":")
     if len(rest) > 2:
         raise BadRequest(f"Invalid availability_zone {text}: the form is zone:host:node.")
-    if not request.context.is_admin:
-        raise Forbidden("Policy doesn't allow os_compute_api:servers:create:forced_host to be performed.")
     named = [part or None for part in rest] + [None]
-    return zone or None, named[0] or named[1], None
+    return zone or None, named[0] or named[1] or "", None
 
 
 def _networks(request: Request, networks: Any) -> Any:

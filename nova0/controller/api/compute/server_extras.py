@@ -7,34 +7,27 @@ from typing import Any, NoReturn
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.compute.service import servers as service
 from nova0.controller.errors import NotFound, Unimplemented
 from nova0.objects import numa
 from nova0.objects.metadata import MOST_VCPUS
 
 
-def _server(request: Request, server_id: str) -> InstanceRow:
-    return request.store.read(lambda: instances.get(server_id, request.context))
-
-
 @route("GET", "/servers/<server_id>/os-server-password", needs="reader")
 def password(request: Request, server_id: str) -> dict[str, Any]:
     """What its guest left, or changePassword set: encrypted for its key pair."""
-    return {"password": _server(request, server_id).encrypted_password or ""}
+    return {"password": service.get(request, server_id).encrypted_password or ""}
 
 
 @route("DELETE", "/servers/<server_id>/os-server-password", needs="member", success=204)
 def clear_password(request: Request, server_id: str) -> None:
-    _server(request, server_id)
-    request.store.write(lambda: InstanceRow.change({"uuid": server_id}, encrypted_password=None))
-    request.services.guests.update_metadata(server_id)
+    service.clear_password(request, server_id)
 
 
 @route("GET", "/servers/<server_id>/topology", needs="reader", since="2.78")
 def topology(request: Request, server_id: str) -> dict[str, Any]:
     """The guest's cells. Which of the machine's they are on only its host knows."""
-    spec = _server(request, server_id).shown_spec
+    spec = service.get(request, server_id).shown_spec
     wanted = numa.wanted(spec.flavor, spec.image_properties)
     nodes = []
     for cell in range(wanted.cells):
@@ -46,18 +39,18 @@ def topology(request: Request, server_id: str) -> dict[str, Any]:
 
 @route("GET", "/servers/<server_id>/shares", needs="reader", since="2.97")
 def shares(request: Request, server_id: str) -> dict[str, Any]:
-    _server(request, server_id)
+    service.get(request, server_id)
     return {"shares": []}
 
 
 @route("GET", "/servers/<server_id>/shares/<share_id>", needs="reader", since="2.97")
 @route("DELETE", "/servers/<server_id>/shares/<share_id>", needs="member", since="2.97")
 def share(request: Request, server_id: str, share_id: str) -> NoReturn:
-    _server(request, server_id)
+    service.get(request, server_id)
     raise NotFound(f"Share {share_id} is not attached to server {server_id}.")
 
 
 @route("POST", "/servers/<server_id>/shares", needs="member", since="2.97", also=(501,))
 def attach_share(request: Request, server_id: str) -> NoReturn:
-    _server(request, server_id)
+    service.get(request, server_id)
     raise Unimplemented("nova0 does not support attaching shared file systems.")

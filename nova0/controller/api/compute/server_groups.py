@@ -10,6 +10,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import server_groups
 from nova0.controller.compute.server_groups import POLICIES, SOFT_POLICIES
+from nova0.controller.compute.service import server_groups as service
 from nova0.controller.db.compute_tables import ServerGroupRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.numbers import whole
@@ -52,16 +53,10 @@ def listed(request: Request) -> dict[str, Any]:
 @route("POST", "/os-server-groups", needs="member", body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     body = request.body["server_group"]
-    request.project_id  # noqa: B018 - raises without one
     policy = body["policy"] if request.at_least("2.64") else body["policies"][0]
     rules = {name: int(value) for name, value in (body.get("rules") or {}).items()}
-    if rules and policy != "anti-affinity":
-        raise BadRequest("Only anti-affinity policy supports rules.")
-
-    def closure() -> dict[str, Any]:
-        return _view(request, server_groups.create(request.context, body["name"].strip(), policy, rules))
-
-    return {"server_group": request.store.write(closure)}
+    row = service.create(request, body["name"].strip(), policy, rules)
+    return {"server_group": request.store.read(lambda: _view(request, row))}
 
 
 @route("GET", "/os-server-groups/<group_id>", needs="reader")
@@ -72,7 +67,7 @@ def show(request: Request, group_id: str) -> dict[str, Any]:
 
 @route("DELETE", "/os-server-groups/<group_id>", needs="member", success=204)
 def delete(request: Request, group_id: str) -> None:
-    request.store.write(lambda: server_groups.get(group_id, request.context).delete_instance())
+    service.delete(request, group_id)
 
 
 def _view(request: Request, row: ServerGroupRow) -> dict[str, Any]:

@@ -8,16 +8,13 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, preconditions, server_actions
-from nova0.controller.compute.operations.attach_volume import ATTACH
-from nova0.controller.compute.operations.detach_volume import DETACH
-from nova0.controller.compute.operations.swap_volume import SWAP
-from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.volume import attachments, volumes
+from nova0.controller.compute import instances
+from nova0.controller.compute.service import server_volumes as service
+from nova0.controller.errors import BadRequest
+from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects.devices import device_path
-from nova0.objects.states import VmState
 
 PATH = "/servers/<server_id>/os-volume_attachments"
 _PAGE = {name: {"type": "string", "pattern": "[0-9]+", "maxLength": 20} for name in ("limit", "offset")}
@@ -56,19 +53,15 @@ def show(request: Request, server_id: str, volume_id: str) -> dict[str, Any]:
 def attach(request: Request, server_id: str) -> Answer:
     """Answered at once: the volume is in-use when the guest has it. A device is named in order, whatever is asked."""
     given = request.body["volumeAttachment"]
-    wanted = {
-        "volume_id": given["volumeId"],
-        "tag": given.get("tag"),
-        "delete_on_termination": v.truth(given.get("delete_on_termination", False)),
-        "multiattach": request.at_least("2.60"),
-    }
-
-    def closure() -> VolumeAttachmentRow:
-        _check_shelved(request, server_id, ATTACH.name)
-        server_actions.begin_task(ATTACH.name, ATTACH, server_id, request.context, wanted)
-        return mappings.get(server_id, given["volumeId"])
-
-    row = request.store.write(closure)
+    row = service.attach(
+        request,
+        server_id,
+        given["volumeId"],
+        tag=given.get("tag"),
+        delete_on_termination=v.truth(given.get("delete_on_termination", False)),
+        allow_multiattach=request.at_least("2.60"),
+        allow_shelved=request.at_least("2.20"),
+    )
     return Answer(status=202) if request.at_least("2.101") else Answer({"volumeAttachment": _view(request, row)})
 
 
@@ -77,42 +70,26 @@ def update(request: Request, server_id: str, volume_id: str) -> None:
     """Swap it for another volume. From 2.85 on also: whether it is deleted with its server."""
     given = request.body["volumeAttachment"]
     swaps = given["volumeId"] != volume_id or not request.at_least("2.85")
-    if swaps and not request.context.is_admin:
-        raise Forbidden("Policy doesn't allow os_compute_api:os-volumes-attachments:swap to be performed.")
 
-    def closure() -> None:
-        server = instances.get(server_id, request.context)
-        row = mappings.get(server.uuid, volumes.get(volume_id, request.context).id)
-        preconditions.check("update a volume of", preconditions.UPDATE, server, request.context)
+    def check_read_only(row: VolumeAttachmentRow) -> None:
         shown = _view(request, row)
         for name in ("device", "tag", "serverId", "id"):
             if name in given and given[name] != shown[name]:
                 raise BadRequest(f"The {name} property is not editable and should match: {shown[name]}")
-        if "delete_on_termination" in given:
-            VolumeAttachmentRow.change({"id": row.id}, delete_on_termination=v.truth(given["delete_on_termination"]))
-        if swaps:
-            wanted = {"volume_id": volume_id, "new_volume_id": given["volumeId"]}
-            server_actions.begin_task(SWAP.name, SWAP, server.uuid, request.context, wanted)
 
-    request.store.write(closure)
+    service.update(
+        request,
+        server_id,
+        volume_id,
+        swap_with=given["volumeId"] if swaps else None,
+        delete_on_termination=v.truth(given["delete_on_termination"]) if "delete_on_termination" in given else None,
+        precondition=check_read_only,
+    )
 
 
 @route("DELETE", PATH + "/<volume_id>", needs="member", success=202)
 def detach(request: Request, server_id: str, volume_id: str) -> None:
-    def closure() -> None:
-        _check_shelved(request, server_id, DETACH.name)
-        mappings.get(server_id, volume_id)
-        server_actions.begin_task(DETACH.name, DETACH, server_id, request.context, {"volume_id": volume_id})
-
-    request.store.write(closure)
-
-
-def _check_shelved(request: Request, server_id: str, action: str) -> None:
-    state = instances.get(server_id, request.context).vm_state
-    if state in (VmState.SHELVED, VmState.SHELVED_OFFLOADED) and not request.at_least("2.20"):
-        raise Conflict(
-            f"Cannot '{action}' instance {server_id} while it is in vm_state {state}: use microversion 2.20 or later"
-        )
+    service.detach(request, server_id, volume_id, allow_shelved=request.at_least("2.20"))
 
 
 def _view(request: Request, row: VolumeAttachmentRow) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 import msgspec
+from msgspec import UNSET
 
 from nova0.controller.api import paging
 from nova0.controller.api.compute import server_query
@@ -14,15 +15,10 @@ from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import server as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, long_poll, preconditions, server_filters
-from nova0.controller.compute.create import canonical
-from nova0.controller.compute.operations import soft_delete
-from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import InstanceRow, spec_columns
+from nova0.controller.compute import instances, long_poll, server_filters
+from nova0.controller.compute.service import servers as service
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.pages import Position
-from nova0.controller.errors import Conflict
-from nova0.controller.hosts import migrations
-from nova0.controller.network import facade as networks
 from nova0.system import cooperative
 
 PIECE = 250  # servers read from the store and shown at once
@@ -58,65 +54,23 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
 def update(request: Request, server_id: str) -> dict[str, Any]:
     """Name, description, access addresses, disk config, host name, and the zone that it is pinned to."""
     wanted = request.body["server"]
-    changes: dict[str, Any] = {}
-    of_spec: dict[str, Any] = {}
-    if "name" in wanted:
-        changes["name"] = wanted["name"].strip()
-    if "description" in wanted:
-        of_spec["description"] = wanted["description"]
-    if "accessIPv4" in wanted:
-        of_spec["access_ip_v4"] = canonical(wanted["accessIPv4"])
-    if "accessIPv6" in wanted:
-        of_spec["access_ip_v6"] = canonical(wanted["accessIPv6"])
-    if "OS-DCF:diskConfig" in wanted:
-        of_spec["disk_config"] = wanted["OS-DCF:diskConfig"]
-    if "hostname" in wanted:
-        changes["hostname"] = wanted["hostname"]
-    if "pinned_availability_zone" in wanted:
-        of_spec["zone"] = wanted["pinned_availability_zone"]
-
-    def closure() -> tuple[InstanceRow, views.Gathered, list[str]]:
-        row = instances.get(server_id, request.context)
-        preconditions.check("update", preconditions.UPDATE, row, request.context)
-        if of_spec.get("zone") is not None:
-            _check_pin(row, of_spec["zone"])
-        columns = changes | (spec_columns(msgspec.structs.replace(row.spec, **of_spec)) if of_spec else {})
-        for name, value in columns.items():
-            setattr(row, name, value)
-        if columns:
-            row.updated_at = now()
-            row.save(only=[*columns, "updated_at"])
-        named = networks.rows_of(row.uuid) if "hostname" in changes else []
-        return row, views.gather(request, [row], one=True), networks.touch(port.network_id for port in named)
-
-    row, known, affected = request.store.write(closure)
-    if affected:
-        request.services.guests.networks_changed(affected)
-    if {"name", "hostname"} & set(changes):
-        request.services.guests.update_metadata(row.uuid)
-    return {"server": views.updated(request, row, known)}
+    row = service.update(
+        request,
+        server_id,
+        name=wanted["name"].strip() if "name" in wanted else UNSET,
+        hostname=wanted.get("hostname", UNSET),
+        description=wanted.get("description", UNSET),
+        access_ip_v4=wanted.get("accessIPv4", UNSET),
+        access_ip_v6=wanted.get("accessIPv6", UNSET),
+        disk_config=wanted.get("OS-DCF:diskConfig", UNSET),
+        zone=wanted.get("pinned_availability_zone", UNSET),
+    )
+    return {"server": views.updated(request, row, request.store.read(lambda: views.gather(request, [row], one=True)))}
 
 
 @route("DELETE", "/servers/<server_id>", needs="member", success=204)
 def delete(request: Request, server_id: str) -> None:
-    request.store.write(lambda: soft_delete.delete(server_id, request.context))
-
-
-def _check_pin(row: InstanceRow, zone: str) -> None:
-    """A pin moves nothing. Raises Conflict."""
-    if zone == row.spec.zone:
-        return
-    if row.spec.zone:
-        raise Conflict(f"pinned_availability_zone: instance {row.uuid} is pinned to {row.spec.zone}: unpin it first.")
-    if zone != row.availability_zone or not row.host:
-        where = f"in {row.availability_zone}" if row.host else "not assigned to a host"
-        raise Conflict(
-            f"pinned_availability_zone: instance {row.uuid} is {where}: it can be pinned only to its current zone."
-        )
-    if row.task_state is not None or migrations.unconfirmed(row.uuid):
-        raise Conflict(
-            f"pinned_availability_zone: instance {row.uuid} may be migrating. Retry when its operation has finished."
-        )
+    service.delete(request, server_id)
 
 
 def _page(

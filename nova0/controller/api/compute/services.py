@@ -8,9 +8,8 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.compute.service import hosts as service
 from nova0.controller.errors import ApiError, BadRequest
-from nova0.controller.hosts import compute_services, zones
 from nova0.controller.hosts.compute_services import Service
 from nova0.controller.numbers import whole
 
@@ -21,7 +20,7 @@ _NAMED = {"host": v.NAME, "binary": v.NAME}
 
 @route("GET", "/os-services", needs="admin", query=_QUERY, query_strict="2.75")
 def listed(request: Request) -> dict[str, Any]:
-    services = request.store.read(lambda: compute_services.listed(request.services.hosts))
+    services = service.list_all(request)
     host, binary = request.query.get("host"), request.query.get("binary")
     services = [one for one in services if host in (None, "", one.host) and binary in (None, "", one.binary)]
     return {"services": [_view(request, one) for one in services]}
@@ -63,13 +62,10 @@ def update(request: Request, service_id: str) -> dict[str, Any]:
     _check_uuid(service_id)
     forced = v.truth(body["forced_down"]) if "forced_down" in body else None
     disabled = None if "status" not in body else body["status"] == "disabled"
-
-    def closure() -> Service:
-        row = compute_services.host_of_service(service_id)
-        compute_services.set_status(row, disabled=disabled, reason=body.get("disabled_reason"), forced_down=forced)
-        return compute_services.compute_service(row, request.services.hosts, zones.zone_of(row.host))
-
-    return {"service": _view(request, request.store.write(closure))}
+    changed = service.update(
+        request, service_id, disabled=disabled, reason=body.get("disabled_reason"), forced_down=forced
+    )
+    return {"service": _view(request, changed)}
 
 
 @route("DELETE", "/os-services/<service_id>", needs="admin", success=204)
@@ -78,9 +74,7 @@ def delete(request: Request, service_id: str) -> None:
         _check_uuid(service_id)
     elif whole(service_id) is None:
         raise BadRequest(f"Invalid input for service id: {service_id} is not an integer.")
-    request.store.write(
-        lambda: compute_services.remove(compute_services.host_of_service(service_id), request.services.hosts)
-    )
+    service.delete(request, service_id)
 
 
 def _check_uuid(service_id: str) -> None:
@@ -99,13 +93,7 @@ def _by_name(
     forced_down: bool | None = None,
 ) -> dict[str, Any]:
     host, binary = request.body["host"], request.body["binary"]
-
-    def closure() -> HostRow:
-        row = compute_services.host_of_binary(host, binary)
-        compute_services.set_status(row, disabled=disabled, reason=reason, forced_down=forced_down)
-        return row
-
-    request.store.write(closure)
+    service.update(request, (host, binary), disabled=disabled, reason=reason, forced_down=forced_down)
     return {"service": {"host": host, "binary": binary} | changes}
 
 

@@ -8,8 +8,9 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.server_actions import wait_for
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, server_actions
-from nova0.controller.compute.operations.change_cdrom import CD_FIRST, CHANGE, DISK_FIRST
+from nova0.controller.compute import instances
+from nova0.controller.compute.operations.change_cdrom import CD_FIRST, DISK_FIRST
+from nova0.controller.compute.service import servers as service
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.errors import ApiError, BadRequest, Conflict
 from nova0.objects.instance import Cdrom
@@ -36,10 +37,7 @@ def change(request: Request, server_id: str) -> None:
     wanted = request.body["cdrom"]
     if not wanted:
         raise BadRequest("cdrom: give image_id, boot_order or both.")
-    begun = request.store.write(
-        lambda: server_actions.begin_task(CHANGE.name, CHANGE, server_id, request.context, wanted)
-    )
-    assert begun is not None
+    begun = service.change_cdrom(request, server_id, **wanted)
     try:
         wait_for(request, begun, Awaited(status=409))
     except ApiError:
