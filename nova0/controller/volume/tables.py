@@ -6,6 +6,7 @@ from peewee import BigIntegerField, BooleanField, CharField, FloatField, Integer
 
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 
+MAX_PROPERTIES = 128  # This limits metadata items, extra specs and QoS keys.
 NO_PROJECT = "migration"  # in place of the project of a migration's target
 
 

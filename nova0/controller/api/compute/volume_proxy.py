@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from nova0.controller.api import paging
@@ -16,6 +17,8 @@ from nova0.controller.errors import BadRequest, Forbidden, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.numbers import whole
 from nova0.controller.volume import attachments, quotas, snapshots, types, volumes
+from nova0.controller.volume.service import snapshots as snapshot_service
+from nova0.controller.volume.service import volumes as volume_service
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.devices import device_path
 
@@ -46,11 +49,10 @@ def show_volume(request: Request, volume_id: str) -> dict[str, Any]:
 
 @route("POST", "/os-volumes", needs="member", until=LAST, body=_VOLUME)
 def create_volume(request: Request) -> dict[str, Any]:
-    body, _ = request.body["volume"], request.project_id
-
-    def closure() -> dict[str, Any]:
-        row = volumes.create(
-            request.context,
+    body = request.body["volume"]
+    with _compute_quota_errors():
+        row = volume_service.create(
+            request,
             size_gb=int(body["size"]),
             volume_type=body.get("volume_type"),
             zone=body.get("availability_zone"),
@@ -58,14 +60,12 @@ def create_volume(request: Request) -> dict[str, Any]:
             properties=body.get("metadata"),
             **values.names(body),
         )
-        return _volume(row)
-
-    return {"volume": _within_quota(request, closure)}
+    return {"volume": request.store.read(lambda: _volume(row))}
 
 
 @route("DELETE", "/os-volumes/<volume_id>", needs="member", until=LAST, success=202)
 def delete_volume(request: Request, volume_id: str) -> None:
-    request.store.write(lambda: volumes.delete(volumes.get(volume_id, request.context), request.context))
+    volume_service.delete(request, volume_id)
 
 
 @route("GET", "/os-snapshots", until=LAST, query=_PAGE)
@@ -81,18 +81,17 @@ def show_snapshot(request: Request, snapshot_id: str) -> dict[str, Any]:
 
 @route("POST", "/os-snapshots", needs="member", until=LAST, body=_SNAPSHOT)
 def create_snapshot(request: Request) -> dict[str, Any]:
-    body, context = request.body["snapshot"], request.context
-
-    def closure() -> dict[str, Any]:
-        volume, force = volumes.get(body["volume_id"], context), v.truth(body.get("force"))
-        return _snapshot(snapshots.create(volume, context, force=force, **values.names(body)))
-
-    return {"snapshot": _within_quota(request, closure)}
+    body = request.body["snapshot"]
+    with _compute_quota_errors():
+        row = snapshot_service.create(
+            request, body["volume_id"], force=v.truth(body.get("force")), **values.names(body)
+        )
+    return {"snapshot": _snapshot(row)}
 
 
 @route("DELETE", "/os-snapshots/<snapshot_id>", needs="member", until=LAST, success=202)
 def delete_snapshot(request: Request, snapshot_id: str) -> None:
-    request.store.write(lambda: snapshots.delete(snapshots.get(snapshot_id, request.context), request.context))
+    snapshot_service.delete(request, snapshot_id)
 
 
 @route("POST", "/os-assisted-volume-snapshots", needs="service", body=_ASSISTED)
@@ -125,10 +124,11 @@ def _refuse_help(request: Request, volume_id: str, unattached: type[BadRequest |
     raise BadRequest(f"The backend of volume {volume_id} does not use assisted snapshots: use the Block Storage API.")
 
 
-def _within_quota(request: Request, closure: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+@contextmanager
+def _compute_quota_errors() -> Iterator[None]:
     """The Compute API says 403 where Block Storage says 413."""
     try:
-        return request.store.write(closure)
+        yield
     except quotas.OverQuota as error:
         raise Forbidden(error.message) from None
 

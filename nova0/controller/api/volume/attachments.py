@@ -3,7 +3,6 @@ volume, and give nobody a way to its bytes. Those of guests are shown, and chang
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -13,9 +12,10 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
-from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.errors import BadRequest
 from nova0.controller.numbers import whole
-from nova0.controller.volume import attachments, volumes, work
+from nova0.controller.volume import attachments, volumes
+from nova0.controller.volume.service import attachments as service
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 
 Row = VolumeAttachmentRow
@@ -48,121 +48,84 @@ def detail(request: Request) -> dict[str, Any]:
 
 @route("GET", "/attachments/<attachment_id>", since="3.27")
 def show(request: Request, attachment_id: str) -> dict[str, Any]:
-    return {"attachment": request.store.read(lambda: _full(_get(request, attachment_id)))}
+    return {"attachment": request.store.read(lambda: _full(service.find(request, attachment_id)))}
 
 
 @route("POST", "/attachments", since="3.27", needs="member", body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["attachment"]
-
-    def closure() -> dict[str, Any]:
-        volume = volumes.get(wanted["volume_uuid"], request.context)
-        row = attachments.reserve(volume, wanted.get("instance_uuid"), read_only=wanted.get("mode") == "ro")
-        if wanted.get("connector"):
-            _connect(request, row, wanted["connector"])
-        return _full(_get(request, row.id))
-
-    return {"attachment": request.store.write(closure)}
+    row = service.create(
+        request,
+        wanted["volume_uuid"],
+        wanted.get("instance_uuid"),
+        read_only=wanted.get("mode") == "ro",
+        connector=wanted.get("connector"),
+        completed=not request.at_least("3.44"),
+    )
+    return {"attachment": request.store.read(lambda: _full(row))}
 
 
 @route("PUT", "/attachments/<attachment_id>", since="3.27", needs="member", body=_UPDATE)
 def update(request: Request, attachment_id: str) -> dict[str, Any]:
-    def closure() -> dict[str, Any]:
-        _connect(request, _own(request, attachment_id), request.body["attachment"]["connector"] or {})
-        return _full(_get(request, attachment_id))
-
-    return {"attachment": request.store.write(closure)}
+    row = service.update(
+        request, attachment_id, request.body["attachment"]["connector"] or {}, completed=not request.at_least("3.44")
+    )
+    return {"attachment": request.store.read(lambda: _full(row))}
 
 
 @route("POST", "/attachments/<attachment_id>/action", action="os-complete", since="3.44", needs="member", success=204)
 def complete(request: Request, attachment_id: str) -> None:
-    request.store.write(lambda: attachments.complete(_own(request, attachment_id).id))
+    service.complete(request, attachment_id)
 
 
 @route("DELETE", "/attachments/<attachment_id>", since="3.27", needs="member")
 def delete(request: Request, attachment_id: str) -> dict[str, Any]:
     """Answers with those that its volume still has."""
-
-    def closure() -> list[dict[str, Any]]:
-        row = _own(request, attachment_id)
-        attachments.remove(row.id)
-        return [_brief(other) for other in attachments.of_volume(row.volume_id)]
-
-    return {"attachments": request.store.write(closure)}
+    return {"attachments": [_brief(row) for row in service.delete(request, attachment_id)]}
 
 
 @action(action="os-reserve", body=values.NOTHING)
 def reserve(request: Request, volume_id: str) -> None:
-    _on(request, volume_id, lambda volume: attachments.reserve(volume, None, status="attaching"))
+    service.reserve(request, volume_id)
 
 
 @action(action="os-unreserve", body=values.NOTHING)
 def unreserve(request: Request, volume_id: str) -> None:
-    def change(volume: VolumeRow) -> None:
-        for row in _reservations(volume)[-1:]:
-            attachments.remove(row.id)
-
-    _on(request, volume_id, change)
+    service.unreserve(request, volume_id)
 
 
 @action(action="os-attach", body=v.obj(_ATTACH, ["mountpoint"]))
 def attach(request: Request, volume_id: str) -> None:
     given = request.body
-    if not (given.get("instance_uuid") or given.get("host_name")):
-        raise BadRequest("Invalid request to attach volume to an invalid target: specify instance_uuid or host_name.")
-
-    def change(volume: VolumeRow) -> None:
-        if volume.read_only and given.get("mode") == "rw":
-            raise BadRequest(f"Invalid attaching mode 'rw' for volume {volume.id}: it is read-only.")
-        row = next(iter(_reservations(volume)), None) or attachments.reserve(volume, None)
-        noted = json.dumps({"host": given.get("host_name"), "mountpoint": given["mountpoint"]})
-        read_only = volume.read_only or given.get("mode") == "ro"
-        Row.change({"id": row.id}, server_id=given.get("instance_uuid"), connector=noted, read_only=read_only)
-        attachments.complete(row.id)
-
-    _on(request, volume_id, change)
+    service.attach(
+        request,
+        volume_id,
+        given["mountpoint"],
+        server_id=given.get("instance_uuid"),
+        host=given.get("host_name"),
+        mode=given.get("mode"),
+    )
 
 
 @action(action="os-begin_detaching", body=values.NOTHING)
 def begin_detaching(request: Request, volume_id: str) -> None:
-    def change(volume: VolumeRow) -> None:
-        work.require(volume, "detach", "in-use")
-        for row in _named(request, volume):
-            attachments.set_status(row.id, "detaching")
-
-    _on(request, volume_id, change)
+    service.begin_detaching(request, volume_id)
 
 
 @action(action="os-roll_detaching", body=values.NOTHING)
 def roll_detaching(request: Request, volume_id: str) -> None:
-    def change(volume: VolumeRow) -> None:
-        for row in attachments.of_volume(volume.id):
-            if row.status == "detaching" and not attachments.is_a_guests(row):
-                attachments.set_status(row.id, "attached")
-
-    _on(request, volume_id, change)
+    service.roll_detaching(request, volume_id)
 
 
 @action(action="os-detach", body=v.or_null(v.obj(_WHICH)))
 def detach(request: Request, volume_id: str) -> None:
-    def change(volume: VolumeRow) -> None:
-        for row in _named(request, volume):
-            attachments.remove(row.id)
-
-    _on(request, volume_id, change)
+    service.detach(request, volume_id, (request.body or {}).get("attachment_id"))
 
 
 @action(action="os-force_detach", needs="admin", body=v.or_null(v.obj(_WHICH | {"connector": _CONNECTOR})))
 def force_detach(request: Request, volume_id: str) -> None:
     """Also out of an error."""
-
-    def change(volume: VolumeRow) -> None:
-        for row in _named(request, volume):
-            attachments.remove(row.id)
-            if volume.status == "error" and volume.host:
-                work.change(volume, status=attachments.resting_status(volume.id))
-
-    _on(request, volume_id, change)
+    service.force_detach(request, volume_id, (request.body or {}).get("attachment_id"))
 
 
 @action(action="os-initialize_connection", success=200, body=v.obj({"connector": _CONNECTOR}, ["connector"]))
@@ -174,58 +137,7 @@ def initialize_connection(request: Request, volume_id: str) -> dict[str, Any]:
 @action(action="os-terminate_connection", body=v.obj({"connector": _CONNECTOR}, ["connector"]))
 def terminate_connection(request: Request, volume_id: str) -> None:
     """None was opened, and a guest's is not closed."""
-
-    def change(volume: VolumeRow) -> None:
-        for row in attachments.of_volume(volume.id):
-            attachments.refuse_if_a_guests(row)
-
-    _on(request, volume_id, change)
-
-
-def _on(request: Request, volume_id: str, change: Callable[[VolumeRow], Any]) -> None:
-    request.store.write(lambda: change(volumes.get(volume_id, request.context)))
-
-
-def _reservations(volume: VolumeRow) -> list[Row]:
-    """Those of os-reserve."""
-    found = attachments.of_volume(volume.id)
-    return [row for row in found if row.status == "attaching" and not (row.server_id or row.connector)]
-
-
-def _named(request: Request, volume: VolumeRow) -> list[Row]:
-    """The one that an action means; none where the volume has none. Raises Conflict for a guest's."""
-    wanted = request.body.get("attachment_id") if isinstance(request.body, dict) else None
-    found = [row for row in attachments.of_volume(volume.id) if wanted in (None, row.id)]
-    if wanted and not found:
-        raise NotFound.of("Volume attachment", wanted)
-    if len(found) > 1:
-        raise BadRequest(f"Volume {volume.id} is attached to more than one instance: specify an attachment_id.")
-    for row in found:
-        attachments.refuse_if_a_guests(row)
-    return found
-
-
-def _get(request: Request, attachment_id: str) -> Row:
-    row = Row.one("id", attachment_id)
-    volume = row and VolumeRow.one("id", row.volume_id)
-    if not row or not volume or not request.context.can_see(volume.project_id):
-        raise NotFound.of("Volume attachment", attachment_id)
-    return row
-
-
-def _own(request: Request, attachment_id: str) -> Row:
-    """One that the caller may change."""
-    row = _get(request, attachment_id)
-    attachments.refuse_if_a_guests(row)
-    return row
-
-
-def _connect(request: Request, row: Row, connector: dict[str, Any]) -> None:
-    """Below 3.44 nobody says that it is complete."""
-    noted = json.dumps({name: connector.get(name) for name in ("host", "mountpoint")})
-    attachments.set_status(row.id, "attaching", connector=noted)
-    if not request.at_least("3.44"):
-        attachments.complete(row.id)
+    service.terminate_connection(request, volume_id)
 
 
 def _listed(request: Request, view: Callable[[Row], dict[str, Any]]) -> dict[str, Any]:

@@ -8,11 +8,8 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
-from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import zones
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import snapshots, volumes, work
 from nova0.controller.volume.backups import backups, records
+from nova0.controller.volume.service import backups as service
 
 _ONE = "/backups/<backup_id>"
 _NAMES = {"name": values.TEXT, "description": values.TEXT}
@@ -31,26 +28,19 @@ _RECORD = {"backup_service": v.TEXT, "backup_url": {"type": "string", "maxLength
 @route("POST", "/backups", needs="member", success=202, body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     """`container` and `availability_zone` are noted: the bytes go where the operator says."""
-    wanted, context = request.body["backup"], request.context
-
-    def closure() -> dict[str, Any]:
-        volume, zone = volumes.get(wanted["volume_id"], context), wanted.get("availability_zone")
-        if zone and not zones.exists(zone):
-            raise BadRequest(f"Availability zone '{zone}' is invalid.")
-        row = backups.create(
-            volume,
-            context,
-            snapshot=snapshots.get(wanted["snapshot_id"], context) if wanted.get("snapshot_id") else None,
-            incremental=v.truth(wanted.get("incremental")),
-            force=v.truth(wanted.get("force")),
-            container=wanted.get("container"),
-            zone=zone or volume.zone,
-            properties=wanted.get("metadata") or {},
-            **values.names(wanted),
-        )
-        return views.brief(request, row)
-
-    return {"backup": request.store.write(closure)}
+    wanted = request.body["backup"]
+    row = service.create(
+        request,
+        wanted["volume_id"],
+        snapshot_id=wanted.get("snapshot_id"),
+        incremental=v.truth(wanted.get("incremental")),
+        force=v.truth(wanted.get("force")),
+        container=wanted.get("container"),
+        zone=wanted.get("availability_zone"),
+        properties=wanted.get("metadata"),
+        **values.names(wanted),
+    )
+    return {"backup": views.brief(request, row)}
 
 
 @route("GET", _ONE)
@@ -62,40 +52,23 @@ def show(request: Request, backup_id: str) -> dict[str, Any]:
 def update(request: Request, backup_id: str) -> dict[str, Any]:
     wanted = request.body["backup"]
     columns = values.names(wanted) | ({} if wanted.get("metadata") is None else {"properties": wanted["metadata"]})
-
-    def closure() -> dict[str, Any]:
-        row = backups.get(backup_id, request.context)
-        work.change(row, **columns)
-        return views.brief(request, row)
-
-    return {"backup": request.store.write(closure)}
+    return {"backup": views.brief(request, service.update(request, backup_id, **columns))}
 
 
 @route("DELETE", _ONE, needs="member", success=202)
 def delete(request: Request, backup_id: str) -> None:
-    request.store.write(lambda: backups.delete(backups.get(backup_id, request.context)))
+    service.delete(request, backup_id)
 
 
 @route("POST", f"{_ONE}/restore", needs="member", success=202, body=_RESTORE)
 def restore(request: Request, backup_id: str) -> dict[str, Any]:
-    wanted, context, _ = request.body["restore"] or {}, request.context, request.project_id
-
-    def closure() -> dict[str, Any]:
-        row = backups.get(backup_id, context)
-        if wanted.get("volume_id"):
-            volume = volumes.get(wanted["volume_id"], context)
-            backups.restore_over(row, volume, context)
-        else:
-            name = wanted.get("name") or row.volume["name"] or f"restore_backup_{row.id}"
-            volume = backups.restore_new(row, context, name=name, description=row.volume["description"])
-        return {"backup_id": row.id, "volume_id": volume.id, "volume_name": volume.name or ""}
-
-    return {"restore": request.store.write(closure)}
+    volume = service.restore(request, backup_id, **request.body["restore"] or {})
+    return {"restore": {"backup_id": backup_id, "volume_id": volume.id, "volume_name": volume.name or ""}}
 
 
 @route("POST", f"{_ONE}/action", action="os-force_delete", needs="admin", success=202, body=values.NOTHING)
 def force_delete(request: Request, backup_id: str) -> None:
-    request.store.write(lambda: backups.delete(backups.get(backup_id, request.context), force=True))
+    service.force_delete(request, backup_id)
 
 
 @route(
@@ -108,15 +81,7 @@ def force_delete(request: Request, backup_id: str) -> None:
 )
 def reset_status(request: Request, backup_id: str) -> None:
     """Only the record changes: work under way goes on."""
-
-    def closure() -> None:
-        row = backups.get(backup_id, request.context)
-        if request.body["status"] == "available" and (not row.manifest or work.of_backup(row.id, "backup.create")):
-            raise BadRequest(f"Invalid backup: {row.id} is incomplete and cannot be reset to available.")
-        work.change(row, status=request.body["status"])
-        notifications.add("backups.reset_status.end", row)
-
-    request.store.write(closure)
+    service.reset_status(request, backup_id, request.body["status"])
 
 
 @route("GET", f"{_ONE}/export_record", needs="admin")
@@ -129,8 +94,4 @@ def export_record(request: Request, backup_id: str) -> dict[str, Any]:
     "POST", "/backups/import_record", needs="admin", success=201, body=v.wrapped("backup-record", _RECORD, [*_RECORD])
 )
 def import_record(request: Request) -> dict[str, Any]:
-    given, _ = request.body["backup-record"], request.project_id
-    if given["backup_service"] != records.SERVICE:
-        raise BadRequest(f"Invalid backup record: nova0 can import only records from {records.SERVICE}.")
-    found = records.read(request.services.state_dir, given["backup_url"])
-    return {"backup": views.brief(request, request.store.write(lambda: records.take_up(*found, request.context)))}
+    return {"backup": views.brief(request, service.import_record(request, **request.body["backup-record"]))}

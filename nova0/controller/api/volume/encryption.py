@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import views
 from nova0.controller.api.volume.service import route
-from nova0.controller.compute import preconditions
-from nova0.controller.db.base_table import new_id, now
-from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.errors import NotFound
 from nova0.controller.volume import types, volumes
+from nova0.controller.volume.service import encryption as service
 from nova0.controller.volume.type_tables import VolumeTypeRow
 
 CIPHER, KEY_BITS = "aes-xts-plain64", 512  # what every volume gets: a type's `key_size` is the least that it asks for
 _LUKS = ("luks", "LuksEncryptor", "os_brick.encryptors.luks.LuksEncryptor", "nova.volume.encryptors.luks.LuksEncryptor")
 _LUKS2 = ("luks2", "Luks2Encryptor", "os_brick.encryptors.luks.Luks2Encryptor")
-LUKS2_SERVICE_VERSION = 5
 _SIZES = (128, 256, KEY_BITS)
 _FIELDS: dict[str, dict[str, Any]] = {
     "provider": {"enum": [*_LUKS, *_LUKS2], "missing": "encryption providers other than luks and luks2"},
@@ -52,27 +49,19 @@ def show_item(request: Request, type_id: str, key: str) -> dict[str, Any]:
 
 @route("POST", "/types/<type_id>/encryption", needs="admin", body=_CREATE)
 def create(request: Request, type_id: str) -> dict[str, Any]:
-    def changed(row: VolumeTypeRow) -> dict[str, Any]:
-        if types.is_encrypted(row):
-            raise BadRequest(f"Volume type encryption for type {row.id} already exists.")
-        return {"encryption_id": new_id(), "created_at": now(), **_wanted(request)}
-
-    return {"encryption": _view(_change(request, type_id, changed))}
+    return {"encryption": _view(service.create(request, type_id, **_wanted(request)))}
 
 
 @route("PUT", "/types/<type_id>/encryption/<key>", needs="admin", body=_UPDATE)
 def update(request: Request, type_id: str, key: str) -> dict[str, Any]:
     """A type has one, whatever `key` names: clients write `provider` there."""
-    _change(request, type_id, lambda row: {**_of(row), **_wanted(request), "updated_at": now()})
+    service.update(request, type_id, **_wanted(request))
     return dict(request.body)
 
 
 @route("DELETE", "/types/<type_id>/encryption/<key>", needs="admin", success=202)
 def delete(request: Request, type_id: str, key: str) -> None:
-    def changed(row: VolumeTypeRow) -> None:
-        _of(row)
-
-    _change(request, type_id, changed)
+    service.delete(request, type_id)
 
 
 @route("GET", "/volumes/<volume_id>/encryption")
@@ -100,26 +89,7 @@ def _wanted(request: Request) -> dict[str, Any]:
     return {name: defaults.get((name, value), value) for name, value in sent}
 
 
-def _change(request: Request, type_id: str, changed: Callable[[VolumeTypeRow], dict[str, Any] | None]) -> VolumeTypeRow:
-    def closure() -> VolumeTypeRow:
-        row = types.find(type_id, request.context)
-        row.encryption = changed(row)
-        if types.is_in_use(row):
-            raise BadRequest(
-                f"Cannot change the encryption of volume type {row.name}, because it is in use. Create a new type."
-            )
-        if types.luks_version(row) == 2:
-            preconditions.all_hosts_have(LUKS2_SERVICE_VERSION, "Encryption with luks2")
-        return types.save(row)
-
-    return request.store.write(closure)
-
-
-def _of(row: VolumeTypeRow) -> dict[str, Any]:
-    if row.encryption is None:
-        raise NotFound(f"Volume type encryption for type {row.id} does not exist.")
-    return dict(row.encryption)
-
-
 def _view(row: VolumeTypeRow) -> dict[str, Any]:
-    return {"volume_type_id": row.id} | {name: _of(row).get(name) for name in ("encryption_id", *_FIELDS)}
+    return {"volume_type_id": row.id} | {
+        name: service.settings_of(row).get(name) for name in ("encryption_id", *_FIELDS)
+    }

@@ -10,8 +10,8 @@ from nova0.controller.api.volume import small_lists, values
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
 from nova0.controller.db.base_table import now
-from nova0.controller.errors import NotFound
 from nova0.controller.volume.messages import KEPT_S
+from nova0.controller.volume.service import messages as service
 from nova0.controller.volume.type_tables import VolumeMessageRow
 
 FILTERS = ("resource_uuid", "resource_type", "event_id", "request_id", "message_level")
@@ -30,19 +30,12 @@ def index(request: Request) -> dict[str, Any]:
 
 @route("GET", "/messages/<message_id>", since="3.3")
 def show(request: Request, message_id: str) -> dict[str, Any]:
-    return {"message": _view(request, request.store.read(lambda: _get(request, message_id)))}
+    return {"message": _view(request, request.store.read(lambda: service.find(request, message_id)))}
 
 
 @route("DELETE", "/messages/<message_id>", needs="member", since="3.3", success=204)
 def delete(request: Request, message_id: str) -> None:
-    request.store.write(lambda: _get(request, message_id).delete_instance())
-
-
-def _get(request: Request, message_id: str) -> VolumeMessageRow:
-    row = VolumeMessageRow.one("id", message_id)
-    if row is None or not request.context.can_see(row.project_id) or row.created_at < now() - KEPT_S:
-        raise NotFound.of("Message", message_id)
-    return row
+    service.delete(request, message_id)
 
 
 def _view(request: Request, row: VolumeMessageRow) -> dict[str, Any]:

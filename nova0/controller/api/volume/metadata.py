@@ -9,12 +9,12 @@ from typing import Any
 import msgspec
 
 from nova0.controller.api import validation as v
-from nova0.controller.api.image import fields
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.volume import values
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import ApiError, BadRequest, NotFound
-from nova0.controller.volume import snapshots, volumes, work
+from nova0.controller.volume import snapshots, volumes
+from nova0.controller.volume.service import metadata as service
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
 Metadata = dict[str, str]
@@ -75,12 +75,14 @@ def show_of_image(request: Request, volume_id: str) -> dict[str, Any]:
 
 @route("POST", _ACTION, action="os-set_image_metadata", needs="member", body=_OF_IMAGE)
 def set_of_image(request: Request, volume_id: str) -> dict[str, Any]:
-    return {"metadata": _change_of_image(request, volume_id, lambda found: found | request.body["metadata"])}
+    return {
+        "metadata": service.update_image_properties(request, volume_id, lambda found: found | request.body["metadata"])
+    }
 
 
 @route("POST", _ACTION, action="os-unset_image_metadata", needs="member", body=v.obj({"key": v.KEY}, ["key"]))
 def unset_of_image(request: Request, volume_id: str) -> None:
-    _change_of_image(request, volume_id, lambda found: _without(found, request.body["key"], volume_id))
+    service.update_image_properties(request, volume_id, lambda found: _without(found, request.body["key"], volume_id))
 
 
 def _owner(request: Request, owner_id: str) -> VolumeRow | VolumeSnapshotRow:
@@ -90,31 +92,14 @@ def _owner(request: Request, owner_id: str) -> VolumeRow | VolumeSnapshotRow:
 
 
 def _change(request: Request, owner_id: str, changed: Callable[[Metadata], Metadata]) -> Metadata:
-    def closure() -> Metadata:
-        row, expected = _owner(request, owner_id), request.header("If-Match")
-        if expected and request.at_least("3.15") and expected != "*" and _tag(row.properties) not in expected:
+    def if_unchanged(current: Metadata) -> Metadata:
+        expected = request.header("If-Match")
+        if expected and request.at_least("3.15") and expected != "*" and _tag(current) not in expected:
             raise ApiError(412, "If-Match: the metadata has changed since it was read.")
-        work.change(row, properties=_bounded(row.properties, changed(row.properties)))
-        return dict(row.properties)
+        return changed(current)
 
-    return request.store.write(closure)
-
-
-def _change_of_image(request: Request, volume_id: str, changed: Callable[[Metadata], Metadata]) -> Metadata:
-    def closure() -> Metadata:
-        row = volumes.get(volume_id, request.context)
-        after = _bounded(row.image_properties, changed(row.image_properties))
-        fields.check_protected(request.context, row.image_properties, after)
-        work.change(row, image_properties=after)
-        return after
-
-    return request.store.write(closure)
-
-
-def _bounded(before: Metadata, after: Metadata) -> Metadata:
-    if len(after) > max(len(before), v.MOST_PROPERTIES):
-        raise ApiError(413, f"metadata: at most {v.MOST_PROPERTIES} items are allowed.")
-    return after
+    update = service.update_volume if request.path.startswith("/volumes/") else service.update_snapshot
+    return update(request, owner_id, if_unchanged)
 
 
 def _without(found: Metadata, key: str, owner_id: str) -> Metadata:

@@ -19,7 +19,7 @@ from nova0.controller.hosts.compute_services import controller_host
 from nova0.controller.volume import types
 from nova0.controller.volume.scheduler import pool_selection, pools
 from nova0.controller.volume.scheduler.pools import PoolView
-from nova0.controller.volume.type_tables import VolumeServiceRow
+from nova0.controller.volume.service import pools as service
 
 VOLUME, SCHEDULER = "cinder-volume", "cinder-scheduler"
 _WHICH = {"host": v.NAME, "binary": v.NAME, "service": v.NAME}
@@ -48,8 +48,7 @@ def index(request: Request) -> dict[str, Any]:
 
 @route("PUT", "/os-services/enable", needs="admin", body=v.obj(_WHICH, ["host"]))
 def enable(request: Request) -> dict[str, Any]:
-    names = _named(request)
-    request.store.write(lambda: VolumeServiceRow.delete().where(VolumeServiceRow.name.in_(names)).execute())
+    service.enable(request, _named(request))
     return _switched(request, disabled=False) | {"disabled_reason": None}
 
 
@@ -57,13 +56,8 @@ def enable(request: Request) -> dict[str, Any]:
 @route("PUT", "/os-services/disable-log-reason", needs="admin", body=_REASON)
 def disable(request: Request) -> dict[str, Any]:
     """It takes no new volumes; those that it has work on. A host's name alone means all its pools."""
-    names, reason = _named(request), request.body.get("disabled_reason")
-
-    def closure() -> None:
-        for name in names:
-            VolumeServiceRow.put(name=name, disabled_reason=reason)
-
-    request.store.write(closure)
+    reason = request.body.get("disabled_reason")
+    service.disable(request, _named(request), reason)
     return _switched(request, disabled=True) | ({"disabled_reason": reason} if reason else {})
 
 

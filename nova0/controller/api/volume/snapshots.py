@@ -9,7 +9,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, NotFound, Unimplemented
-from nova0.controller.volume import snapshots, volumes, work
+from nova0.controller.volume.service import snapshots as service
 
 _ONE, _ACTION = "/snapshots/<snapshot_id>", "/snapshots/<snapshot_id>/action"
 _NEW = {"volume_id": values.TEXT, "force": values.BOOLEAN, "metadata": v.or_null(values.METADATA)}
@@ -21,7 +21,7 @@ _PROGRESS = {"type": ["string", "null"], "maxLength": 4, "pattern": "[0-9]{1,3}%
     "POST", "/snapshots", needs="member", success=202, body=v.wrapped("snapshot", values.NAMES | _NEW, ["volume_id"])
 )
 def create(request: Request) -> dict[str, Any]:
-    wanted, context = request.body["snapshot"], request.context
+    wanted = request.body["snapshot"]
     force = v.truth(wanted.get("force"))
     if request.at_least("3.66"):
         if wanted.get("force") is not None and not force:
@@ -31,41 +31,31 @@ def create(request: Request) -> dict[str, Any]:
         force = True
     if not wanted["volume_id"]:
         raise NotFound.of("Volume", "None")
-
-    def closure() -> dict[str, Any]:
-        volume = volumes.get(wanted["volume_id"], context)
-        row = snapshots.create(volume, context, properties=wanted.get("metadata"), force=force, **values.names(wanted))
-        return views.snapshot(request, row, whole=False)
-
-    return {"snapshot": request.store.write(closure)}
+    row = service.create(
+        request, wanted["volume_id"], properties=wanted.get("metadata"), force=force, **values.names(wanted)
+    )
+    return {"snapshot": views.snapshot(request, row, whole=False)}
 
 
 @route("GET", _ONE)
 def show(request: Request, snapshot_id: str) -> dict[str, Any]:
-    return {
-        "snapshot": views.snapshot(request, request.store.read(lambda: snapshots.get(snapshot_id, request.context)))
-    }
+    return {"snapshot": views.snapshot(request, service.get(request, snapshot_id))}
 
 
 @route("PUT", _ONE, needs="member", body=v.wrapped("snapshot", values.NAMES))
 def update(request: Request, snapshot_id: str) -> dict[str, Any]:
-    def closure() -> dict[str, Any]:
-        row = snapshots.get(snapshot_id, request.context)
-        work.change(row, **values.names(request.body["snapshot"]))
-        return views.snapshot(request, row, whole=False)
-
-    return {"snapshot": request.store.write(closure)}
+    row = service.update(request, snapshot_id, **values.names(request.body["snapshot"]))
+    return {"snapshot": views.snapshot(request, row, whole=False)}
 
 
 @route("DELETE", _ONE, needs="member", success=202)
 def delete(request: Request, snapshot_id: str) -> None:
-    request.store.write(lambda: snapshots.delete(snapshots.get(snapshot_id, request.context), request.context))
+    service.delete(request, snapshot_id)
 
 
 @route("POST", _ACTION, action="os-force_delete", needs="admin", success=202, body=values.NOTHING)
 def force_delete(request: Request, snapshot_id: str) -> None:
-    context = request.context
-    request.store.write(lambda: snapshots.delete(snapshots.get(snapshot_id, context), context, force=True))
+    service.force_delete(request, snapshot_id)
 
 
 @route(
@@ -77,7 +67,7 @@ def force_delete(request: Request, snapshot_id: str) -> None:
     body=v.obj({"status": {"enum": _STATUSES}}, ["status"]),
 )
 def reset_status(request: Request, snapshot_id: str) -> None:
-    request.store.write(lambda: work.change(snapshots.get(snapshot_id, request.context), status=request.body["status"]))
+    service.reset_status(request, snapshot_id, request.body["status"])
 
 
 @route(
@@ -90,16 +80,7 @@ def reset_status(request: Request, snapshot_id: str) -> None:
 )
 def update_status(request: Request, snapshot_id: str) -> None:
     """For one that nova0 is not at work on."""
-    status = request.body["status"]
-
-    def closure() -> None:
-        row = snapshots.get(snapshot_id, request.context)
-        follows = {"creating": ("creating", "available", "error"), "deleting": ("deleting", "error_deleting")}
-        if status not in follows.get(row.status, ()) or work.under_way(row.volume_id):
-            raise BadRequest(f"Invalid snapshot: {row.id} is {row.status} and cannot be set to {status}.")
-        work.change(row, status=status, progress=request.body.get("progress"))
-
-    request.store.write(closure)
+    service.update_status(request, snapshot_id, request.body["status"], request.body.get("progress"))
 
 
 @route("POST", _ACTION, action="os-unmanage", needs="admin", also=(501,))

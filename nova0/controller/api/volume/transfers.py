@@ -9,8 +9,8 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
-from nova0.controller.errors import BadRequest
-from nova0.controller.volume import transfers, volumes
+from nova0.controller.volume import transfers
+from nova0.controller.volume.service import transfers as service
 from nova0.controller.volume.type_tables import VolumeTransferRow
 
 OLD, NEW = "/os-volume-transfer", "/volume-transfers"
@@ -51,28 +51,21 @@ def show(request: Request, transfer_id: str) -> dict[str, Any]:
 def create(request: Request) -> dict[str, Any]:
     """The key is shown this once."""
     body = request.body["transfer"]
-    name, alone = body.get("name") and body["name"].strip(), v.truth(body.get("no_snapshots", False))
-    row, key = request.store.write(
-        lambda: transfers.offer(volumes.get(body["volume_id"], request.context), name, alone)
-    )
+    name = body.get("name") and body["name"].strip()
+    row, key = service.create(request, body["volume_id"], name, no_snapshots=v.truth(body.get("no_snapshots", False)))
     return {"transfer": _detail(request, row) | {"auth_key": key}}
 
 
 @route("POST", f"{OLD}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT)
 @route("POST", f"{NEW}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT, since="3.55")
 def accept(request: Request, transfer_id: str) -> dict[str, Any]:
-    if not request.context.project_id:
-        raise BadRequest("Accepting a volume transfer requires a project-scoped token.")
-    key = request.body["accept"]["auth_key"]
-    return {
-        "transfer": _brief(request, request.store.write(lambda: transfers.accept(transfer_id, key, request.context)))
-    }
+    return {"transfer": _brief(request, service.accept(request, transfer_id, request.body["accept"]["auth_key"]))}
 
 
 @route("DELETE", f"{OLD}/<transfer_id>", needs="member", success=202)
 @route("DELETE", f"{NEW}/<transfer_id>", needs="member", success=202, since="3.55")
 def delete(request: Request, transfer_id: str) -> None:
-    request.store.write(lambda: transfers.end(transfers.get(transfer_id, request.context)))
+    service.delete(request, transfer_id)
 
 
 def _brief(request: Request, row: VolumeTransferRow) -> dict[str, Any]:

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable, Mapping
 from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
-from nova0.controller.db.identity_tables import ProjectRow
-from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.volume import quotas, types
+from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.volume import types
+from nova0.controller.volume.service import types as service
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
 
 PUBLIC = "os-volume-type-access:is_public"
@@ -48,19 +47,19 @@ def index(request: Request) -> dict[str, Any]:
 @route("GET", "/types/<type_id>")
 def show(request: Request, type_id: str) -> dict[str, Any]:
     """`default` is that of the caller's project."""
-    return {"volume_type": _view(request, _read(request, None if type_id == "default" else type_id))}
+    return {"volume_type": _view(request, service.get(request, None if type_id == "default" else type_id))}
 
 
 @route("POST", "/types", needs="admin", body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
     body = request.body["volume_type"]
-    columns = {
-        "name": body["name"].strip(),
-        "description": body.get("description"),
-        "is_public": v.truth(body.get(PUBLIC, body.get("is_public", True))),
-        "extra_specs": _checked(body.get("extra_specs") or {}),
-    }
-    row = request.store.write(lambda: types.save(VolumeTypeRow(qos_id=None, **columns)))
+    row = service.create(
+        request,
+        body["name"].strip(),
+        description=body.get("description"),
+        is_public=v.truth(body.get(PUBLIC, body.get("is_public", True))),
+        extra_specs=body.get("extra_specs"),
+    )
     return {"volume_type": _view(request, row, qos=False)}
 
 
@@ -69,41 +68,33 @@ def update(request: Request, type_id: str) -> dict[str, Any]:
     body = {key: value for key, value in request.body["volume_type"].items() if value is not None}
     if not body:
         raise BadRequest("Specify volume type name, description, is_public or a combination thereof.")
-
-    def change(row: VolumeTypeRow) -> None:
-        row.name, row.description = body.get("name", row.name).strip(), body.get("description", row.description)
-        row.is_public = v.truth(body.get("is_public", row.is_public))
-
-    shown = _view(request, _change(request, type_id, change), qos=False)
+    if "is_public" in body:
+        body["is_public"] = v.truth(body["is_public"])
+    shown = _view(request, service.update(request, type_id, **body), qos=False)
     return {"volume_type": {key: value for key, value in shown.items() if key != PUBLIC}}
 
 
 @route("DELETE", "/types/<type_id>", needs="admin", success=202)
 def delete(request: Request, type_id: str) -> None:
-    def closure() -> None:
-        row = types.find(type_id, request.context)
-        types.delete(row)
-        quotas.forget_type(row.id)
-
-    request.store.write(closure)
+    service.delete(request, type_id)
 
 
 @route("GET", "/types/<type_id>/extra_specs")
 def specs(request: Request, type_id: str) -> dict[str, Any]:
-    return {"extra_specs": _specs(request, _read(request, type_id))}
+    return {"extra_specs": _specs(request, service.get(request, type_id))}
 
 
 @route("GET", "/types/<type_id>/extra_specs/<key:path>")
 def spec(request: Request, type_id: str, key: str) -> dict[str, Any]:
-    found = _specs(request, _read(request, type_id))
+    found = _specs(request, service.get(request, type_id))
     if key not in found:
-        raise _no_spec(type_id, key)
+        raise service.spec_not_found(type_id, key)
     return {key: found[key]}
 
 
 @route("POST", "/types/<type_id>/extra_specs", needs="admin", body=v.obj({"extra_specs": _SPECS}, ["extra_specs"]))
 def set_specs(request: Request, type_id: str) -> dict[str, Any]:
-    _change(request, type_id, lambda row: _set(row, row.extra_specs | request.body["extra_specs"]))
+    service.set_specs(request, type_id, request.body["extra_specs"])
     return dict(request.body)
 
 
@@ -111,23 +102,18 @@ def set_specs(request: Request, type_id: str) -> dict[str, Any]:
 def set_spec(request: Request, type_id: str, key: str) -> dict[str, Any]:
     if list(request.body) != [key]:
         raise BadRequest("Request body and URI mismatch: the body must contain only the key in the URI.")
-    _change(request, type_id, lambda row: _set(row, row.extra_specs | request.body))
+    service.set_specs(request, type_id, request.body)
     return dict(request.body)
 
 
 @route("DELETE", "/types/<type_id>/extra_specs/<key:path>", needs="admin", success=202)
 def delete_spec(request: Request, type_id: str, key: str) -> None:
-    def change(row: VolumeTypeRow) -> None:
-        if key not in row.extra_specs:
-            raise _no_spec(type_id, key)
-        _set(row, {name: value for name, value in row.extra_specs.items() if name != key})
-
-    _change(request, type_id, change)
+    service.delete_spec(request, type_id, key)
 
 
 @route("GET", "/types/<type_id>/os-volume-type-access", needs="admin")
 def access(request: Request, type_id: str) -> dict[str, Any]:
-    row = _read(request, type_id)
+    row = service.get(request, type_id)
     if row.is_public:
         raise NotFound("Access list not available for public volume types.")
     return {"volume_type_access": [{"volume_type_id": row.id, "project_id": one} for one in row.projects]}
@@ -135,26 +121,12 @@ def access(request: Request, type_id: str) -> dict[str, Any]:
 
 @route("POST", "/types/<type_id>/action", action="addProjectAccess", needs="admin", success=202, body=_PROJECT)
 def add_access(request: Request, type_id: str) -> None:
-    project_id = request.body["project"]
-
-    def change(row: VolumeTypeRow) -> None:
-        if project_id in _private(row).projects:
-            raise Conflict(f"Volume type access for {type_id} / {project_id} combination already exists.")
-        row.projects = [*row.projects, project_id]
-
-    _change(request, type_id, change)
+    service.add_access(request, type_id, request.body["project"])
 
 
 @route("POST", "/types/<type_id>/action", action="removeProjectAccess", needs="admin", success=202, body=_PROJECT)
 def remove_access(request: Request, type_id: str) -> None:
-    project_id = request.body["project"]
-
-    def change(row: VolumeTypeRow) -> None:
-        if project_id not in _private(row).projects:
-            raise NotFound(f"Volume type access not found for {type_id} / {project_id} combination.")
-        row.projects = [one for one in row.projects if one != project_id]
-
-    _change(request, type_id, change)
+    service.remove_access(request, type_id, request.body["project"])
 
 
 @route("GET", "/default-types", needs="admin", since="3.62")
@@ -165,7 +137,7 @@ def defaults(request: Request) -> dict[str, Any]:
 
 @route("GET", "/default-types/<project_id>", needs="admin", since="3.62")
 def show_default(request: Request, project_id: str) -> dict[str, Any]:
-    return {"default_type": _default(request.store.read(lambda: _default_of(project_id)))}
+    return {"default_type": _default(request.store.read(lambda: service.default_of(project_id)))}
 
 
 @route(
@@ -176,62 +148,13 @@ def show_default(request: Request, project_id: str) -> dict[str, Any]:
     body=v.wrapped("default_type", {"volume_type": v.NAME}, ["volume_type"]),
 )
 def set_default(request: Request, project_id: str) -> dict[str, Any]:
-    def closure() -> VolumeDefaultTypeRow:
-        if not ProjectRow.one("id", project_id):
-            raise NotFound.of("Project", project_id)
-        try:
-            row = types.find(request.body["default_type"]["volume_type"], request.context)
-        except NotFound as error:
-            raise BadRequest(error.message) from None
-        if not row.is_public and project_id not in row.projects:
-            raise BadRequest(f"The volume type {row.name} is private: give the project access to it first.")
-        VolumeDefaultTypeRow.put(project_id=project_id, type_id=row.id)
-        return _default_of(project_id)
-
-    return {"default_type": _default(request.store.write(closure))}
+    row = service.set_default(request, project_id, request.body["default_type"]["volume_type"])
+    return {"default_type": _default(row)}
 
 
 @route("DELETE", "/default-types/<project_id>", needs="admin", since="3.62", success=204)
 def unset_default(request: Request, project_id: str) -> None:
-    request.store.write(lambda: _default_of(project_id).delete_instance())
-
-
-def _read(request: Request, type_id: str | None) -> VolumeTypeRow:
-    return request.store.read(lambda: types.find(type_id, request.context))
-
-
-def _change(request: Request, type_id: str, change: Callable[[VolumeTypeRow], None]) -> VolumeTypeRow:
-    def closure() -> VolumeTypeRow:
-        row = types.find(type_id, request.context)
-        change(row)
-        return types.save(row)
-
-    return request.store.write(closure)
-
-
-def _set(row: VolumeTypeRow, wanted: dict[str, str]) -> None:
-    if wanted != row.extra_specs and types.is_in_use(row):
-        raise BadRequest("Volume Type is currently in use, so its extra specs cannot be changed. Create a new type.")
-    row.extra_specs = _checked(wanted)
-
-
-def _checked(given: Mapping[str, str | None]) -> dict[str, str]:
-    wanted = {key: value or "" for key, value in given.items()}
-    if len(wanted) > v.MOST_PROPERTIES:
-        raise BadRequest(f"A volume type can have at most {v.MOST_PROPERTIES} extra specs.")
-    if wanted.get("multiattach", "<is> False").lower().split() not in (["<is>", "true"], ["<is>", "false"]):
-        raise BadRequest("The extra spec multiattach must be '<is> True' or '<is> False'.")
-    return wanted
-
-
-def _private(row: VolumeTypeRow) -> VolumeTypeRow:
-    if row.is_public:
-        raise BadRequest("Invalid volume type: Type access modification is not applicable to public volume type.")
-    return row
-
-
-def _no_spec(type_id: str, key: str) -> NotFound:
-    return NotFound(f"Volume Type {type_id} has no extra specs with key {key}.")
+    service.unset_default(request, project_id)
 
 
 def _specs(request: Request, row: VolumeTypeRow) -> dict[str, str]:
@@ -251,12 +174,6 @@ def _view(request: Request, row: VolumeTypeRow, qos: bool = True) -> dict[str, A
     shown: dict[str, Any] = {"id": row.id, "name": row.name, "description": row.description}
     shown |= {"extra_specs": _specs(request, row), "is_public": row.is_public, PUBLIC: row.is_public}
     return shown | ({"qos_specs_id": row.qos_id} if qos and request.context.is_admin else {})
-
-
-def _default_of(project_id: str) -> VolumeDefaultTypeRow:
-    if row := VolumeDefaultTypeRow.one("project_id", project_id):
-        return row
-    raise NotFound(f"Default type for project {project_id} not found.")
 
 
 def _default(row: VolumeDefaultTypeRow) -> dict[str, str]:

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
-from nova0.controller.compute import boot_image
-from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import volumes, work
-from nova0.controller.volume.backups import backups
+from nova0.controller.errors import BadRequest
+from nova0.controller.volume import volumes
+from nova0.controller.volume.service import volumes as service
 
 _NEW = values.NAMES | {
     "size": values.SIZE | {"type": ["integer", "string", "null"]},
@@ -44,47 +40,25 @@ _UPDATE = {
 
 @route("POST", "/volumes", needs="member", success=202, body=_CREATE)
 def create(request: Request) -> dict[str, Any]:
-    wanted, _ = request.body["volume"], request.project_id
+    wanted = request.body["volume"]
     if v.truth(wanted.get("multiattach")):
         raise BadRequest("multiattach: use a volume type with the extra spec multiattach='<is> True'.")
-
-    if wanted.get("backup_id"):
-        if not request.at_least("3.47"):
-            raise BadRequest("backup_id: creating a volume from a backup requires microversion 3.47 or later.")
-        if any(wanted.get(name) for name in ("imageRef", "image_id", "snapshot_id", "source_volid")):
-            raise BadRequest("Invalid input received: backup_id cannot be combined with another source.")
-
-    def closure() -> dict[str, Any]:
-        backup = backups.get(wanted["backup_id"], request.context) if wanted.get("backup_id") else None
-        noted = {"src_backup_id": backup.id} if backup else {}
-        row = (partial(backups.restore_new, backup) if backup else volumes.create)(
-            request.context,
-            size_gb=int(wanted["size"]) if wanted.get("size") else None,
-            volume_type=wanted.get("volume_type"),
-            zone=wanted.get("availability_zone"),
-            image_id=_image_id(request, wanted.get("imageRef") or wanted.get("image_id")),
-            snapshot_id=wanted.get("snapshot_id"),
-            source_volume_id=wanted.get("source_volid") or None,
-            properties=(wanted.get("metadata") or {}) | noted,
-            hints=request.body.get("OS-SCH-HNT:scheduler_hints"),
-            **values.names(wanted),
-        )
-        return views.volume(request, row, whole=False)
-
-    return {"volume": request.store.write(closure)}
-
-
-def _image_id(request: Request, named: str | None) -> str | None:
-    """An image is named by its id, its URL or its name."""
-    if not named:
-        return None
-    last = named.rpartition("/")[2]
-    if boot_image.find(last, request.context):
-        return last
-    found = list(boot_image.visible(request.context).where(ImageRow.name == named).limit(2))
-    if len(found) > 1:
-        raise Conflict(f"imageRef: several images are named {named}: use an id.")
-    return found[0].id if found else last
+    if wanted.get("backup_id") and not request.at_least("3.47"):
+        raise BadRequest("backup_id: creating a volume from a backup requires microversion 3.47 or later.")
+    row = service.create(
+        request,
+        size_gb=int(wanted["size"]) if wanted.get("size") else None,
+        volume_type=wanted.get("volume_type"),
+        zone=wanted.get("availability_zone"),
+        image=wanted.get("imageRef") or wanted.get("image_id"),
+        snapshot_id=wanted.get("snapshot_id"),
+        source_volume_id=wanted.get("source_volid") or None,
+        backup_id=wanted.get("backup_id"),
+        properties=wanted.get("metadata"),
+        hints=request.body.get("OS-SCH-HNT:scheduler_hints"),
+        **values.names(wanted),
+    )
+    return {"volume": request.store.read(lambda: views.volume(request, row, whole=False))}
 
 
 @route("GET", "/volumes/<volume_id>")
@@ -96,20 +70,13 @@ def show(request: Request, volume_id: str) -> dict[str, Any]:
 def update(request: Request, volume_id: str) -> dict[str, Any]:
     wanted = request.body["volume"]
     columns = values.names(wanted) | ({} if wanted.get("metadata") is None else {"properties": wanted["metadata"]})
-
-    def closure() -> dict[str, Any]:
-        row = volumes.get(volume_id, request.context)
-        work.change(row, **columns)
-        notifications.add("volume.update.end", row)
-        return views.volume(request, row, whole=False)
-
-    return {"volume": request.store.write(closure)}
+    row = service.update(request, volume_id, **columns)
+    return {"volume": request.store.read(lambda: views.volume(request, row, whole=False))}
 
 
 @route("DELETE", "/volumes/<volume_id>", needs="member", success=202, query={"cascade": v.TEXT, "force": v.TEXT})
 def delete(request: Request, volume_id: str) -> None:
-    context, cascade = request.context, values.flag(request, "cascade")
-    force = request.at_least("3.23") and values.flag(request, "force")
-    if force and not context.is_admin:
-        raise Forbidden("force: only an administrator can force-delete a volume.")
-    request.store.write(lambda: volumes.delete(volumes.get(volume_id, context), context, cascade=cascade, force=force))
+    cascade = values.flag(request, "cascade")
+    service.delete(
+        request, volume_id, cascade=cascade, force=request.at_least("3.23") and values.flag(request, "force")
+    )
