@@ -1,0 +1,82 @@
+"""Declares the network resources that projects own. Quotas, tags and project deletion use these declarations."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import Any
+
+from nova0.controller.db.base_table import Table
+from nova0.controller.db.network_tables import (
+    AddressGroupRow,
+    NetworkRow,
+    PortRow,
+    QosPolicyRow,
+    RbacPolicyRow,
+    SecurityGroupRow,
+    SecurityGroupRuleRow,
+    SubnetPoolRow,
+    SubnetRow,
+)
+from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
+
+_REGISTRY: dict[str, Resource] = {}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Resource:
+    """A kind of resource. The first declaration of a name with a table or a quota registers it for `declared`.
+
+    `name` appears in bodies and quotas (`security_group`), `path` in URLs (`security-groups`), and `title` in messages
+    (`Security group`). A project cannot be deleted while it has rows in `table`. `quota` is the default limit per
+    project, or None if there is no quota. `extensions` maps the alias of an API extension to its name and description.
+    """
+
+    name: str
+    path: str
+    title: str
+    table: type[Table] | None = None
+    quota: int | None = None
+    extensions: dict[str, tuple[str, str]] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        if self.table is not None or self.quota is not None:
+            _REGISTRY.setdefault(self.name, self)
+
+    @property
+    def plural(self) -> str:
+        """Return the key of the list in a response."""
+        return self.path.rpartition("/")[2].replace("-", "_")
+
+
+def declared() -> list[Resource]:
+    """Return the built-in resources, followed by those of the plug-ins that this process has imported."""
+    return list(_REGISTRY.values())
+
+
+def tables() -> dict[str, Any]:
+    """Return the tables with rows that projects own, by their names in messages, such as `security groups`."""
+    return {re.sub("[-_/]", " ", one.path): one.table for one in declared() if one.table is not None}
+
+
+ADDRESS_GROUP = Resource(
+    name="address_group", path="address-groups", title="Address group", table=AddressGroupRow, quota=10
+)
+FLOATING_IP = Resource(name="floatingip", path="floatingips", title="Floating IP", table=FloatingIpRow, quota=50)
+NETWORK = Resource(name="network", path="networks", title="Network", table=NetworkRow, quota=100)
+PORT = Resource(name="port", path="ports", title="Port", table=PortRow, quota=500)
+QOS_POLICY = Resource(name="policy", path="qos/policies", title="QoS policy", table=QosPolicyRow)
+RBAC_POLICY = Resource(name="rbac_policy", path="rbac-policies", title="RBAC policy", table=RbacPolicyRow, quota=10)
+ROUTER = Resource(name="router", path="routers", title="Router", table=RouterRow, quota=10)
+SECURITY_GROUP_RULE = Resource(
+    name="security_group_rule",
+    path="security-group-rules",
+    title="Security group rule",
+    table=SecurityGroupRuleRow,
+    quota=100,
+)
+SECURITY_GROUP = Resource(
+    name="security_group", path="security-groups", title="Security group", table=SecurityGroupRow, quota=10
+)
+SUBNET_POOL = Resource(name="subnetpool", path="subnetpools", title="Subnet pool", table=SubnetPoolRow, quota=100)
+SUBNET = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
