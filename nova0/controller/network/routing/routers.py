@@ -1,6 +1,6 @@
 """A router's interfaces, gateway and routes, refused in Neutron's words. Inside a store closure.
 
-Who may do what is the API's to check. It also ends each change with `saved`.
+service/routers.py checks permissions and ends each change with `saved`.
 """
 
 from __future__ import annotations

@@ -1,0 +1,121 @@
+"""Forwards TCP ports of hosts to servers."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from nova0.controller.caller import Caller, service_call
+from nova0.controller.compute import instances
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.network_tables import NetworkRow
+from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden, NotFound
+from nova0.controller.hosts import host_records
+from nova0.controller.network import exposure, gateway_ports
+from nova0.controller.network import facade as networks
+from nova0.controller.network.exposure import ExposedPortRow
+from nova0.controller.network.trace import rules
+from nova0.controller.network.trace.model import StoreModel
+from nova0.objects.network.topology import METADATA, PROTOCOLS, FixedIpv4, Port
+
+MAX_ATTEMPTS = 10  # Other programs on the host may use ports that are free in the database.
+
+
+class ExposedPort(NamedTuple):
+    row: ExposedPortRow
+    server_name: str
+    address: str
+    host_is_up: bool
+    blocked: str | None  # If connections are blocked, the command that allows them.
+
+
+@service_call("compute GET /exposed-ports", needs="reader", resource="exposed_port")
+def visible(caller: Caller) -> list[ExposedPort]:
+    own = ("TRUE",) if caller.context.is_admin else ("project_id = ?", caller.project_id)
+    up = {one.host for one in caller.services.hosts.all() if one.alive}
+
+    def transaction() -> list[ExposedPort]:
+        return _describe(caller, ExposedPortRow.where(f"{own[0]} ORDER BY host, host_port", *own[1:]), up)
+
+    return caller.store.read(transaction)
+
+
+@service_call("compute POST /exposed-ports", needs="member", resource="exposed_port")
+def create(
+    caller: Caller, *, server_id: str, port: int, host_port: int | None = None, host: str | None = None
+) -> ExposedPort:
+    """Expose a server's TCP port and return once the host listens."""
+    if host is not None and not caller.context.is_admin:
+        raise Forbidden("host: only an administrator can choose the listening host.")
+    services = caller.services
+    own_host = next((one.host for one in services.hosts.all() if one.is_own), None)
+    barred = {urlsplit(url).port or 0 for url in (services.public_url, *services.own_urls.values())}
+
+    def insert() -> ExposedPortRow:
+        server = instances.get(server_id, caller.context)
+        if not server.host or not any(port.ip for port in networks.ports_of(server.uuid)):
+            raise Conflict(f"Instance {server.uuid} has no host or no IPv4 address yet.")
+        listener = host or (own_host if own_host and HostRow.one("host", own_host) else server.host)
+        if HostRow.one("host", listener) is None:
+            raise BadRequest(f"host: {listener} could not be found. Run `nova0 agents` to list the hosts.")
+        is_admin = caller.context.is_admin
+        return exposure.add(server, port, listener, host_port, barred, is_admin=is_admin)
+
+    for _ in range(MAX_ATTEMPTS):
+        row, is_listening = caller.store.write(insert), False
+        try:
+            is_listening = services.guests.expose(row.host, row.id)
+        except Exception as error:
+            why = services.redacted(caller.context, getattr(error, "message", None) or str(error))
+            raise ApiError(503, f"The port could not be exposed: {why}") from error
+        finally:
+            if not is_listening:
+                caller.store.write(partial(exposure.remove_all, "id", row.id))
+        if is_listening:
+            return caller.store.read(partial(_describe, caller, [row], {row.host}))[0]
+        barred.add(row.host_port)
+    raise Conflict(
+        f"The first {MAX_ATTEMPTS} unallocated ports on the host are in use by other programs: specify a host port."
+    )
+
+
+@service_call("compute DELETE /exposed-ports/{id}", needs="member", resource="exposed_port")
+def delete(caller: Caller, exposed_id: str) -> None:
+    def transaction() -> None:
+        row = ExposedPortRow.one("id", exposed_id)
+        if row is None or not caller.context.can_see(row.project_id):
+            raise NotFound.of("Exposed port", exposed_id)
+        exposure.remove_all("id", row.id)
+
+    caller.store.write(transaction)
+
+
+def _describe(caller: Caller, rows: list[ExposedPortRow], up: set[str]) -> list[ExposedPort]:
+    addresses = host_records.reported("address", HostRow.host.in_(list({row.host for row in rows})))
+    ports, model = networks.ports_of_each(list({row.server_id for row in rows})), StoreModel(caller.context)
+    return [
+        ExposedPort(
+            row=row,
+            server_name=InstanceRow.known("uuid", row.server_id).name,
+            address=addresses.get(row.host) or "127.0.0.1",
+            host_is_up=row.host in up,
+            blocked=_blocked(model, ports[row.server_id], row.port),
+        )
+        for row in rows
+    ]
+
+
+def _blocked(model: StoreModel, ports: list[Port], number: int) -> str | None:
+    """Return the command, if one is needed, that lets the network's namespace reach the first IPv4 address."""
+    port, own = next(((p, one) for p in ports for one in p.addresses if isinstance(one, FixedIpv4)), (None, None))
+    if port is None or own is None:
+        return "openstack server add network SERVER NETWORK"
+    gateway = None if NetworkRow.known("id", port.network_id).physical_network else own.gateway
+    if gateway_ports.is_guest(gateway_ports.holder(port.network_id, gateway)):
+        gateway = None
+    packet = rules.Packet(source=gateway or METADATA, destination=own.ip, protocol=PROTOCOLS["tcp"], port=number)
+    needed = [("ingress", packet), *([] if port.stateful else [("egress", packet.answer())])]
+    lacking = [(way, one) for way, one in needed if port.port_security and not rules.allowing(port, way, one)]
+    group = model.group(port) if lacking else None
+    return " && ".join(rules.command(port, group and group[0], way, one, packet.source) for way, one in lacking) or None
