@@ -15,6 +15,8 @@ MOVED = {
     "atomic_file": "system.atomic_file",
     "clock": "system.clock",
     "controller.api.compute.long_poll": "controller.compute.long_poll",
+    "controller.api.network.port_checks": "controller.network.service.port_checks",
+    "controller.api.network.port_extras": "controller.network.extensions.port_extras",
     "controller.backup_plans": "controller.compute.backup_plans",
     "controller.consoles": "controller.compute.consoles",
     "controller.discovery": "system.plugins",

@@ -6,9 +6,9 @@ import pytest
 from compute_cloud import HOST
 from network_requests import V2, make_inside, make_port, refused, refused_as
 
-from nova0.controller.api.network import port_removal
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.network import facade
+from nova0.controller.network.service import port_removal
 from tests.waiting import wait_until
 
 

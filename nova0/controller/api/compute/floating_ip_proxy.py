@@ -7,15 +7,16 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.compute.security_group_proxy import through
+from nova0.controller.api.compute.network_errors import compute_statuses
 from nova0.controller.api.compute.server_actions import PATH
-from nova0.controller.api.network import floating_ips, listing
+from nova0.controller.api.network import if_match
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.network.routing import external
 from nova0.controller.network.routing.tables import FloatingIpRow
+from nova0.controller.network.service import access, floating_ips
 
 _IPS, _LAST, _LAST_ACTION = "/os-floating-ips", "2.35", "2.43"
 _CREATE = v.or_null(v.obj({"pool": v.or_null(v.TEXT)}, extra=True))
@@ -51,7 +52,7 @@ def index(request: Request) -> dict[str, Any]:
 
 @route("GET", f"{_IPS}/<id>", until=_LAST)
 def show(request: Request, id: str) -> dict[str, Any]:
-    return {"floating_ip": request.store.read(lambda: _view(floating_ips.get(request, id)))}
+    return {"floating_ip": request.store.read(lambda: _view(floating_ips.find(request, id)))}
 
 
 @route("POST", _IPS, needs="member", until=_LAST, body=_CREATE)
@@ -63,18 +64,20 @@ def create(request: Request) -> dict[str, Any]:
         raise errors.NotFound("Floating IP pool not found.")
     if pool and len(found) > 1:
         raise errors.BadRequest(f"Multiple floating IP pool matches found for name '{pool}': use an ID.")
-    made = through(floating_ips.create, request, {"floatingip": {"floating_network_id": found[0]}})
-    return show(request, made["floatingip"]["id"])
+    with compute_statuses():
+        created = floating_ips.create(request, floating_ips.FloatingIpSpec(floating_network_id=found[0]))
+    return show(request, created.row.id)
 
 
 @route("DELETE", f"{_IPS}/<id>", needs="member", until=_LAST, success=202)
 def delete(request: Request, id: str) -> None:
-    through(floating_ips.delete, request, None, id)
+    with compute_statuses():
+        floating_ips.delete(request, id, precondition=if_match.of(request))
 
 
 def _named(request: Request) -> list[FloatingIpRow]:
     """External networks may have the same range. ApiError 404."""
-    rows = list(listing.visible(request, FloatingIpRow).where(FloatingIpRow.address == request.body["address"]))
+    rows = list(access.visible(request, FloatingIpRow).where(FloatingIpRow.address == request.body["address"]))
     if not rows:
         raise errors.NotFound("floating IP not found")
     return rows
@@ -84,7 +87,7 @@ def _named(request: Request) -> list[FloatingIpRow]:
 def add_floating_ip(request: Request, server_id: str) -> None:
     """Without `fixed_address`: to the server's first."""
 
-    def closure() -> tuple[str, dict[str, str]]:
+    def closure() -> tuple[str, floating_ips.FloatingIpChanges]:
         instances.get(server_id, request.context)
         wanted, own = request.body.get("fixed_address"), instances.addresses_of([server_id])[server_id]
         fixed = next((one for one in own if one.version == 4 and wanted in (None, one.ip)), None)
@@ -93,11 +96,12 @@ def add_floating_ip(request: Request, server_id: str) -> None:
         row, *others = _named(request)
         if others:
             raise errors.Conflict(f"Multiple floating IPs are found for address {row.address}.")
-        return row.id, {"port_id": fixed.port_id, "fixed_ip_address": fixed.ip}
+        return row.id, floating_ips.FloatingIpChanges(port_id=fixed.port_id, fixed_ip_address=fixed.ip)
 
     id, change = request.store.read(closure)
     try:
-        through(floating_ips.update, request, {"floatingip": change}, id)
+        with compute_statuses():
+            floating_ips.update(request, id, change, precondition=if_match.of(request))
     except errors.NotFound as error:
         raise errors.BadRequest(f"Unable to associate floating IP: {error.message}") from None
 
@@ -111,4 +115,8 @@ def remove_floating_ip(request: Request, server_id: str) -> None:
                 return row.id
         raise errors.Conflict(f"Floating IP {request.body['address']} is not associated with instance {server_id}.")
 
-    through(floating_ips.update, request, {"floatingip": {"port_id": None}}, request.store.read(closure))
+    id = request.store.read(closure)
+    with compute_statuses():
+        floating_ips.update(
+            request, id, floating_ips.FloatingIpChanges(port_id=None), precondition=if_match.of(request)
+        )

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from nova0.controller.api.network.networks import of_other_projects
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
 from nova0.controller.errors import Gone, NotFound
+from nova0.controller.network.service import networks
 
 _ABSENT = [
     "bridge",
@@ -74,10 +74,10 @@ def change(request: Request, network_id: str = "") -> NoReturn:
 
 
 def _visible(request: Request) -> list[tuple[NetworkRow, str]]:
+    visible = networks.visible(request)
+
     def closure() -> list[tuple[NetworkRow, str]]:
-        query = NetworkRow.select().order_by(NetworkRow.created_at)
-        if not request.context.is_admin:
-            query = query.where((NetworkRow.project_id == request.context.project_id) | of_other_projects(request))
+        query = visible.order_by(NetworkRow.created_at)
         subnets: Any = (
             SubnetRow.select(SubnetRow.network_id, SubnetRow.cidr).order_by(SubnetRow.created_at.desc()).tuples()
         )

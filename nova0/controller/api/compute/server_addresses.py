@@ -11,14 +11,13 @@ from nova0.controller.api.compute.views import security_group
 from nova0.controller.api.compute.views.server import addresses_by_network
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, security_groups, server_actions
+from nova0.controller.compute import instances, security_groups
 from nova0.controller.compute.instances import Address
-from nova0.controller.compute.operations.attach_interface import ATTACH
-from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.errors import NotFound
+from nova0.controller.network.service import server_interfaces as service
 
 
 @route("GET", "/servers/<server_id>/ips", needs="reader")
@@ -62,19 +61,22 @@ _ATTACH = {
 def attach(request: Request, server_id: str) -> dict[str, Any]:
     """Answered when the guest has it."""
     wanted = request.body.get("interfaceAttachment", {})
-    begun = request.store.write(
-        lambda: server_actions.begin_task(ATTACH.name, ATTACH, server_id, request.context, wanted)
+    fixed_ip = wanted["fixed_ips"][0]["ip_address"] if "fixed_ips" in wanted else None
+    begun = service.attach(
+        request,
+        server_id,
+        network_id=wanted.get("net_id"),
+        port_id=wanted.get("port_id"),
+        fixed_ip=fixed_ip,
+        tag=wanted.get("tag"),
     )
-    assert begun is not None
     wait_for(request, begun, Awaited(status=409))
     return interface(request, server_id, begun.data["port_id"])
 
 
 @route("DELETE", "/servers/<server_id>/os-interface/<port_id>", needs="member", success=202)
 def detach(request: Request, server_id: str, port_id: str) -> None:
-    request.store.write(
-        lambda: server_actions.begin_task(DETACH.name, DETACH, server_id, request.context, {"port_id": port_id})
-    )
+    service.detach(request, server_id, port_id)
 
 
 @route("GET", "/servers/<server_id>/os-security-groups", needs="reader")

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api.request import Request
+from nova0.controller.network.service.arguments import Precondition
 from nova0.controller.numbers import signed
 
 _NAME = "revision_number="
+
+
+def of(request: Request) -> Precondition:
+    """Return the header as a precondition for a service function."""
+    return partial(check, request)
 
 
 def check(request: Request, row: Any) -> None:

@@ -7,12 +7,13 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.api.network import listing, networks
+from nova0.controller.api.network import listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
 from nova0.controller.network import addresses
+from nova0.controller.network.service import networks
 
 RESOURCE = Resource(
     name="network_ip_availability",
@@ -74,5 +75,5 @@ def index(request: Request) -> dict[str, Any]:
 
 @route("GET", "/network-ip-availabilities/<id>", needs="admin", query=listing.FIELDS)
 def show(request: Request, id: str) -> dict[str, Any]:
-    [found] = request.store.read(lambda: _views(request, [networks.get(request, id)]))
+    [found] = request.store.read(lambda: _views(request, [networks.find(request, id)]))
     return {"network_ip_availability": listing.only_fields(request, found)}

@@ -1,10 +1,10 @@
-"""What all Network v2.0 resources share: envelopes (one or many), filters, fields, sorting, pages, visibility."""
+"""What all Network v2.0 resources share: envelopes (one or many), filters, fields, sorting, pages."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 import peewee
@@ -18,8 +18,15 @@ from nova0.controller.api.times import iso_z, seconds_of
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.db.sql.pages import FALSE, TRUE, Order, Position, all_of, any_of
 from nova0.controller.db.store import commits_first
+from nova0.controller.network.service import access
+from nova0.controller.network.service.arguments import Spec, fields_of
+from nova0.controller.network.service.host_updates import notify_hosts
 from nova0.controller.numbers import signed
 
+# Plug-in resources use these names.
+visible, get, own, tell = access.visible, access.find, access.owned, notify_hosts
+
+S = TypeVar("S", bound=Spec)
 TEXT = v.LONG_TEXT
 BULK_MOST = 100  # made by one request, in one transaction
 PIECE = 250  # rows read in one transaction
@@ -88,17 +95,15 @@ def wanted(
     return found, many
 
 
+def parse(spec: type[S], item: View, **if_null: Any) -> S:
+    """Convert a validated item to service arguments. `if_null` gives the value that null means for a field."""
+    sent = {field.name: item[field.encode_name] for field in fields_of(spec) if field.encode_name in item}
+    return spec(**{name: if_null.get(name) if value is None else value for name, value in sent.items()})
+
+
 def owner(request: Request, item: View) -> str:
     """The project a new thing belongs to: the caller's own, or any an admin names. ApiError 403, 400."""
-    asked = item.get("project_id") or item.get("tenant_id")
-    if asked and item.get("tenant_id", asked) != asked:
-        raise errors.BadRequest("tenant_id and project_id must match.", "HTTPBadRequest")
-    if asked and asked != request.context.project_id and not request.context.is_admin:
-        raise errors.Forbidden("project_id: only an admin can create resources for another project.")
-    found = asked or request.context.project_id
-    if not found:
-        raise errors.BadRequest("project_id: use a token scoped to a project, or specify a project.")
-    return str(found)
+    return access.owner(request, item.get("project_id"), item.get("tenant_id"))
 
 
 def common(row: Any) -> View:
@@ -116,32 +121,6 @@ def common(row: Any) -> View:
         if hasattr(row, key):
             shown[key] = getattr(row, key)
     return shown
-
-
-def visible(request: Request, table: Any, *more: Any) -> Any:
-    """A select of what the caller may see: everything for admins, else the project's own or what `more` allows."""
-    selected = table.select()
-    if request.context.is_admin:
-        return selected
-    condition = table.project_id == request.context.project_id if request.context.project_id else FALSE
-    for also in more:
-        condition = condition | also
-    return selected.where(condition)
-
-
-def get(request: Request, table: type[peewee.Model], id: str, what: str, *more: Any) -> Any:
-    """Inside a store closure: the row, where the caller may see it. ApiError 404."""
-    row = visible(request, table, *more).where(table.id == id).first()  # type: ignore[attr-defined]
-    if row is None:
-        raise errors.NotFound.of(what, id, f"{what.replace(' ', '')}NotFound")
-    return row
-
-
-def own(request: Request, row: Any, what: str) -> Any:
-    """The row, where the caller may change it too. ApiError 403 for what is only shared with them."""
-    if not request.context.can_see(row.project_id):
-        raise errors.Forbidden(f"{what} {row.id} belongs to another project.", "PolicyNotAuthorized")
-    return row
 
 
 def columns(table: Any, *names: str) -> dict[str, Any]:
@@ -275,9 +254,3 @@ def only_fields(request: Request, view: View) -> View:
 
 def answer_created(name: str, plural: str, views: list[View], many: bool) -> View:
     return {plural: views} if many else {name: views[0]}
-
-
-def tell(request: Request, network_ids: list[str]) -> None:
-    """After the commit: hosts that carry these networks are notified that they changed."""
-    if network_ids:
-        request.services.guests.networks_changed(sorted(set(network_ids)))

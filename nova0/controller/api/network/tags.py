@@ -7,40 +7,36 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, listing
-from nova0.controller.api.network.resources import declared
+from nova0.controller.api.network import if_match
+from nova0.controller.api.network.resources import Resource, declared
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.base_table import now
+from nova0.controller.network.service import tags as service
 
 _TAG = v.NAME
 _TAGS = {"type": "array", "items": _TAG, "maxItems": 50, "uniqueItems": True}
 
 
-def _row(request: Request, kind: str, id: str) -> Any:
+def _resource(kind: str) -> Resource:
     for one in declared():
         if one.path.rpartition("/")[2] == kind and one.table is not None and hasattr(one.table, "tags"):
-            return listing.get(request, one.table, id, one.title)
+            return one
     raise errors.ApiError(404, "The resource could not be found.")
 
 
 def _change(request: Request, kind: str, id: str, change: Callable[[list[str]], list[str]]) -> list[str]:
-    def closure() -> list[str]:
-        row = _row(request, kind, id)
-        if_match.check(request, row)
-        tags = sorted(set(change(list(row.tags))))
+    def validated(current: list[str]) -> list[str]:
+        tags = sorted(set(change(current)))
         v.check(_TAGS, tags)
-        row.tags, row.revision, row.updated_at = tags, row.revision + 1, now()
-        row.save()
         return tags
 
-    return request.store.write(closure)
+    return service.update(request, _resource(kind), id, validated, precondition=if_match.of(request))
 
 
 @route("GET", "/<kind>/<id>/tags", needs="reader")
 @route("GET", "/qos/<kind:re:policies>/<id>/tags", needs="reader")
 def index(request: Request, kind: str, id: str) -> dict[str, Any]:
-    return {"tags": request.store.read(lambda: _row(request, kind, id).tags)}
+    return {"tags": service.get(request, _resource(kind), id)}
 
 
 @route("PUT", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
@@ -64,7 +60,7 @@ def clear(request: Request, kind: str, id: str) -> None:
 @route("GET", "/<kind>/<id>/tags/<tag>", needs="reader", success=204)
 @route("GET", "/qos/<kind:re:policies>/<id>/tags/<tag>", needs="reader", success=204)
 def show(request: Request, kind: str, id: str, tag: str) -> None:
-    if tag not in request.store.read(lambda: _row(request, kind, id).tags):
+    if tag not in service.get(request, _resource(kind), id):
         raise errors.NotFound.of("Tag", tag, "TagNotFound")
 
 

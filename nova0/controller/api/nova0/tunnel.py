@@ -11,9 +11,8 @@ from nova0 import websocket
 from nova0.controller import errors
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
-from nova0.controller.network import facade as networks
+from nova0.controller.network.service import tunnels as service
 from nova0.controller.numbers import whole
 from nova0.relay import relay
 
@@ -43,21 +42,7 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
             "This web server does not support tunnels to servers: connect directly to the controller's API port."
         )
 
-    def closure() -> tuple[str, str, str]:
-        row = InstanceRow.get_or_none(InstanceRow.uuid == server_id, InstanceRow.deleted_at.is_null())
-        if row is None or not request.context.can_see(row.project_id):
-            raise errors.NotFound.of("Instance", server_id)
-        ports = [port for port in networks.ports_of(server_id) if port.ip]
-        if not row.host or not ports:
-            raise errors.Conflict(f"Instance {server_id} has no host or no IPv4 address yet.")
-        return row.host, ports[0].network_id, ports[0].ip
-
-    host, network_id, ip = request.store.read(closure)
-    try:
-        guest = request.services.guests.tunnel(host, network_id, ip, number, request.project_id)
-    except Exception as error:
-        why = getattr(error, "message", None) or str(error)
-        raise ApiError(502, request.services.redacted(request.context, why)) from error
+    guest = service.connect(request, server_id, number)
     unused = gevent.spawn_later(UNUSED_S, guest.close)  # should the client be gone before it has its answer
 
     def carry(socket: Any, rfile: Any) -> None:
