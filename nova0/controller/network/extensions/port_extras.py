@@ -1,4 +1,4 @@
-"""Allowed address pairs and DHCP options of a port: as they are sent, and as they are kept. Inside a store closure."""
+"""Validates the allowed address pairs and DHCP options of a port. Call these functions inside a transaction."""
 
 from __future__ import annotations
 
@@ -8,32 +8,24 @@ from typing import Any
 import msgspec
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.network import addresses, making
 from nova0.objects import fields
 from nova0.objects.network.topology import DhcpOption
 
-MOST_PAIRS = 10  # as Neutron's max_allowed_address_pair
-MOST_OPTIONS = 32  # more than an answer of DHCP has room for
-_PAIR = v.obj({"ip_address": v.CIDR, "mac_address": v.MAC}, ["ip_address"])
-_OPTION = v.obj(
-    {"opt_name": v.TEXT, "opt_value": v.or_null(v.TEXT), "ip_version": {"enum": [4, 6, "4", "6"]}},
-    ["opt_name", "opt_value"],
-)
-PAIRS = v.or_null({"type": "array", "items": _PAIR, "maxItems": 256})
-OPTIONS = v.or_null({"type": "array", "items": _OPTION, "maxItems": MOST_OPTIONS})
+MAX_PAIRS = 10  # Neutron's default max_allowed_address_pair.
+MAX_OPTIONS = 32  # More than fit in a DHCP response.
 
 
 def pairs(network: NetworkRow, own_mac: str, sent: list[dict[str, str]]) -> list[dict[str, str]]:
-    """One without a MAC has the port's own. ApiError 400, 409."""
-    if len(sent) > MOST_PAIRS:
-        message = f"allowed_address_pairs: The number of allowed address pair exceeds the maximum {MOST_PAIRS}."
+    """Validate and normalize address pairs. A pair without a MAC address gets the port's."""
+    if len(sent) > MAX_PAIRS:
+        message = f"allowed_address_pairs: The number of allowed address pair exceeds the maximum {MAX_PAIRS}."
         raise errors.BadRequest(message, "AllowedAddressPairExhausted")
     kept: list[dict[str, str]] = []
     for one in sent:
         address = addresses.canonical("allowed_address_pairs", one["ip_address"])
-        mac = v.plain_mac(one.get("mac_address", "")) or own_mac
+        mac = one.get("mac_address") or own_mac
         if int(mac[:2], 16) & 1 or ip_network(address, strict=False).is_multicast:
             message = f"allowed_address_pairs: a multicast address is not allowed ({mac}, {address})."
             raise errors.BadRequest(message, "InvalidInput")
@@ -41,20 +33,20 @@ def pairs(network: NetworkRow, own_mac: str, sent: list[dict[str, str]]) -> list
         if pair in kept:
             message = f"allowed_address_pairs: Request contains duplicate address pair: {mac} {address}."
             raise errors.BadRequest(message, "DuplicateAddressPairInRequest")
-        if mac != own_mac and _is_clouds(network, mac):
+        if mac != own_mac and _is_infrastructure(network, mac):
             raise errors.Conflict(f"allowed_address_pairs: {mac} belongs to a gateway or a router.", "MacAddressInUse")
         kept.append(pair)
     return kept
 
 
-def _is_clouds(network: NetworkRow, mac: str) -> bool:
+def _is_infrastructure(network: NetworkRow, mac: str) -> bool:
     ports = PortRow.where("network_id = ? AND mac_address = ?", network.id, mac)
     return mac == network.gateway_mac or any(port.device_owner.startswith(making.CLOUDS_OWN) for port in ports)
 
 
-def options(had: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Those that it had, with those that are sent put in; one without a value is taken out. ApiError 400."""
-    kept = {(one["opt_name"], one["ip_version"]): one["opt_value"] for one in had}
+def options(current: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Merge DHCP options into the current ones. An option whose value is None is removed."""
+    kept = {(one["opt_name"], one["ip_version"]): one["opt_value"] for one in current}
     for one in sent:
         name, value = one["opt_name"], one["opt_value"]
         try:
@@ -71,6 +63,6 @@ def options(had: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[
         for (name, version), value in kept.items()
         if value is not None
     ]
-    if len(found) > MOST_OPTIONS:
-        raise errors.BadRequest(f"extra_dhcp_opts: a port can have at most {MOST_OPTIONS} options.", "InvalidInput")
+    if len(found) > MAX_OPTIONS:
+        raise errors.BadRequest(f"extra_dhcp_opts: a port can have at most {MAX_OPTIONS} options.", "InvalidInput")
     return found
