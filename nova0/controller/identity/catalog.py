@@ -4,7 +4,6 @@ Others are added by an administrator. All but `id_of` runs inside a closure of t
 from __future__ import annotations
 
 import re
-from functools import cache
 from typing import Any
 
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
@@ -26,7 +25,6 @@ INTERFACES = ("public", "internal", "admin")
 PLACEHOLDER = re.compile(r"[$%]\((project_id|tenant_id|user_id)\)s")  # in a URL
 
 
-@cache
 def regions(own: str) -> list[dict[str, Any]]:
     added = [_shown(row) for row in RegionRow.where("id != ? ORDER BY id", own)]
     return [{"id": own, "description": "", "parent_region_id": None}, *added]
