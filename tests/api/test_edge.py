@@ -129,7 +129,7 @@ def test_an_unexpected_error_is_json_without_a_trace(cloud, monkeypatch, caplog)
         raise RuntimeError("the cellar is on fire")
 
     admin = cloud.admin
-    monkeypatch.setattr("nova0.controller.api.identity.catalog.every", broken)
+    monkeypatch.setattr("nova0.controller.identity.service.catalog.entries", broken)
     answer = admin.get("/identity/v3/services")
     assert answer.status_code == 500
     assert answer.json()["error"]["code"] == 500

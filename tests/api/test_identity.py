@@ -6,7 +6,7 @@ import time
 import pytest
 from served import PASSWORD, Http, client_env, login
 
-from nova0.controller.api.identity import application_credentials
+from nova0.controller.identity.service import application_credentials
 
 pytestmark = pytest.mark.postgresql
 
@@ -236,7 +236,7 @@ def test_an_application_credential_logs_in_within_its_bounds(cloud):
 
 
 def test_a_user_has_so_many_application_credentials_and_no_more(cloud, monkeypatch):
-    monkeypatch.setattr(application_credentials, "CREDENTIALS_MOST", 3)
+    monkeypatch.setattr(application_credentials, "MAX_PER_USER", 3)
     user = cloud.new_user("collector", "demo", "member")
     path = f"{V3}/users/{user.user_id}/application_credentials"
     made = [user.post(path, {"application_credential": {"name": f"n{number}"}}) for number in range(4)]

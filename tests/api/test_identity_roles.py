@@ -2,7 +2,8 @@
 
 import pytest
 
-from nova0.controller.api.identity import access, role_assignments
+from nova0.controller.identity import access
+from nova0.controller.identity.service import role_assignments
 from tests.api.identity_requests import V3, ask_token, by_password, give, logged_in, make, member, role_id, roles_of
 
 
@@ -171,8 +172,8 @@ def test_a_manager_takes_over_no_user_that_has_more_than_it(cloud, managed, by):
 
 def test_a_manager_makes_and_lists_within_bounds(cloud, managed, monkeypatch):
     domain, manager = managed
-    monkeypatch.setattr(access, "MOST_IN_DOMAIN", 1)
-    monkeypatch.setattr(role_assignments, "MOST_STEPS", 4)
+    monkeypatch.setattr(access, "MAX_PER_DOMAIN", 1)
+    monkeypatch.setattr(role_assignments, "MAX_STEPS", 4)
     for kind in ("group", "project"):
         make(manager, kind)
     for kind in ("user", "group", "project"):

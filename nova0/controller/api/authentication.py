@@ -5,27 +5,20 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from nova0.controller.api.http import connections
 from nova0.controller.api.http.connections import GaveWay
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError
+from nova0.controller.identity.access import unauthorized
 from nova0.controller.identity.attempts import Attempt, TooMany
-from nova0.controller.identity.credentials import Vault
-from nova0.controller.identity.login import Login
 from nova0.controller.identity.tokens import Identity, TokenInvalid, Tokens
 
 if TYPE_CHECKING:
     from nova0.controller.api.request import Request
 
 _PARTS_MOST = 12  # of a path that a rule can fit
-_REQUIRED = "The request you have made requires authentication."
-
-
-def unauthorized(public_url: str, message: str = _REQUIRED) -> ApiError:
-    return ApiError(401, message, headers={"WWW-Authenticate": f'Keystone uri="{public_url}/identity"'})
 
 
 def identify(environ: dict[str, Any], tokens: Tokens, public_url: str) -> Identity:
@@ -67,16 +60,8 @@ def _fits(pattern: str, path: str) -> bool:
     return len(parts) in ends
 
 
-def login(request: Request) -> Login:
-    return Login(request.store, request.services.tokens, vault(request), partial(_judged, request))
-
-
-def vault(request: Request) -> Vault:
-    return Vault(request.services.state_dir)
-
-
 @contextmanager
-def _judged(request: Request, account: str) -> Iterator[Attempt]:
+def judged(request: Request, account: str) -> Iterator[Attempt]:
     """Around the look at a secret that proves `account`: see Attempts.judged."""
     connection = connections.of(request.environ)
     try:

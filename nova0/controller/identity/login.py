@@ -40,6 +40,8 @@ METHODS = ("password", "totp", "token", "application_credential")
 TRUST = "OS-TRUST:trust"
 RECEIPT_S = 300
 
+Judge = Callable[[str], AbstractContextManager[Attempt]]  # Throttles the login attempts for an account.
+
 
 class LoginRefused(Exception):
     """The proof or the scope does not hold. The message is for the log; the client does not learn why."""
@@ -65,7 +67,7 @@ class Login:
     store: Store
     tokens: Tokens
     vault: credentials.Vault
-    judge: Callable[[str], AbstractContextManager[Attempt]]
+    judge: Judge
 
     def claims(self, auth: dict[str, Any], receipt: str | None = None) -> Claims:
         """For `auth`, the value of that key in POST auth/tokens (checked by schema), and the receipt for what was shown

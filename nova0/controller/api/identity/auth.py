@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import logging
+from functools import partial
 from typing import Any
 
 from nova0.controller import errors
@@ -10,18 +10,16 @@ from nova0.controller.api import authentication
 from nova0.controller.api import validation as v
 from nova0.controller.api.http.bodies import JSON_MOST_BYTES
 from nova0.controller.api.identity import domains, projects
-from nova0.controller.api.identity.listing import collection, expiry
+from nova0.controller.api.identity.listing import collection
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.api.times import iso_micro_z
-from nova0.controller.errors import ApiError
-from nova0.controller.identity import catalog as service_catalog
 from nova0.controller.identity import passwords
-from nova0.controller.identity.assignments import targets
-from nova0.controller.identity.login import METHODS, RECEIPT_S, TRUST, LoginRefused, MoreProofNeeded, PasswordExpired
-from nova0.controller.identity.tokens import AccountExpired, Identity, TokenInvalid, Tokens
-
-LOG = logging.getLogger(__name__)
+from nova0.controller.identity.attributes import format_expiry
+from nova0.controller.identity.login import METHODS, RECEIPT_S, TRUST, MoreProofNeeded
+from nova0.controller.identity.service import tokens as service
+from nova0.controller.identity.service.domains import find as find_domain
+from nova0.controller.identity.tokens import Identity
 
 _TEXT = {"type": "string", "minLength": 1, "maxLength": 4096}
 _ID_OR_NAME = {"id": v.LONG_TEXT, "name": v.LONG_TEXT}  # An empty value counts as not given.
@@ -75,10 +73,6 @@ _AUTH = v.obj(
 _NOCATALOG = {"nocatalog": v.TEXT}
 
 
-def _tokens(request: Request) -> Tokens:
-    return request.services.tokens
-
-
 def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> dict[str, Any]:
     """The body of a token."""
     claims = identity.claims
@@ -88,7 +82,7 @@ def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> 
             "id": identity.user_id,
             "name": identity.user_name,
             "domain": dict(zip(("id", "name"), identity.user_domain, strict=True)),
-            "password_expires_at": expiry(identity.password_expires_at),
+            "password_expires_at": format_expiry(identity.password_expires_at),
         },
         "audit_ids": claims.audit_ids,
         "expires_at": iso_micro_z(claims.expires_at),
@@ -108,7 +102,7 @@ def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> 
     if claims.scope:
         token["roles"] = [{"id": id, "name": name} for id, name in identity.roles]
         if with_catalog:
-            token["catalog"] = _catalog(request, identity)
+            token["catalog"] = service.catalog_of(request, identity)
     if credential := identity.credential:
         shown = {"id": credential.id, "name": credential.name, "restricted": not credential.unrestricted}
         token["application_credential"] = shown | (
@@ -118,10 +112,6 @@ def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> 
         parties = {"trustor_user": {"id": trust.trustor_user_id}, "trustee_user": {"id": trust.trustee_user_id}}
         token[TRUST] = {"id": trust.id, "impersonation": trust.impersonation} | parties
     return {"token": token}
-
-
-def _catalog(request: Request, identity: Identity) -> list[dict[str, Any]]:
-    return request.store.read(lambda: service_catalog.catalog(request.services, identity.user_id, identity.project_id))
 
 
 _NAMED: dict[str, Any] = {"id": None, "name": None}
@@ -171,87 +161,70 @@ def issue(request: Request) -> Answer:
         if method not in auth["identity"]:
             raise errors.BadRequest(f"auth.identity.{method} is required, because it is listed in methods.")
     try:
-        text, identity = _tokens(request).issue(authentication.login(request).claims(auth, request.header(_RECEIPT)))
+        text, identity = service.issue(
+            request,
+            auth,
+            judge=partial(authentication.judged, request),
+            receipt=request.header(_RECEIPT),
+            address=request.environ.get("REMOTE_ADDR", "-"),
+        )
     except MoreProofNeeded as needed:
         return _receipt(request, needed)
-    except (PasswordExpired, AccountExpired) as error:
-        raise authentication.unauthorized(request.services.public_url, str(error)) from None
-    except (LoginRefused, TokenInvalid) as error:
-        LOG.info("login from %s refused: %s", request.environ.get("REMOTE_ADDR", "-"), error)
-        raise authentication.unauthorized(request.services.public_url) from None
     body = view(request, identity, with_catalog="nocatalog" not in request.query)
     return Answer(body, headers={"X-Subject-Token": text, "Vary": "X-Auth-Token"})
 
 
 def _receipt(request: Request, needed: MoreProofNeeded) -> Answer:
     receipt, user = needed.receipt, needed.user
-    domain = request.store.read(lambda: domains.get(user.domain_id))
+    domain = request.store.read(lambda: find_domain(user.domain_id))
     shown = {
         "methods": receipt.proved,
         "user": {"id": user.id, "name": user.name, "domain": {"id": domain.id, "name": domain.name}},
         "issued_at": iso_micro_z(receipt.issued_at),
         "expires_at": iso_micro_z(receipt.issued_at + RECEIPT_S),
     }
-    headers = {_RECEIPT: _tokens(request).sealed(receipt)}
+    headers = {_RECEIPT: request.services.tokens.sealed(receipt)}
     return Answer({"receipt": shown, "required_auth_methods": needed.rules}, status=401, headers=headers)
 
 
-def _subject(request: Request) -> tuple[str, Identity]:
-    """The token asked about. Its holder may ask, and an admin or a service; ApiError 404 when it is not good."""
+def _subject(request: Request) -> str:
     text = request.header("X-Subject-Token")
     if not text:
         raise errors.BadRequest("The header X-Subject-Token is missing.")
-    try:
-        subject = _tokens(request).validate(text)
-    except TokenInvalid:
-        raise ApiError(404, "Could not find token.") from None
-    if subject.user_id != request.who.user_id and not request.context.roles & {"admin", "service"}:
-        raise errors.Forbidden("You are not authorized to perform the requested action: identity:validate_token.")
-    return text, subject
+    return text
 
 
 @route("GET", "/auth/tokens", needs="any", query=_NOCATALOG | {"allow_expired": v.TEXT})
 def check(request: Request) -> Answer:
-    text, identity = _subject(request)
-    if (
-        identity.credential
-        and identity.credential.access_rules
-        and not request.header("OpenStack-Identity-Access-Rules")
-    ):
-        raise ApiError(
-            404, "This token has access rules. Only a service that declares support for them can validate it."
-        )
+    text = _subject(request)
+    identity = service.validate(
+        request, text, enforces_access_rules=bool(request.header("OpenStack-Identity-Access-Rules"))
+    )
     body = view(request, identity, with_catalog="nocatalog" not in request.query)
     return Answer(body, headers={"X-Subject-Token": text, "Vary": "X-Auth-Token"})
 
 
 @route("DELETE", "/auth/tokens", needs="any", success=204)
 def revoke(request: Request) -> None:
-    text, _ = _subject(request)
-    _tokens(request).revoke(text)
+    service.revoke(request, _subject(request))
 
 
 @route("GET", "/auth/catalog", needs="any")
 def show_catalog(request: Request) -> dict[str, Any]:
-    if not request.who.claims.scope:
-        raise errors.Forbidden("An unscoped token has no catalog.")
-    found = _catalog(request, request.who)
+    found = service.get_catalog(request)
     return {"catalog": found, "links": {"self": f"{request.prefix}/auth/catalog", "previous": None, "next": None}}
 
 
 @route("GET", "/auth/projects", needs="any")
 def my_projects(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: projects.with_a_role(request.who.user_id))
-    return collection(request, "projects", [projects.view(request, row) for row in rows if row.enabled])
+    return collection(request, "projects", [projects.view(request, row) for row in service.available_projects(request)])
 
 
 @route("GET", "/auth/domains", needs="any")
 def my_domains(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: [domains.get(id) for id in sorted(targets(request.who.user_id, "domain"))])
-    return collection(request, "domains", [domains.view(request, row) for row in rows if row.enabled])
+    return collection(request, "domains", [domains.view(request, row) for row in service.available_domains(request)])
 
 
 @route("GET", "/auth/system", needs="any")
 def my_system(request: Request) -> dict[str, Any]:
-    found = request.store.read(lambda: targets(request.who.user_id, "system"))
-    return collection(request, "system", [{"all": True}] if found else [])
+    return collection(request, "system", [{"all": True}] if service.has_system_role(request) else [])

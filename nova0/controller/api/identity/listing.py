@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from operator import eq, ge, gt, le, lt, ne
 from typing import Any
@@ -11,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode
 from nova0.controller.api import paging
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import iso_micro_z, seconds_of
+from nova0.controller.api.times import seconds_of
 from nova0.controller.db.sql.pages import all_of
 from nova0.controller.errors import BadRequest
 
@@ -37,18 +36,6 @@ def filters(*names: str) -> dict[str, Any]:
     return {name: TEXT for name in names} | ops | paging.QUERY
 
 
-def expiry(seconds: float | None) -> str | None:
-    """As Keystone writes those of passwords and application credentials."""
-    return None if seconds is None else iso_micro_z(seconds).removesuffix("Z")
-
-
-def future(text: str | None) -> float | None:
-    """An `expires_at` that has the form of a time. ApiError 400."""
-    if text and seconds_of(text) <= time.time():
-        raise BadRequest(f"Invalid input for field/attribute expires_at. Value: {text}. It is in the past.")
-    return seconds_of(text) if text else None
-
-
 def flag(request: Request, name: str) -> bool:
     """A word of the query that is true by being there."""
     return name in request.query and _is_true(request.query.get(name) or "")
@@ -58,16 +45,14 @@ def _is_true(text: str) -> bool:
     return text.lower() not in ("false", "0", "no", "off")
 
 
-def narrowed(request: Request, table: Any, *conditions: Any, within: str | None = None) -> list[Any]:
-    """The table's rows by name, as far as SQL can filter them; `matching` does the rest.
-    `within`: only those of that domain."""
-    if within is not None:
-        conditions += (table.domain_id == within,)
+def narrowed(request: Request, selection: Any, *conditions: Any) -> list[Any]:
+    """Return the selected rows by name, with the filters that SQL can apply. `matching` applies the others."""
+    table = selection.model
     exact = [
         key for key in ("name", "domain_id", "default_project_id") if request.query.get(key) and hasattr(table, key)
     ]
     wanted = all_of([*conditions, *(getattr(table, key) == request.query.get(key) for key in exact)])
-    return request.store.read(lambda: list(table.select().where(wanted).order_by(table.name, table.id)))
+    return request.store.read(lambda: list(selection.where(wanted).order_by(table.name, table.id)))
 
 
 def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, Any]]:
