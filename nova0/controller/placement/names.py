@@ -45,7 +45,8 @@ class Names:
     def check(self, store: Store, names: Iterable[str], field: str) -> None:
         """Raises BadRequest, naming that field of the request."""
         if unknown := self.unknown(store, names):
-            raise BadRequest(f"{field}: No such {self.kind} {', '.join(sorted(unknown)[:_MOST_NAMED])}.")
+            listed = ", ".join(sorted(unknown)[:_MOST_NAMED])
+            raise BadRequest(f"{field}: No such {self.kind} {listed}.", resource=self.kind.replace(" ", "_"))
 
     def find(self, store: Store, name: str) -> None:
         """Raises NotFound."""

@@ -77,7 +77,7 @@ def get(uuid: str, generation: int | None = None) -> Provider:
     """Raises NotFound; Conflict where it is not at the generation that the client saw."""
     provider = found([uuid.lower()]).get(uuid.lower())
     if provider is None:
-        raise NotFound(f"No resource provider with uuid {uuid} found.")
+        raise NotFound(f"No resource provider with uuid {uuid} found.", resource="resource_provider")
     hold_to(provider, generation)
     return provider
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from nova0.controller.api import validation as v
@@ -20,9 +21,8 @@ from nova0.controller.api.placement.values import (
     with_generation,
 )
 from nova0.controller.api.request import Request
-from nova0.controller.placement import allocations, providers
 from nova0.controller.placement.allocations import MOST_PROVIDERS, Consumer
-from nova0.controller.placement.names import CLASSES
+from nova0.controller.placement.service import allocations as service
 
 MOST_CONSUMERS = 32  # in one request
 MOST_RESHAPED = 8  # providers in one request
@@ -61,24 +61,16 @@ _CONSUMER = closed({"consumer_uuid": v.UUID})
 
 @route("GET", "/allocations/<consumer_id>")
 def show(request: Request, consumer_id: str) -> dict[str, Any]:
-    def look() -> dict[str, Any]:
-        consumer = allocations.of_consumer(in_path(consumer_id))
-        if consumer is None:
-            return {"allocations": {}}
-        held = {
-            uuid: {"generation": provider.generation, "resources": consumer.holds[uuid]}
-            for uuid, provider in providers.found(consumer.holds).items()
-        }
-        view: dict[str, Any] = {"allocations": held}
-        if request.at_least("1.12"):
-            view |= {"project_id": consumer.project_id, "user_id": consumer.user_id}
-        return (
-            view
-            | _generation(request, consumer)
-            | ({"consumer_type": consumer.type} if request.at_least("1.38") else {})
-        )
-
-    return request.store.read(look)
+    consumer, providers = service.get(request, in_path(consumer_id))
+    if consumer is None:
+        return {"allocations": {}}
+    held = {uuid: {"generation": one.generation, "resources": consumer.holds[uuid]} for uuid, one in providers.items()}
+    view: dict[str, Any] = {"allocations": held}
+    if request.at_least("1.12"):
+        view |= {"project_id": consumer.project_id, "user_id": consumer.user_id}
+    return (
+        view | _generation(request, consumer) | ({"consumer_type": consumer.type} if request.at_least("1.38") else {})
+    )
 
 
 @route("PUT", "/allocations/<consumer_id>", body=_PUT, success=204)
@@ -98,41 +90,32 @@ def replace_many(request: Request) -> None:
 
 @route("DELETE", "/allocations/<consumer_id>", success=204)
 def delete(request: Request, consumer_id: str) -> None:
-    request.store.write(lambda: allocations.delete(in_path(consumer_id)))
+    service.delete(request, in_path(consumer_id))
 
 
 @route("GET", f"{ONE}/allocations")
 def of_provider(request: Request, provider_id: str) -> dict[str, Any]:
-    def look() -> dict[str, Any]:
-        provider = providers.get(provider_id)
-        held = {
-            one.uuid: {"resources": one.holds[provider.uuid]} | _generation(request, one)
-            for one in allocations.of_provider(provider)
-        }
-        return with_generation(provider, allocations=held)
-
-    return request.store.read(look)
+    provider, consumers = service.of_provider(request, provider_id)
+    held = {one.uuid: {"resources": one.holds[provider.uuid]} | _generation(request, one) for one in consumers}
+    return with_generation(provider, allocations=held)
 
 
 @route("POST", "/reshaper", since="1.30", body=_RESHAPE, success=204)
 def reshape(request: Request) -> None:
     shapes = {
-        uuid: (given[SEEN], inventories.checked(request, given["inventories"]))
+        uuid: (given[SEEN], inventories.parse_all(given["inventories"]))
         for uuid, given in by_uuid(request.body["inventories"].items(), "inventories").items()
     }
-    CLASSES.check(request.store, {name for _, wanted in shapes.values() for name in wanted}, "inventories")
-    consumers = _consumers(request, request.body["allocations"])
-    request.store.write(lambda: allocations.reshape(shapes, consumers))
+    service.reshape(request, shapes, _consumers(request.body["allocations"]))
 
 
 def _replace(request: Request, given: dict[str, Any]) -> None:
-    consumers = _consumers(request, given)
-    request.store.write(lambda: allocations.replace(consumers, generations=request.at_least("1.28")))
+    service.replace(request, _consumers(given), check_generations=request.at_least("1.28"))
 
 
-def _consumers(request: Request, given: dict[str, Any]) -> list[Consumer]:
-    found = [
-        Consumer(
+def _consumers(given: dict[str, Any]) -> Iterator[Consumer]:
+    for uuid, one in by_uuid(given.items(), "allocations").items():
+        yield Consumer(
             uuid=uuid,
             project_id=one.get("project_id"),
             user_id=one.get("user_id"),
@@ -143,10 +126,6 @@ def _consumers(request: Request, given: dict[str, Any]) -> list[Consumer]:
                 for provider, held in by_uuid(one["allocations"].items(), "allocations").items()
             },
         )
-        for uuid, one in by_uuid(given.items(), "allocations").items()
-    ]
-    CLASSES.check(request.store, {name for one in found for held in one.holds.values() for name in held}, "resources")
-    return found
 
 
 def _generation(request: Request, consumer: Consumer) -> dict[str, Any]:

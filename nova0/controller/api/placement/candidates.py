@@ -13,10 +13,9 @@ from nova0.controller.api.placement.queries import invalid
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import encoded
 from nova0.controller.api.request import Request
-from nova0.controller.placement import candidates, providers
-from nova0.controller.placement.candidates import Candidate, Condition, Group, Wanted
+from nova0.controller.placement.candidates import Candidate, Condition, Wanted
 from nova0.controller.placement.providers import Provider
-from nova0.system import cooperative
+from nova0.controller.placement.service import providers as service
 
 MOST_CANDIDATES = 10_000  # in one answer, whatever its limit
 MOST_PARTS = 64  # groups and amounts in one request
@@ -35,10 +34,9 @@ _OF_GROUP = re.compile(r"(resources|required|member_of|in_tree)([a-zA-Z0-9_-]{0,
 def index(request: Request) -> dict[str, Any]:
     wanted = _wanted(request)
     limit = min([MOST_CANDIDATES, *map(int, request.query.all("limit")[:1])])
-    every = cooperative.each(lambda provider: provider, providers.every(request.store))
     classes = {name for group in wanted.groups.values() for name in group.resources}
     views, summaries = [], {}
-    for candidate in islice(candidates.search(wanted, every), limit):
+    for candidate in islice(service.allocation_candidates(request, wanted), limit):
         views.append(encoded(_view(request, candidate)))
         for uuid, provider in candidate.providers.items():
             if uuid not in summaries:
@@ -67,7 +65,6 @@ def _wanted(request: Request) -> Wanted:
         raise invalid("root_required", "must not be repeated", "duplicate_key")
     root_traits = queries.traits(request, "root_required", query.all("root_required"))
     _refuse_contradiction("root_required", root_traits, "bad_value")
-    queries.check_names(request, [*groups.values(), Group(traits=root_traits)])
     isolate = query.all("group_policy")[:1] == ["isolate"]
     return Wanted(groups=groups, isolate=isolate, root_traits=root_traits, same_subtree=same_subtree)
 

@@ -9,10 +9,8 @@ from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import GENERATION, SEEN, closed, encoded, link, plain, with_generation
 from nova0.controller.api.request import Answer, Request
-from nova0.controller.db.base_table import new_id
-from nova0.controller.placement import providers
-from nova0.controller.placement.names import TRAITS
 from nova0.controller.placement.providers import Provider
+from nova0.controller.placement.service import providers as service
 from nova0.objects.host import MOST
 from nova0.system import cooperative
 
@@ -38,73 +36,59 @@ _LINKS = {"inventories": "1.0", "usages": "1.0", "aggregates": "1.1", "traits": 
 @route("GET", "/resource_providers", query=_QUERY, query_strict="1.0")
 def index(request: Request) -> dict[str, Any]:
     group, uuid = queries.group(request), request.query.get("uuid")
-    queries.check_names(request, [group])
-    found = providers.every(request.store, uuid=plain(uuid) if uuid else group.in_tree, name=request.query.get("name"))
-    views = cooperative.each(lambda one: encoded(_view(request, one)) if group.met_by(one) else None, found)
-    return {"resource_providers": [view for view in views if view is not None]}
+    found = service.search(request, group, uuid=plain(uuid) if uuid else None, name=request.query.get("name"))
+    return {"resource_providers": cooperative.each(lambda one: encoded(_view(request, one)), found)}
 
 
 @route("POST", "/resource_providers", body=_CREATE, success={"1.0": 201, "1.20": 200})
 def create(request: Request) -> Answer:
-    uuid = plain(request.body.get("uuid") or new_id())
-    made = request.store.write(lambda: providers.create(uuid, request.body["name"]))
-    location = f"{request.prefix}/resource_providers/{uuid}"
+    made = service.create(request, request.body["name"], request.body.get("uuid"))
+    location = f"{request.prefix}/resource_providers/{made.uuid}"
     return Answer(_view(request, made) if request.at_least("1.20") else None, headers={"Location": location})
 
 
 @route("GET", ONE)
 def show(request: Request, provider_id: str) -> dict[str, Any]:
-    return _view(request, read(request, provider_id))
+    return _view(request, service.get(request, provider_id))
 
 
 @route("PUT", ONE, body=_UPDATE)
 def update(request: Request, provider_id: str) -> dict[str, Any]:
-    name = request.body["name"]
-    return _view(request, request.store.write(lambda: providers.rename(providers.get(provider_id), name)))
+    return _view(request, service.rename(request, provider_id, request.body["name"]))
 
 
 @route("DELETE", ONE, success=204)
 def delete(request: Request, provider_id: str) -> None:
-    request.store.write(lambda: providers.delete(providers.get(provider_id)))
+    service.delete(request, provider_id)
 
 
 @route("GET", f"{ONE}/aggregates", since="1.1")
 def aggregates(request: Request, provider_id: str) -> dict[str, Any]:
-    return _aggregates(request, read(request, provider_id))
+    return _aggregates(request, service.get(request, provider_id))
 
 
 @route("PUT", f"{ONE}/aggregates", since="1.1", body=_AGGREGATES)
 def set_aggregates(request: Request, provider_id: str) -> dict[str, Any]:
-    counts = request.at_least("1.19")
-    given, seen = (request.body["aggregates"], request.body[SEEN]) if counts else (request.body, None)
-    wanted = {plain(text): text for text in given}
-    after = request.store.write(
-        lambda: providers.set_aggregates(providers.get(provider_id, seen), wanted, counts=counts)
-    )
-    return _aggregates(request, after)
+    body = request.body
+    uuids, generation = (body["aggregates"], body[SEEN]) if request.at_least("1.19") else (body, None)
+    return _aggregates(request, service.set_aggregates(request, provider_id, uuids, generation))
 
 
 @route("GET", f"{ONE}/traits", since="1.6")
 def traits(request: Request, provider_id: str) -> dict[str, Any]:
-    provider = read(request, provider_id)
+    provider = service.get(request, provider_id)
     return with_generation(provider, traits=sorted(provider.traits))
 
 
 @route("PUT", f"{ONE}/traits", since="1.6", body=_TRAITS)
 def set_traits(request: Request, provider_id: str) -> dict[str, Any]:
-    wanted, seen = request.body["traits"], request.body[SEEN]
-    TRAITS.check(request.store, set(wanted) - read(request, provider_id, seen).traits, "traits")
-    after = request.store.write(lambda: providers.set_traits(providers.get(provider_id, seen), wanted))
+    after = service.set_traits(request, provider_id, request.body["traits"], request.body[SEEN])
     return with_generation(after, traits=sorted(after.traits))
 
 
 @route("DELETE", f"{ONE}/traits", since="1.6", success=204)
 def delete_traits(request: Request, provider_id: str) -> None:
-    request.store.write(lambda: providers.set_traits(providers.get(provider_id), ()))
-
-
-def read(request: Request, provider_id: str, generation: int | None = None) -> Provider:
-    return request.store.read(lambda: providers.get(provider_id, generation))
+    service.delete_traits(request, provider_id)
 
 
 def flat(provider: Provider) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.placement.values import plain
@@ -12,7 +11,6 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.numbers import whole
 from nova0.controller.placement.candidates import Condition, Group
 from nova0.controller.placement.inventory import MOST
-from nova0.controller.placement.names import CLASSES, TRAITS
 
 _UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 VALUE = v.LONG_TEXT
@@ -23,7 +21,7 @@ def invalid(key: str, why: str, code: str = "") -> BadRequest:
 
 
 def group(request: Request, suffix: str = "") -> Group:
-    """Whether its names exist is for `check_names`."""
+    """Parse a request group. The service checks that its traits and resource classes exist."""
     query = request.query
     resources, in_tree = query.get(f"resources{suffix}"), query.get(f"in_tree{suffix}")
     required = query.all(f"required{suffix}")
@@ -33,16 +31,6 @@ def group(request: Request, suffix: str = "") -> Group:
         aggregates=_aggregates(request, f"member_of{suffix}"),
         in_tree=None if in_tree is None else uuid_of(f"in_tree{suffix}", in_tree),
     )
-
-
-def check_names(request: Request, groups: Iterable[Group]) -> None:
-    classes: set[str] = set()
-    named: set[str] = set()
-    for one in groups:
-        classes.update(one.resources)
-        named.update(one.traits.names)
-    CLASSES.check(request.store, classes, "resources")
-    TRAITS.check(request.store, named, "required")
 
 
 def traits(request: Request, key: str, values: list[str]) -> Condition:

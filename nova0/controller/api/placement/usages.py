@@ -7,12 +7,11 @@ from typing import Any
 
 from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
-from nova0.controller.api.placement.providers import ONE, read
+from nova0.controller.api.placement.providers import ONE
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import UPPER_NAME, with_generation
 from nova0.controller.api.request import Request
-from nova0.controller.errors import Forbidden
-from nova0.controller.placement import allocations
+from nova0.controller.placement.service import allocations, providers
 
 _WHOSE = {"project_id": v.NAME, "user_id": v.NAME}
 _QUERY = {"1.9": _WHOSE, "1.38": _WHOSE | {"consumer_type": UPPER_NAME | {"pattern": "[A-Z0-9_]+|all|unknown"}}}
@@ -20,7 +19,7 @@ _QUERY = {"1.9": _WHOSE, "1.38": _WHOSE | {"consumer_type": UPPER_NAME | {"patte
 
 @route("GET", f"{ONE}/usages")
 def of_provider(request: Request, provider_id: str) -> dict[str, Any]:
-    provider = read(request, provider_id)
+    provider = providers.get(request, provider_id)
     return with_generation(provider, usages=dict.fromkeys(provider.inventories, 0) | +provider.used)
 
 
@@ -29,9 +28,7 @@ def of_project(request: Request) -> dict[str, Any]:
     project_id, kind = request.query.get("project_id"), request.query.get("consumer_type")
     if project_id is None:
         raise queries.invalid("project_id", "it is required")
-    if project_id != request.context.project_id and not request.context.is_admin:
-        raise Forbidden("project_id: only an administrator can view the usages of another project.")
-    by_type = request.store.read(lambda: allocations.usages(project_id, request.query.get("user_id")))
+    by_type = allocations.usages(request, project_id, request.query.get("user_id"))
     together: Counter[str] = Counter()
     for used in by_type.values():
         together.update(used)
