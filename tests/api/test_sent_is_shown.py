@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from hostile import body_schema, routes
 
-from nova0.controller.api.image import fields
+from nova0.controller.image import fields
 
 VERSION = {"OpenStack-API-Version": "compute latest"}
 NUMBERS = itertools.count()

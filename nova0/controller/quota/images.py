@@ -17,6 +17,7 @@ from peewee import fn
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.errors import ApiError
 from nova0.controller.quota.enforcement import UNLIMITED, effective_limits, exceeded
 from nova0.controller.quota.limits import IMAGE, set_limits
 
@@ -40,8 +41,11 @@ declare(
 )
 
 
-class OverLimit(Exception):
-    """The message is for the user's eyes."""
+class OverLimit(ApiError):
+    """An image quota is exceeded. As in Glance, the status is 413."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(413, message, kind="OverQuota", resource="image")
 
 
 def limits_of(project_id: str) -> dict[str, int]:

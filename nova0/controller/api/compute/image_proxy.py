@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from nova0.controller.api import paging
@@ -10,21 +9,17 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.compute.server_metadata import ALL, ONE
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.links import pair
-from nova0.controller.api.image import fields, images, search
-from nova0.controller.api.image import views as image_views
-from nova0.controller.api.image.limited import limited
+from nova0.controller.api.image import search
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import boot_image
-from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.image.service import images
+from nova0.controller.image.service import metadata as service
 from nova0.controller.numbers import whole
-from nova0.controller.quota import check
-from nova0.controller.quota import images as image_quota
 from nova0.system import cooperative
 
-Properties = dict[str, Any]
 _FILTERS = ("name", "status", "server", "type", "changes-since", "minRam", "minDisk")
 _QUERY: dict[str, Any] = paging.SORTED_QUERY | {name: v.TEXT for name in _FILTERS}
 _STATUS = {"active": ("ACTIVE", 100), "queued": ("SAVING", 0), "saving": ("SAVING", 50), "importing": ("SAVING", 50),
@@ -43,17 +38,17 @@ def full_list(request: Request) -> dict[str, Any]:
 
 @route("GET", "/images/<image_id>", needs="reader", until="2.35")
 def show(request: Request, image_id: str) -> dict[str, Any]:
-    return {"image": _full(request, _image(request, image_id))}
+    return {"image": _full(request, service.get_image(request, image_id))}
 
 
 @route("GET", "/images/<image_id>/metadata", needs="reader", until="2.38")
 def metadata(request: Request, image_id: str) -> dict[str, Any]:
-    return {"metadata": _texts(_image(request, image_id))}
+    return {"metadata": _texts(service.get_image(request, image_id))}
 
 
 @route("GET", "/images/<image_id>/metadata/<key>", needs="reader", until="2.38")
 def metadata_item(request: Request, image_id: str, key: str) -> dict[str, Any]:
-    texts = _texts(_image(request, image_id))
+    texts = _texts(service.get_image(request, image_id))
     if key not in texts:
         raise NotFound("Metadata item was not found")
     return {"meta": {key: texts[key]}}
@@ -61,18 +56,18 @@ def metadata_item(request: Request, image_id: str, key: str) -> dict[str, Any]:
 
 @route("DELETE", "/images/<image_id>", needs="member", until="2.35", success=204)
 def delete(request: Request, image_id: str) -> None:
-    _image(request, image_id)
+    service.get_image(request, image_id)
     images.delete(request, image_id)
 
 
 @route("POST", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL)
 def merge(request: Request, image_id: str) -> dict[str, Any]:
-    return {"metadata": _write(request, image_id, request.body["metadata"])}
+    return {"metadata": _texts(service.merge(request, image_id, request.body["metadata"]))}
 
 
 @route("PUT", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL)
 def replace(request: Request, image_id: str) -> dict[str, Any]:
-    return {"metadata": _write(request, image_id, request.body["metadata"], kept=lambda had: {})}
+    return {"metadata": _texts(service.replace(request, image_id, request.body["metadata"]))}
 
 
 @route("PUT", "/images/<image_id>/metadata/<key>", needs="member", until="2.38", body=ONE)
@@ -80,51 +75,13 @@ def put(request: Request, image_id: str, key: str) -> dict[str, Any]:
     meta = request.body["meta"]
     if key not in meta:
         raise BadRequest("Request body and URI mismatch")
-    _write(request, image_id, meta)
+    service.merge(request, image_id, meta)
     return {"meta": meta}
 
 
 @route("DELETE", "/images/<image_id>/metadata/<key>", needs="member", until="2.38", success=204)
 def delete_item(request: Request, image_id: str, key: str) -> None:
-    def without(had: Properties) -> Properties:
-        if key not in had:
-            raise NotFound("Metadata item was not found")
-        return {name: value for name, value in had.items() if name != key}
-
-    _write(request, image_id, {}, kept=without)
-
-
-def _write(
-    request: Request, image_id: str, new: dict[str, str], kept: Callable[[Properties], Properties] = dict
-) -> dict[str, str]:
-    """By the image service's own rules; returns all properties."""
-    _image(request, image_id)
-
-    def closure() -> dict[str, str]:
-        row = image_views.own(request, image_id)
-        before = dict(row.properties)
-        row.properties = kept(before)
-        for name, value in new.items():
-            if name in fields.CHECKS:
-                raise BadRequest(f"metadata: {name} is an image attribute. Use the Image API to change it.")
-            fields.set_field(request, row, name, value)
-        fields.check_protected(request.context, before, row.properties)
-        if len(row.properties) > len(before):
-            check.metadata_items(request.project_id, len(row.properties))
-        with limited():
-            image_quota.properties(row.owner or "", before, row.properties)
-        row.updated_at = now()
-        row.save()
-        return _texts(row)
-
-    return request.store.write(closure)
-
-
-def _image(request: Request, image_id: str) -> ImageRow:
-    row = request.store.read(lambda: boot_image.find(image_id, request.context))
-    if row is None:
-        raise NotFound("Image not found.")
-    return row
+    service.delete_item(request, image_id, key)
 
 
 def _list(request: Request, view: Any) -> dict[str, Any]:

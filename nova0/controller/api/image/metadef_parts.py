@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from nova0.controller.api import paging
@@ -12,45 +11,22 @@ from nova0.controller.api.image import metadef_views as views
 from nova0.controller.api.image.metadef_namespaces import ONE
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.image_tables import NamespaceRow
-from nova0.controller.image import metadefs
+from nova0.controller.image.service import namespaces as service
 
 
 def _kind(request: Request) -> str:
     kind = request.path.split("/")[4]
-    return views.ASSOCIATIONS if kind == "resource_types" else kind
-
-
-def _read(request: Request, namespace: str) -> NamespaceRow:
-    return request.store.read(lambda: metadefs.get(request.context, namespace))
-
-
-def _changed(
-    request: Request, namespace: str, change: Callable[[NamespaceRow], object], *, deleting: bool = False
-) -> NamespaceRow:
-    def closure() -> NamespaceRow:
-        row = metadefs.to_change(request.context, namespace, deleting=deleting)
-        change(row)
-        metadefs.save(row)
-        return row
-
-    return request.store.write(closure)
-
-
-def _take_out(row: NamespaceRow, kind: str, name: str) -> dict[str, Any]:
-    found = metadefs.part(row, kind, name)
-    del getattr(row, kind)[name]
-    return found
+    return service.ASSOCIATIONS if kind == "resource_types" else kind
 
 
 def _add(request: Request, namespace: str, sent: dict[str, Any]) -> dict[str, Any]:
     kind = _kind(request)
-    return views.part(_changed(request, namespace, lambda row: views.add(row, kind, [sent])), kind, sent["name"])
+    return views.part(service.add_parts(request, namespace, kind, [views.parse_part(sent)]), kind, sent["name"])
 
 
 @route("GET", f"{ONE}/properties")
 def properties(request: Request, namespace: str) -> dict[str, Any]:
-    shown = views.parts(_read(request, namespace), "properties")
+    shown = views.parts(service.get(request, namespace), "properties")
     return {"properties": {one["name"]: one for one in shown}, "schema": "/v2/schemas/metadefs/properties"}
 
 
@@ -58,12 +34,12 @@ def properties(request: Request, namespace: str) -> dict[str, Any]:
 @route("GET", f"{ONE}/tags", query=paging.SORTED_QUERY)
 def index(request: Request, namespace: str) -> dict[str, Any]:
     kind = _kind(request)
-    return views.page(request, kind, "name", views.parts(_read(request, namespace), kind))
+    return views.page(request, kind, "name", views.parts(service.get(request, namespace), kind))
 
 
 @route("GET", f"{ONE}/resource_types")
 def associations(request: Request, namespace: str) -> dict[str, Any]:
-    return {views.ASSOCIATIONS: views.parts(_read(request, namespace), views.ASSOCIATIONS)}
+    return {service.ASSOCIATIONS: views.parts(service.get(request, namespace), service.ASSOCIATIONS)}
 
 
 @route("GET", f"{ONE}/properties/<name>", query={"resource_type": v.TEXT})
@@ -71,7 +47,7 @@ def associations(request: Request, namespace: str) -> dict[str, Any]:
 @route("GET", f"{ONE}/tags/<name>")
 def show(request: Request, namespace: str, name: str) -> dict[str, Any]:
     """With a resource type, a property is asked for by the name that it has there."""
-    row = _read(request, namespace)
+    row = service.get(request, namespace)
     return views.part(row, _kind(request), name.removeprefix(views.prefix_of(request, row)))
 
 
@@ -91,27 +67,17 @@ def create_tag(request: Request, namespace: str, name: str) -> dict[str, Any]:
 @route("POST", f"{ONE}/tags", needs="admin", success=201, body=schemas.TAGS)
 def create_tags(request: Request, namespace: str) -> dict[str, Any]:
     """In place of those that are there, unless a header asks to append."""
-    sent = request.body["tags"]
-
-    def change(row: NamespaceRow) -> None:
-        if not v.truth(request.header("X-Openstack-Append")):
-            row.tags = {}
-        views.add(row, "tags", sent)
-
-    row = _changed(request, namespace, change)
-    return {"tags": [views.part(row, "tags", one["name"]) for one in sent]}
+    tags = [views.parse_part(one) for one in request.body["tags"]]
+    row = service.add_parts(request, namespace, "tags", tags, replace=not v.truth(request.header("X-Openstack-Append")))
+    return {"tags": [views.part(row, "tags", tag.name) for tag in tags]}
 
 
 @route("PUT", f"{ONE}/properties/<name>", needs="admin", body=schemas.PROPERTY)
 @route("PUT", f"{ONE}/objects/<name>", needs="admin", body=schemas.OBJECT)
 @route("PUT", f"{ONE}/tags/<name>", needs="admin", body=schemas.TAG)
 def update(request: Request, namespace: str, name: str) -> dict[str, Any]:
-    kind = _kind(request)
-
-    def change(row: NamespaceRow) -> None:
-        views.add(row, kind, [request.body], _take_out(row, kind, name).get("created_at"))
-
-    return views.part(_changed(request, namespace, change), kind, request.body["name"])
+    kind, part = _kind(request), views.parse_part(request.body)
+    return views.part(service.update_part(request, namespace, kind, name, part), kind, part.name)
 
 
 @route("DELETE", f"{ONE}/properties/<name>", needs="admin", success=204)
@@ -119,11 +85,11 @@ def update(request: Request, namespace: str, name: str) -> dict[str, Any]:
 @route("DELETE", f"{ONE}/tags/<name>", needs="admin", success=204)
 @route("DELETE", f"{ONE}/resource_types/<name>", needs="admin", success=204)
 def delete(request: Request, namespace: str, name: str) -> None:
-    _changed(request, namespace, lambda row: _take_out(row, _kind(request), name), deleting=True)
+    service.delete_part(request, namespace, _kind(request), name)
 
 
 @route("DELETE", f"{ONE}/properties", needs="admin", success=204)
 @route("DELETE", f"{ONE}/objects", needs="admin", success=204)
 @route("DELETE", f"{ONE}/tags", needs="admin", success=204)
 def delete_all(request: Request, namespace: str) -> None:
-    _changed(request, namespace, lambda row: setattr(row, _kind(request), {}), deleting=True)
+    service.delete_parts(request, namespace, _kind(request))

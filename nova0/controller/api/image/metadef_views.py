@@ -10,21 +10,15 @@ from nova0.controller.api.image import views
 from nova0.controller.api.image.metadef_schemas import READ_ONLY
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import iso_z
-from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import NamespaceRow
 from nova0.controller.image import metadefs
+from nova0.controller.image.service.namespaces import ASSOCIATIONS, Part
 
 Shown = dict[str, Any]
-ASSOCIATIONS = "resource_type_associations"
 
 
-def add(row: NamespaceRow, kind: str, sent: list[Shown], created_at: str | None = None) -> None:
-    """Parts as a client sent them. A property is JSON Schema, and so has no times."""
-    moment = iso_z(now())
-    times = {} if kind == "properties" else {"created_at": created_at or moment, "updated_at": moment}
-    for one in sent:
-        definition = {key: value for key, value in one.items() if key != "name" and key not in READ_ONLY}
-        metadefs.add(row, kind, one["name"], definition | times)
+def parse_part(sent: Shown) -> Part:
+    return Part(sent["name"], {key: value for key, value in sent.items() if key != "name" and key not in READ_ONLY})
 
 
 def part(row: NamespaceRow, kind: str, name: str, prefix: str = "") -> Shown:

@@ -6,14 +6,12 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import validation as v
-from nova0.controller.api.image import fields, views
-from nova0.controller.api.image.limited import limited
+from nova0.controller.api.image import views
 from nova0.controller.api.keywords import shown
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.base_table import now
-from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.quota import images
+from nova0.controller.image import fields
+from nova0.controller.image.service import images as service
 
 _NEW = "application/openstack-images-v2.1-json-patch"
 _OLD = "application/openstack-images-v2.0-json-patch"
@@ -33,26 +31,11 @@ def _schema() -> dict[str, Any]:
 @route("PATCH", "/images/<image_id>", needs="member", content_types=(_NEW, _OLD), takes=_schema)
 def update(request: Request, image_id: str) -> dict[str, Any]:
     changes = _changes(request.body, old=request.content_type == _OLD)
-
-    def closure() -> dict[str, Any]:
-        if not changes:  # some clients ask so for the image as it is
-            return views.view(views.get(request, image_id))
-        row = views.own(request, image_id)
-        before = dict(row.properties)
-        for operation, name, value in changes:
-            _apply(request, row, operation, name, value)
-        fields.check_protected(request.context, before, row.properties)
-        with limited():
-            images.properties(row.owner or "", before, row.properties)
-        row.updated_at = now()
-        row.save()
-        return views.view(row)
-
-    return request.store.write(closure)
+    return views.view(service.update(request, image_id, changes))
 
 
-def _changes(body: Any, *, old: bool) -> list[tuple[str, str, Any]]:
-    """[(operation, attribute, value)]. ApiError 400 naming the entry that is no change."""
+def _changes(body: Any, *, old: bool) -> list[service.Change]:
+    """Parse a JSON patch. Raise BadRequest, naming the entry that is invalid."""
     if not isinstance(body, list):
         raise errors.BadRequest("Request body must be a JSON array of operation objects.")
     if len(body) > _MOST:
@@ -69,7 +52,7 @@ def _changes(body: Any, *, old: bool) -> list[tuple[str, str, Any]]:
         pointer = one.get(operation) if old else one.get("path")
         if operation != "remove" and "value" not in one:
             raise errors.BadRequest(f'Operation "{operation}" requires a member named "value".')
-        found.append((operation, _name(pointer), one.get("value")))
+        found.append(service.Change(operation, _name(pointer), one.get("value")))
     return found
 
 
@@ -81,17 +64,3 @@ def _name(pointer: Any) -> str:
     if "/" in pointer[1:]:
         raise errors.BadRequest(f"JSON pointer {shown(pointer)}: only whole attributes can be changed.")
     return pointer[1:].replace("~1", "/").replace("~0", "~")
-
-
-def _apply(request: Request, row: ImageRow, operation: str, name: str, value: Any) -> None:
-    own = name in row.properties
-    if operation == "remove":
-        if name in views.BASE or name.startswith("os_glance"):
-            raise errors.Forbidden(f"Attribute '{name}' is reserved: it can't be removed.")
-        if not own:
-            raise errors.Conflict(f"Property {name} does not exist.")
-        row.properties = {key: kept for key, kept in row.properties.items() if key != name}
-        return
-    if operation == "replace" and not own and name not in views.BASE:
-        raise errors.Conflict(f"Property {name} does not exist.")
-    fields.set_field(request, row, name, value)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api.image import fields, tasks, views
+from nova0.controller.api.image import tasks
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.image import fields
 
 _TEXT = {"type": ["null", "string"]}
 _STATUSES = ["queued", "saving", "uploading", "importing", "active", "deactivated", "deleted"]
@@ -20,9 +21,9 @@ _TYPES: dict[str, dict[str, Any]] = {
 
 def _image() -> dict[str, Any]:
     properties: dict[str, Any] = {}
-    for name in sorted(views.BASE - {"locations", "direct_url"}):
+    for name in sorted(fields.BASE - {"locations", "direct_url"}):
         shown = fields.CHECKS.get(name) or _TYPES.get(name) or _TEXT
-        properties[name] = shown | ({"readOnly": True} if name in views.READ_ONLY and name != "id" else {})
+        properties[name] = shown | ({"readOnly": True} if name in fields.READ_ONLY and name != "id" else {})
     return {
         "name": "image",
         "properties": properties,

@@ -16,8 +16,9 @@ from nova0.controller.api import validation as v
 from nova0.controller.api.image.views import length, page_links, view
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import seconds_of
-from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.sql.pages import FALSE, Order, Position, all_of
+from nova0.controller.image.service import images as service
 from nova0.controller.numbers import whole
 from nova0.system import cooperative
 
@@ -70,28 +71,15 @@ def rows(
 
 def _visible(request: Request) -> Any:
     """A select of what the caller sees when nothing but visibility is asked about."""
-    query, context = request.query, request.context
+    query = request.query
     asked = query.get("visibility")
     if asked is not None and asked not in _VISIBILITIES:
         raise errors.BadRequest(f"visibility: {asked} is not one of {', '.join(_VISIBILITIES)}.")
     status = query.get("member_status") or "accepted"
     if status not in ("accepted", "pending", "rejected", "all"):
         raise errors.BadRequest(f"member_status: {status} is not one of accepted, pending, rejected, all.")
-    table = ImageRow
     hidden = _truth("os_hidden", query.get("os_hidden") or "false")
-    selected = table.select().where(table.deleted_at.is_null(), table.hidden == hidden)
-    if asked not in (None, "all"):
-        selected = selected.where(table.visibility == asked)
-    if context.is_admin:
-        return selected
-    member = ImageMemberRow.select(ImageMemberRow.image_id).where(ImageMemberRow.member_id == context.project_id)
-    if status != "all":
-        member = member.where(ImageMemberRow.status == status)
-    seen = (table.owner == context.project_id) | (table.visibility == "public")
-    seen = seen | ((table.visibility == "shared") & table.id.in_(member))
-    if asked in ("community", "all"):
-        seen = seen | (table.visibility == "community")
-    return selected.where(seen)
+    return service.visible(request, visibility=asked, member_status=status, hidden=hidden)
 
 
 def _conditions(request: Request) -> list[Any]:

@@ -13,7 +13,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageTaskRow
 from nova0.controller.db.sql.pages import Order
-from nova0.controller.image import imports
+from nova0.controller.image.service import imports as service
 from nova0.system import cooperative
 
 PAGE = 100
@@ -52,9 +52,7 @@ def index(request: Request) -> dict[str, Any]:
     limit = paging.limit_of(query, PAGE)
     keys = paging.sort_keys(query, [("created_at", "desc")], ("id", "type", "status", "created_at", "updated_at"))
     order = Order([(getattr(table, key), way) for key, way in keys], table.id)
-    selected = table.select()
-    if not request.context.is_admin:
-        selected = selected.where(table.owner == request.project_id)
+    selected = service.visible_tasks(request)
     for name in _FILTERS:
         if name in query:
             selected = selected.where(getattr(table, name) == query.get(name))
@@ -65,10 +63,7 @@ def index(request: Request) -> dict[str, Any]:
 
 @route("GET", "/tasks/<task_id>", needs="reader")
 def show(request: Request, task_id: str) -> dict[str, Any]:
-    row = request.store.read(lambda: ImageTaskRow.one("id", task_id))
-    if row is None or not request.context.can_see(row.owner):
-        raise errors.NotFound.of("Task", task_id)
-    return _full(row)
+    return _full(service.get_task(request, task_id))
 
 
 @route("POST", "/tasks", needs="member")
@@ -81,5 +76,4 @@ def create(request: Request) -> NoReturn:
 
 @route("GET", "/images/<image_id>/tasks", needs="reader")
 def of_image(request: Request, image_id: str) -> dict[str, Any]:
-    rows = request.store.read(lambda: list(imports.tasks_of(views.get(request, image_id).id)))
-    return {"tasks": [_full(row) for row in rows if request.context.can_see(row.owner)]}
+    return {"tasks": [_full(row) for row in service.tasks_of_image(request, image_id)]}

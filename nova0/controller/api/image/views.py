@@ -5,20 +5,10 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from nova0.controller import errors
 from nova0.controller.api.request import Request
 from nova0.controller.api.times import iso_z
-from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-
-# What the service itself knows of an image; everything else at its top level is a property of the user's.
-READ_ONLY = frozenset(
-    {"id", "status", "size", "virtual_size", "checksum", "os_hash_algo", "os_hash_value", "created_at", "updated_at",
-     "self", "file", "schema", "direct_url", "stores"}
-)  # fmt: skip
-BASE = READ_ONLY | frozenset(
-    {"name", "visibility", "owner", "protected", "os_hidden", "disk_format", "container_format", "min_disk",
-     "min_ram", "tags", "locations"}
-)  # fmt: skip
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.image.fields import BASE
 
 
 def view(row: ImageRow) -> dict[str, Any]:
@@ -62,31 +52,3 @@ def page_links(request: Request, schema: str, marker: str | None) -> dict[str, A
 def length(row: ImageRow) -> int:
     """Bytes of what is shown of it, about."""
     return 1000 + sum(len(name) + len(str(value)) for name, value in row.properties.items()) + sum(map(len, row.tags))
-
-
-def get(request: Request, image_id: str) -> ImageRow:
-    """Inside a store closure: an image the caller may see by its id. ApiError 404."""
-    row = ImageRow.get_or_none(ImageRow.id == image_id, ImageRow.deleted_at.is_null())
-    if row is None or not _may_see(request, row):
-        raise errors.ApiError(404, f"No image found with ID {image_id}")
-    return row
-
-
-def _may_see(request: Request, row: ImageRow) -> bool:
-    if request.context.can_see(row.owner or "") or row.visibility in ("public", "community"):
-        return True
-    if row.visibility != "shared":
-        return False
-    project_id = request.context.project_id
-    return (
-        ImageMemberRow.get_or_none(ImageMemberRow.image_id == row.id, ImageMemberRow.member_id == project_id)
-        is not None
-    )
-
-
-def own(request: Request, image_id: str) -> ImageRow:
-    """Inside a store closure: an image the caller may change. ApiError 404, 403."""
-    row = get(request, image_id)
-    if not request.context.can_see(row.owner or ""):
-        raise errors.Forbidden("You are not permitted to modify this image: it belongs to another project.")
-    return row
