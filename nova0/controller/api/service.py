@@ -203,11 +203,7 @@ class Service:
             identity=identity,
             policy_applied=True,
         )
-        try:
-            return _made(chosen.function(request, **params), at(chosen.success, version) or 200)
-        finally:
-            if self.name == "identity" and chosen.method not in ("GET", "HEAD") and not chosen.path.endswith("tokens"):
-                self.tokens.forget()
+        return _made(chosen.function(request, **params), at(chosen.success, version) or 200)
 
     def _begin_trace(self, environ: dict[str, Any], chosen: Route, context: RequestContext) -> None:
         """Named by its route: nothing that the client wrote is kept."""

@@ -20,7 +20,7 @@ RESOURCE = Resource(
     title="Auto-allocated topology",
     extensions={"auto-allocated-topology": ("Auto Allocated Topology Services", "Allocates a project's network.")},
 )
-for_server = service.for_server
+
 _PROJECT = v.obj({"project_id": listing.DESCRIBED["name"]})
 
 

@@ -7,7 +7,6 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from nova0.controller.api.network import auto_allocated
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.compute import create as creation
 from nova0.controller.compute import instances, preconditions, server_actions
@@ -21,6 +20,7 @@ from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing.candidates import Liveness
+from nova0.controller.network.service import auto_allocated
 
 MAX_SERVERS = 250  # One request creates all of its servers in one transaction.
 MAX_ITEMS = 5000  # This limits the tags and metadata items of all servers of one request, because each is a row.

@@ -8,12 +8,12 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
-from nova0.controller.api.network.resources import tables as network_tables
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import DomainRow, GroupRow, ProjectRow, RoleRow, UserRow
 from nova0.controller.identity import access, attributes, removal
 from nova0.controller.identity.attributes import AttributesWithOptions
 from nova0.controller.identity.rows import commit, get_row, save_unique
+from nova0.controller.network.resources import tables as network_tables
 
 
 class DomainAttributes(AttributesWithOptions, kw_only=True):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from nova0.controller.api.image import fields
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.errors import ApiError
+from nova0.controller.image import fields
 from nova0.controller.volume import snapshots, volumes, work
 from nova0.controller.volume.tables import MAX_PROPERTIES
 

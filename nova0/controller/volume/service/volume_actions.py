@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api.image import fields
-from nova0.controller.api.image.limited import limited
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.compute import block_devices
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict
+from nova0.controller.image import fields
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, qos, quotas, snapshots, types, usage, volumes, work
@@ -121,10 +120,9 @@ def _queued_image(
     fields.set_field(caller, image, "name", image_name)
     fields.set_field(caller, image, "visibility", visibility)
     image.disk_format, image.protected = disk_format, protected
-    with limited():
-        image_quota.one_more(caller.project_id)
-        image_quota.bytes_more(caller.project_id, row.size_gb * 2**30 if image.disk_format == "raw" else 1)
-        image_quota.properties(caller.project_id, {}, image.properties)
+    image_quota.one_more(caller.project_id)
+    image_quota.bytes_more(caller.project_id, row.size_gb * 2**30 if image.disk_format == "raw" else 1)
+    image_quota.properties(caller.project_id, {}, image.properties)
     image.save(force_insert=True)
     return image
 
