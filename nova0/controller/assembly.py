@@ -15,9 +15,9 @@ from gevent.event import Event
 from nova0.controller.changes.batch import ADMINS, change
 from nova0.controller.compute.consoles.streams import ConsoleStreams
 from nova0.controller.compute.metrics import ServerMetrics
+from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.engine import Engine
 from nova0.controller.conductor.instance_view import instance_of
-from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.conductor.removals import Removals
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow

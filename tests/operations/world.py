@@ -25,7 +25,7 @@ from nova0.controller.api.http.server import serve
 from nova0.controller.assembly import Controller
 from nova0.controller.compute import flavors
 from nova0.controller.compute.operations import boot, delete, live_migrate, rebuild, snapshot, staged, swap_volume
-from nova0.controller.conductor import engine, execution, operation
+from nova0.controller.conductor import base, engine, execution
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql import leases
 from nova0.controller.db.sql.connection import DATABASE
@@ -52,7 +52,7 @@ from tests.waiting import wait_until
 HOSTS = ("lab1", "lab2", "lab3")
 CONTROLLER = "ctl"
 SHORTER = (
-    (engine, "LOOK_S", 0.02), (execution, "UNDO_PAUSE_S", 0.01), (operation, "ASK_AGAIN_S", 0.01),
+    (engine, "LOOK_S", 0.02), (execution, "UNDO_PAUSE_S", 0.01), (base, "ASK_AGAIN_S", 0.01),
     (boot, "SETTLE_LOOK_S", 0.02), (delete, "LOOK_S", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
     (staged, "TRANSFER_PAUSE_S", 0.01), (staged, "TRANSFER_TRIES", 3),
     (live_migrate, "QUEUED_S", 0.02), (live_migrate, "UNSETTLED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.conductor import instance_actions, kinds, signals
+from nova0.controller.conductor import kinds, signals
 from nova0.controller.db.base_table import now, placeholders
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict, NotFound
-from nova0.controller.notifications import outbox
 
 
 def cancel(uuid: str, reason: str) -> None:
@@ -47,8 +46,7 @@ def supersede(
             turn_back(row, reason)
             continue
         OperationRow.change({"uuid": uuid}, state="failed", fence=row.fence + 1, error=reason, finished_at=now())
-        if isinstance(row.data.get("action_id"), int):
-            instance_actions.action_finished(row.data["action_id"], reason)
+        kinds.hooks_for(row).record_failure(row, reason)
         cancel_children(uuid, reason)
         signals.ended(uuid, "failed", reason)
         wind_up(row, reason)
@@ -57,13 +55,14 @@ def supersede(
 
 def wind_up(row: OperationRow, error: str | None) -> None:
     """An operation ends, in whatever way: it is notified, and its secrets go."""
-    if error is not None and (kind := kinds.known().get(row.kind)):
+    kind = kinds.hooks_for(row)
+    if error is not None:
         kind.abandoned(row)
     if "secret" in row.data:
         OperationRow.change({"uuid": row.uuid}, data={key: row.data[key] for key in row.data if key != "secret"})
     if row.taken_at is None:
-        outbox.of_operation(row, "start")
-    outbox.of_operation(row, "end" if error is None else "error", error)
+        kind.send_notification(row, "start")
+    kind.send_notification(row, "end" if error is None else "error", error)
 
 
 def turn_back(row: OperationRow, reason: str) -> None:

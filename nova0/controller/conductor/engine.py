@@ -13,21 +13,19 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import cast
 
 import gevent
 import peewee
 from gevent.event import Event
 from gevent.pool import Pool
 
-from nova0.controller.conductor import cancellation, instance_actions, kinds
+from nova0.controller.conductor import cancellation, kinds
+from nova0.controller.conductor.base import AT_ONCE, FenceLost, Operation, OperationContext, call_context
 from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
-from nova0.controller.conductor.operation import AT_ONCE, FenceLost, Operation, OperationContext
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
-from nova0.controller.notifications import outbox
 from nova0.controller.traces.recorder import Recorder
 from nova0.log import request as log_request
 from nova0.system.threads import Mailbox
@@ -199,7 +197,7 @@ class Engine:
                 return None, ended
         if row.taken_at is None:
             row.taken_at = moment
-            outbox.of_operation(row, "start")
+            kinds.hooks_for(row).send_notification(row, "start")
         row.fence, row.owner = row.fence + 1, self.owner
         row.state = "undoing" if row.state == "undoing" else "running"
         ours = {"owner": row.owner, "fence": row.fence, "state": row.state, "lease_until": moment + LEASE_S}
@@ -217,7 +215,7 @@ class Engine:
                 operation.interrupt()
 
     def _drive(self, row: OperationRow) -> None:
-        log_request.set(instance_actions.about(row))
+        log_request.set(call_context(row))
         try:
             kind = _kind(row)
             if kind is None:
@@ -260,7 +258,7 @@ class Engine:
 
 def _kind(row: OperationRow) -> type[Operation] | None:
     """None for one that a later nova0 recorded."""
-    return cast(type[Operation] | None, kinds.known().get(row.kind))
+    return kinds.known().get(row.kind)
 
 
 def _all_ended() -> bool:

@@ -14,9 +14,8 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.conductor import instance_actions, signals
-from nova0.controller.conductor.cancellation import cancel_children, turn_back, wind_up
-from nova0.controller.conductor.operation import (
+from nova0.controller.conductor import kinds, signals
+from nova0.controller.conductor.base import (
     MOST_DETAILS,
     Done,
     Failed,
@@ -27,18 +26,14 @@ from nova0.controller.conductor.operation import (
     RetryAfter,
     StepAgain,
     Wait,
-    finish_action,
-    record_fault,
-    set_instance,
 )
+from nova0.controller.conductor.cancellation import cancel_children, turn_back, wind_up
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.mesh.errors import MeshError
-from nova0.objects.states import VmState
 from nova0.system.crashpoints import crash_point
 from nova0.trace import spans
 
@@ -154,9 +149,9 @@ class Execution:
             if outcome.commit is not None:
                 outcome.commit()
             if moved:
-                self._step_finished(step)
+                operation.step_finished(step)
                 if following:
-                    self._step_started(following)
+                    operation.step_started(following)
             if following is None:
                 wind_up(row, None)
             if following is None and (row.parent or operation.undo):  # else nobody can be waiting for it
@@ -189,7 +184,7 @@ class Execution:
             return False
 
         def also() -> None:
-            self._step_finished(step, message)
+            self.operation.step_finished(step, message)
             cancel_children(row.uuid, message)
 
         self._write(also, state="undoing", step=back[-1], undo=back, attempt=0, not_before=0.0, error=message)
@@ -239,22 +234,13 @@ class Execution:
             first()
             commit()
             if row.state != "undoing":  # else the step that failed has said so
-                self._step_finished(operation.step, message)
-            finish_action(operation, message)
+                operation.step_finished(operation.step, message)
+            operation.record_failure(row, message)
             cancel_children(row.uuid, message)
             signals.ended(row.uuid, state, message)
             wind_up(row, message)
 
         self._write(also, state=state, error=message, undo=[], finished_at=now())
-
-    def _step_started(self, step: str) -> None:
-        if "action_id" in self.operation.data:
-            instance_actions.event_started(self.operation.action_id, self.operation.event(step))
-
-    def _step_finished(self, step: str, error: str | None = None) -> None:
-        if "action_id" in self.operation.data:
-            event, since = self.operation.event(step), self.row.created_at
-            instance_actions.event_finished(self.operation.action_id, event, error, since=since)
 
     def _acknowledge(self) -> None:
         """What the answers said is in the store: hosts need not keep them any longer."""
@@ -268,21 +254,20 @@ class Execution:
 
         def closure() -> str | None:
             ours = {"uuid": row.uuid, "fence": row.fence, "state": row.state}
-            always = {"data": operation.data, "lease_until": self._now() + LEASE_S}
+            always = {"data": operation.data_to_store(), "lease_until": self._now() + LEASE_S}
             if OperationRow.change(ours, **{**always, **columns}) != 1:
                 raise FenceLost
             also()
             (cancel, _), *later = DATABASE.rows(_AND_LATER, (row.subject, row.id, row.id))
-            for _, data in later:  # what was asked meanwhile stays what the server shows, and what refuses others
-                if task := OperationRow.data.python_value(data).get("task_state"):
-                    InstanceRow.change({"uuid": row.subject}, task_state=task)
+            for _, data in later:
+                operation.show_queued(OperationRow.data.python_value(data))
             return cancel
 
         row.cancel = operation.context.store.write(closure)
 
 
 def end_in_fault(row: OperationRow, message: str, *, clean_up: bool = True) -> None:
-    """In a transaction: the way out where the operation's own end can't be written. It fails, and its server shows
+    """In a transaction: the way out where the operation's own end can't be written. It fails, and its subject shows
     why. Without `clean_up`, no code of the operation runs, and no notification is sent."""
     message = message[:MOST_DETAILS]
     ours = {"uuid": row.uuid, "fence": row.fence, "state": row.state}
@@ -290,11 +275,9 @@ def end_in_fault(row: OperationRow, message: str, *, clean_up: bool = True) -> N
         return
     cancel_children(row.uuid, message)
     signals.ended(row.uuid, "failed", message)
-    if isinstance(row.data, dict) and isinstance(row.data.get("action_id"), int):
-        instance_actions.action_finished(row.data["action_id"], message)
-    if row.subject_kind == "server" and InstanceRow.one("uuid", row.subject) is not None:
-        set_instance(row.subject, vm_state=VmState.ERROR, task_state=None)
-        record_fault(row.subject, message, None)
+    hooks = kinds.hooks_for(row) if clean_up else kinds.FALLBACKS.get(row.subject_kind, kinds.BaseKind)
+    hooks.record_failure(row, message)
+    hooks.mark_subject_failed(row, message)
     if clean_up:
         wind_up(OperationRow.known("uuid", row.uuid), message)
     elif isinstance(row.data, dict):

@@ -42,12 +42,6 @@ def begin(
     )
 
 
-def about(row: OperationRow) -> dict[str, Any]:
-    """Whose work an operation is, for its log lines and the calls it makes."""
-    ids = {"request_id": row.request_id, "project_id": row.project_id, "user_id": row.user_id}
-    return {**ids, **propagation.carried(row.data)}
-
-
 def record_action(name: str, instance_uuid: str, context: RequestContext, *, finished: bool = False) -> ActionRow:
     """Record an action row alone (lock and others that are done when answered, the newest of which are kept)."""
     if finished:

@@ -87,15 +87,37 @@ class ServerAction:
         return {"": self.task} if isinstance(self.task, Task) else self.task
 
 
-class Kind:
-    """What the class of an operation declares."""
+class BaseKind:
+    """The declarations of any operation, and the hooks that need only its row. The hooks run inside a transaction."""
 
     kind: ClassVar[str] = ""  # its name in the store
-    subject_kind: ClassVar[str] = "server"  # or volume: see `volume/operations`
+    subject_kind: ClassVar[str] = ""  # The type of resource that it works on, such as "server" or "volume".
+    undo: ClassVar[dict[str, str]] = {}  # step -> the method that is its way back; without any it can't be cancelled
+
+    @classmethod
+    def abandoned(cls, row: OperationRow) -> None:
+        """In the transaction in which it fails or is superseded, begun or not: give up the rows that `accept` made."""
+
+    @classmethod
+    def send_notification(cls, row: OperationRow, phase: str, error: str | None = None) -> None:
+        """Send the notification for the phase "start", "end" or "error"."""
+
+    @classmethod
+    def record_failure(cls, row: OperationRow, message: str) -> None:
+        """Record in the subject's history that the operation failed, was cancelled or was superseded."""
+
+    @classmethod
+    def mark_subject_failed(cls, row: OperationRow, message: str) -> None:
+        """Put the subject into an error state, because the operation cannot run or cannot record its result."""
+
+
+class Kind(BaseKind):
+    """The additional declarations of an operation on a server."""
+
+    subject_kind: ClassVar[str] = "server"
     shown_as: ClassVar[str] = ""  # in os-instance-actions, where it is another
     notified_as: ClassVar[str] = ""  # in instance.NAME.start, .end and .error, where it is another
     actions: ClassVar[tuple[ServerAction, ...]] = ()  # that begin it
-    undo: ClassVar[dict[str, str]] = {}  # step -> the method that is its way back; without any it can't be cancelled
     survives_reboot: ClassVar[bool] = False  # a hard reboot waits for it, and does not end it
     starts_guest: ClassVar[bool] = False  # a host may start the server's guest while it is under way
     rests: ClassVar[tuple[VmState, PowerState] | None] = None  # how it leaves a server, and how the host then finds it
@@ -107,27 +129,41 @@ class Kind:
         return {}
 
     @classmethod
-    def abandoned(cls, row: OperationRow) -> None:
-        """In the transaction in which it fails or is superseded, begun or not: give up the rows that `accept` made."""
-
-    @classmethod
     def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
         return "InstanceActionPayload", "1.8", {}
 
 
+PACKAGES = ("nova0.controller.compute.operations", "nova0.controller.volume.operations")
+FALLBACKS: dict[str, type[BaseKind]] = {}  # By subject kind: the hooks for operations that this version does not know.
+
+
 @cache
-def known() -> dict[str, type[Kind]]:
-    """Every operation there is, by its kind."""
-    packages = ("nova0.controller.compute.operations", "nova0.controller.volume.operations")
-    return {kind.kind: kind for package in packages for module in plugins.modules(package) for kind in _of(module)}
+def known() -> dict[str, type[Any]]:
+    """Return the class of every operation, by its kind."""
+    return {kind.kind: kind for package in PACKAGES for module in plugins.modules(package) for kind in _of(module)}
+
+
+def server_kinds() -> dict[str, type[Kind]]:
+    """Return the classes of the operations on servers, by their kind."""
+    return {name: kind for name, kind in known().items() if issubclass(kind, Kind)}
+
+
+def hooks_for(row: OperationRow) -> type[BaseKind]:
+    """Return the class of a stored operation, or the fallback for its subject if the kind is unknown."""
+    return known().get(row.kind) or FALLBACKS.get(row.subject_kind, BaseKind)
 
 
 def server_actions() -> dict[str, tuple[str, ServerAction]]:
     """All server actions that begin an operation: name -> its kind, and the action."""
-    return {action.name: (kind.kind, action) for kind in known().values() for action in kind.actions}
+    return {action.name: (kind.kind, action) for kind in server_kinds().values() for action in kind.actions}
 
 
-def _of(module: Any) -> Iterator[type[Kind]]:
+def _of(module: Any) -> Iterator[type[BaseKind]]:
     for value in vars(module).values():
-        if isinstance(value, type) and issubclass(value, Kind) and value.kind and value.__module__ == module.__name__:
+        if (
+            isinstance(value, type)
+            and issubclass(value, BaseKind)
+            and value.kind
+            and value.__module__ == module.__name__
+        ):
             yield value

@@ -13,7 +13,7 @@ import logging
 
 from gevent.pool import Pool
 
-from nova0.controller.conductor.operation import OperationContext
+from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.reports import still_unassigned
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import DebtRow

@@ -75,7 +75,7 @@ def differing(host: str, guests: list[GuestInfo]) -> list[GuestInfo]:
     ).where(InstanceRow.uuid.in_([guest.uuid for guest in guests]))
     reported = {guest.uuid: guest.generation for guest in guests}
     known = {uuid: tuple(state) for uuid, *state, generation in columns.tuples() if generation >= reported[uuid]}
-    here = {(host, *kind.rests) for kind in kinds.known().values() if kind.rests}
+    here = {(host, *kind.rests) for kind in kinds.server_kinds().values() if kind.rests}
     return [guest for guest in guests if known.get(guest.uuid) not in here or known[guest.uuid][2] != guest.power_state]
 
 

@@ -6,7 +6,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
-from nova0.controller.conductor.operation import Failed, Operation, RetryAfter
+from nova0.controller.conductor.base import Failed, Operation, RetryAfter
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.objects.errors import NoValidHost

@@ -12,6 +12,7 @@ from nova0.controller.compute.operations.reboot import Reboot
 from nova0.controller.conductor import engine, signals
 from nova0.controller.db.compute_tables import ActionRow, FaultRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.notifications import outbox
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import VmState
 from tests import stores
@@ -133,7 +134,7 @@ def test_an_operation_that_cannot_be_started_ends_in_a_fault(cloud, monkeypatch)
         raise KeyError("action_id")
 
     monkeypatch.setattr(engine, "LOOK_S", 0.01)
-    monkeypatch.setattr(engine.outbox, "of_operation", fail)  # The cleanup of a failed operation calls it, too.
+    monkeypatch.setattr(outbox, "of_operation", fail)  # The cleanup of a failed operation calls it, too.
     uuid = cloud.boot()
     assert cloud.settled(uuid).vm_state == VmState.ERROR and "boot cannot be resumed" in faults(cloud, uuid)[0]
     assert not cloud.store.read(lambda: OperationRow.where("finished_at IS NULL"))

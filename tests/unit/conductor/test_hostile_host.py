@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from gevent.event import Event
 
-from nova0.controller.conductor import engine, execution, operation
+from nova0.controller.conductor import base, engine, execution, operation
 from nova0.mesh.errors import BadArguments, Cancelled, OutcomeUnknown
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
@@ -16,7 +16,7 @@ from tests.waiting import wait_until
 
 @pytest.mark.parametrize("error", [OutcomeUnknown("x"), Cancelled("x"), BadArguments("x", used=True)], ids=str)
 def test_a_host_that_has_itself_asked_again_without_end_is_left(cloud, monkeypatch, error):
-    monkeypatch.setattr(operation, "ASK_AGAIN_MOST_S", 0.01)
+    monkeypatch.setattr(base, "ASK_AGAIN_MOST_S", 0.01)
     evil = cloud.host("evil", memory_mb=16384, vcpus=16)
     cloud.host("good")
 
@@ -33,7 +33,7 @@ def test_a_host_that_has_itself_asked_again_without_end_is_left(cloud, monkeypat
 def test_a_host_that_never_ends_what_it_is_asked_keeps_no_boot_elsewhere_waiting(cloud, monkeypatch):
     """threat: a host that promises much room, and holds every operation that the controller has under way."""
     cloud.crash()
-    for module in (engine, operation):
+    for module in (engine, base):
         monkeypatch.setattr(module, "AT_ONCE", 8)
     monkeypatch.setattr(execution, "ENOUGH_S", 0.2)
     cloud.open()

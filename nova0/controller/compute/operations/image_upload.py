@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from nova0.controller.conductor.operation import (
+from nova0.controller.conductor.base import (
     Failed,
     Operation,
 )

@@ -61,7 +61,7 @@ class Reboot(PowerOperation):
     @classmethod
     def end_others(cls, row: OperationRow) -> list[str]:
         """Only a hard one does. What waits goes on waiting, and a change of its interfaces is waited for."""
-        spared = tuple(name for name, kind in kinds.known().items() if kind.survives_reboot)
+        spared = tuple(name for name, kind in kinds.server_kinds().items() if kind.survives_reboot)
         ended = supersede(row.subject, by=row.uuid, before=row.id, states=UNDER_WAY, spared=spared)
         if ended:
             raised = InstanceRow.update(generation=InstanceRow.generation + 1)

@@ -15,7 +15,7 @@ from typing import ClassVar
 import msgspec
 
 from nova0.controller.api.validation import MOST_PROPERTIES
-from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.image_tables import ImageRemovalRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones

@@ -8,14 +8,25 @@ from typing import Any, ClassVar
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.conductor import instance_actions
-from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilent, Operation, RetryAfter, Wait
+from nova0.controller.conductor.base import (
+    Commit,
+    Done,
+    Failed,
+    HostSilent,
+    Operation,
+    RetryAfter,
+    StateT,
+    Wait,
+    call_context,
+)
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow
+from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
 from nova0.objects.volume import VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
@@ -39,7 +50,7 @@ COPY_S = 86_400.0  # for a call that copies a whole volume, as long as its host 
 COPIES = ("create", "revert", "reimage", "make_copy", "offer_copy", "take_copy")
 
 
-class VolumeOperation(Operation):
+class VolumeOperation(Operation[StateT]):
     """`order` raises the generation, so that no call of an earlier operation does anything from then on."""
 
     subject_kind = "volume"
@@ -52,8 +63,9 @@ class VolumeOperation(Operation):
     def order(self) -> Done:
         return Done(commit=self.raise_generation)
 
-    def progress(self, value: Any) -> None:
-        """A volume has no column for it."""
+    def _call_failed(self, host: str, method: str, error: MeshError) -> None:
+        if is_own_fault(method, error):
+            self.context.scheduler.failed(host)
 
     def raise_generation(self, above: int = 0) -> None:
         VolumeRow.change({"id": self.uuid}, generation=max(self.stored().generation, above) + 1)
@@ -78,7 +90,7 @@ class VolumeOperation(Operation):
         return wrapping.unwrap(self.context.state_dir, wrapped) if wrapped else None
 
     def host(self, name: str, method: str, on_progress: Callable[[Any], None] | None = None) -> Any:
-        about = instance_actions.about(self.row)
+        about = call_context(self.row)
         return self.context.bus.stub(
             VolumeAPI,
             name,

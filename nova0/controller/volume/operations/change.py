@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from nova0.controller.conductor.operation import Commit, Done, HostSilent, RetryAfter
+from nova0.controller.conductor.base import Commit, Done, HostSilent, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.base import VolumeOperation

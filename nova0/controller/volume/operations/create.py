@@ -3,7 +3,7 @@ whatever the host has of it."""
 
 from __future__ import annotations
 
-from nova0.controller.conductor.operation import Done, Failed, RetryAfter
+from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
 from nova0.controller.volume import attachments, types, work

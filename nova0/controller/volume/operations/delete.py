@@ -10,7 +10,7 @@ import logging
 
 import msgspec
 
-from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications

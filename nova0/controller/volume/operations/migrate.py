@@ -14,7 +14,7 @@ import msgspec
 
 from nova0.controller.compute import server_actions
 from nova0.controller.compute.operations.swap_volume import SWAP
-from nova0.controller.conductor.operation import (
+from nova0.controller.conductor.base import (
     PROGRESS_EVERY_S,
     Commit,
     Done,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones
 from nova0.controller.recovery import staging

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from nova0.controller.conductor.operation import Done, Failed, RetryAfter
+from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import usage
 from nova0.controller.volume.operations.base import VolumeOperation
