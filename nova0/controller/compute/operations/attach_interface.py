@@ -5,14 +5,15 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-from typing import Any
+from typing import Any, Unpack
 
 import msgspec
 from msgspec.structs import replace
 
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.network import limits, ports
-from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
+from nova0.controller.conductor.base import CallOptions
 from nova0.controller.conductor.kinds import Task, on_a_host
 from nova0.controller.conductor.operation import (
     UNDO_TIMEOUT_S,
@@ -20,7 +21,7 @@ from nova0.controller.conductor.operation import (
     Failed,
     HostHasEnough,
     HostSilent,
-    Operation,
+    ServerOperation,
     raise_generation,
     set_instance,
 )
@@ -44,7 +45,11 @@ HAS_A_GUEST = on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED)
 ATTACH = Task(name="attach_interface", allowed=HAS_A_GUEST, state=None)
 
 
-class AttachInterface(StagedOperation):
+class InterfaceState(StagedState):
+    port_id: str = ""
+
+
+class AttachInterface(StagedOperation[InterfaceState]):
     kind = "attach_interface"
     notified_as = "interface_attach"
     survives_reboot = True
@@ -75,7 +80,7 @@ class AttachInterface(StagedOperation):
     def attach(self) -> Done:
         row, host = self.placed()
         try:
-            self.ask(host, "attach_interface", self.uuid, row.generation, self.data["port_id"])
+            self.compute(host).attach_interface(self.uuid, row.generation, self.state.port_id)
         except HostSilent:
             return Done(commit=lambda: self.give_back(row), no_return=True)
         return Done(no_return=True)
@@ -100,16 +105,16 @@ class AttachInterface(StagedOperation):
         owe_attach(self, row)
 
 
-def owe_attach(operation: Operation, row: InstanceRow) -> None:
+def owe_attach(operation: ServerOperation[InterfaceState], row: InstanceRow) -> None:
     """In a transaction: the port stays the server's, so its guest is to have it."""
-    debts.owe(row.host or "", "attach_interface", row.uuid, row.generation, operation.data["port_id"])
+    debts.owe(row.host or "", "attach_interface", row.uuid, row.generation, operation.state.port_id)
 
 
-def detach(operation: Operation, **how: Any) -> None:
+def detach(operation: ServerOperation[InterfaceState], **how: Unpack[CallOptions]) -> None:
     """Have the host take the operation's port from the guest, if it is the server's."""
     row, host = operation.placed()
     for port in operation.context.store.read(lambda: _ports(operation.row)):
-        operation.ask(host, "detach_interface", row.uuid, row.generation, port, **how)
+        operation.compute(host, **how).detach_interface(row.uuid, row.generation, port)
 
 
 def release(operation: OperationRow) -> None:
@@ -125,7 +130,7 @@ def release(operation: OperationRow) -> None:
 def _ports(operation: OperationRow) -> list[Port]:
     """The operation's, or none where it is not the server's."""
     attached = networks.ports_of_each([operation.subject], rules=False)[operation.subject]
-    return [port for port in attached if port.id == operation.data.get("port_id")]
+    return [port for port in attached if port.id == InterfaceState.of(operation.data).port_id]
 
 
 def _entry(row: InstanceRow, context: RequestContext, body: dict[str, Any]) -> dict[str, Any]:

@@ -4,9 +4,9 @@ not it has."""
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
-from nova0.controller.compute.operations.staged import StagedOperation, close_exports
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState, close_exports
 from nova0.controller.conductor.kinds import Payload, Rule, Task
 from nova0.controller.conductor.operation import Done, Failed, raise_generation
 from nova0.controller.context import RequestContext
@@ -30,9 +30,15 @@ ATTACH = Task(
 )
 
 
-class ChangeVolume(StagedOperation):
-    """In `data`: `attachment_id` and `volume_id`."""
+class AttachmentState(StagedState):
+    attachment_id: str = ""
+    volume_id: str = ""
 
+
+AttachmentStateT = TypeVar("AttachmentStateT", bound=AttachmentState)
+
+
+class ChangeVolume(StagedOperation[AttachmentStateT]):
     survives_reboot = True
     undo: ClassVar[dict[str, str]] = {"record": "roll_back"}
     during: ClassVar[str]  # the attachment's status
@@ -51,9 +57,9 @@ class ChangeVolume(StagedOperation):
         """At a new generation, so that the next start defines its guest again."""
 
         def commit() -> None:
-            if VolumeAttachmentRow.one("id", self.data["attachment_id"]) is None:
-                raise Failed(f"volume {self.data['volume_id']} is no longer reserved for the server")
-            attachments.set_status(self.data["attachment_id"], self.during)
+            if VolumeAttachmentRow.one("id", self.state.attachment_id) is None:
+                raise Failed(f"volume {self.state.volume_id} is no longer reserved for the server")
+            attachments.set_status(self.state.attachment_id, self.during)
             raise_generation(self.uuid)
 
         return Done(commit=commit)
@@ -62,19 +68,19 @@ class ChangeVolume(StagedOperation):
         """A server that is on no host gets its volumes on its next."""
         row = self.instance()
         if row.host:
-            self.ask(row.host, "change_volumes", self.uuid, row.generation)
+            self.compute(row.host).change_volumes(self.uuid, row.generation)
 
     def owe_change(self, row: InstanceRow) -> None:
         debts.owe(row.host or "", "change_volumes", self.uuid, row.generation)
 
     def withdraw_exports(self) -> None:
-        exports.withdraw(VolumeExportRow.attachment_id == self.data["attachment_id"])
+        exports.withdraw(VolumeExportRow.attachment_id == self.state.attachment_id)
 
     def tell_networks(self) -> None:
         """Nothing of them changes."""
 
 
-class AttachVolume(ChangeVolume):
+class AttachVolume(ChangeVolume[AttachmentState]):
     kind = "attach_volume"
     notified_as = "volume_attach"
     steps = ("begin", "record", "attach", "finish")
@@ -92,11 +98,11 @@ class AttachVolume(ChangeVolume):
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         if not row.past_return:
-            attachments.remove(row.data.get("attachment_id", ""))
+            attachments.remove(cls.state_of(row).attachment_id)
 
     def attach(self) -> Done:
         self.tell_host()
-        return Done(commit=lambda: attachments.complete(self.data["attachment_id"]), no_return=True)
+        return Done(commit=lambda: attachments.complete(self.state.attachment_id), no_return=True)
 
     def roll_back(self) -> Done:
         super().roll_back()
@@ -105,5 +111,5 @@ class AttachVolume(ChangeVolume):
         return Done()
 
     def give_back(self, row: InstanceRow) -> None:
-        attachments.set_status(self.data["attachment_id"], "reserved")
+        attachments.set_status(self.state.attachment_id, "reserved")
         self.owe_change(row)

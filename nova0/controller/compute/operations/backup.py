@@ -45,11 +45,12 @@ class Backup(Snapshot):
 
     def uploaded(self) -> None:
         """Only images of its project count, and protected ones stay. The new one is first whatever the clock says."""
-        new = ImageRow.known("id", self.data["image_id"])
-        marks = {"instance_uuid": self.uuid, "image_type": "backup", "backup_type": self.data["backup_type"]}
+        assert self.state.rotation is not None
+        new = ImageRow.known("id", self.state.image_id)
+        marks = {"instance_uuid": self.uuid, "image_type": "backup", "backup_type": self.state.backup_type}
         alike = ImageRow.select().where(
             ImageRow.owner == new.owner, ImageRow.status == "active", ImageRow.properties.has_items(marks)
         )
-        for old in sorted(alike, key=lambda one: (one.id != new.id, -one.created_at))[int(self.data["rotation"]) :]:
+        for old in sorted(alike, key=lambda one: (one.id != new.id, -one.created_at))[int(self.state.rotation) :]:
             if not old.protected:
                 catalogue.delete(old.id)

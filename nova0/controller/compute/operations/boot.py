@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 
 import msgspec
 from gevent.event import Event
+from msgspec import field
 
 from nova0.config import CONF
 from nova0.controller.conductor import start_permission
@@ -26,14 +27,15 @@ from nova0.controller.conductor.operation import (
     Failed,
     HostHasEnough,
     HostSilent,
-    Operation,
     RetryAfter,
+    ServerOperation,
     StepAgain,
     finish_action,
     message_of,
     record_fault,
     set_instance,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.store import after_commit
@@ -60,8 +62,18 @@ VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
 SETTLE_LOOK_S = 2.0  # how often a silent host that may have started a guest is asked
 
 
+class BootState(State):
+    batch: str = ""  # The reservation ID, if several servers were requested together.
+    min_count: int = field(name="at_least", default=1)
+    tried: list[str] = field(default_factory=list)  # The hosts on which the boot failed.
+    reasons: list[str] = field(default_factory=list)  # The error of each of those hosts.
+    not_cleaned: list[str] = field(default_factory=list)  # The hosts that may still have a disk of the server.
+    database_outages: int = field(name="unavailable", default=0)
+    power_state: int = PowerState.RUNNING
+
+
 @dataclass
-class Boot(Operation):
+class Boot(ServerOperation[BootState]):
     kind = "boot"
     shown_as = notified_as = "create"
     starts_guest = True
@@ -92,7 +104,7 @@ class Boot(Operation):
         if mine:  # with the others of its batch
             return Done(commit=lambda: set_instance(self.uuid, task_state=TaskState.NETWORKING))
         try:
-            chosen = scheduler.select_many(requests, int(self.data.get("at_least", 1)) - placed)
+            chosen = scheduler.select_many(requests, self.state.min_count - placed)
         except NoValidHost:
             if scheduler.still_gathering():
                 return RetryAfter(seconds=0.5)  # hosts have not been heard since our own start: wait for them
@@ -157,10 +169,10 @@ class Boot(Operation):
         row, host = self.placed()
         instance, views = self._plan()
         try:
-            self.ask(host, "prepare", instance, views, on_progress=self.progress)
+            self.compute(host, on_progress=self.progress).prepare(instance, views)
         except ControllerUnavailable:  # it asked us for the image while our store was away: no fault of that host's
-            self.data["unavailable"] = self.data.get("unavailable", 0) + 1
-            if self.data["unavailable"] > STORE_TRIES:
+            self.state.database_outages += 1
+            if self.state.database_outages > STORE_TRIES:
                 return self._elsewhere(
                     row, Failed(f"{host} repeatedly reported that the controller's database is unavailable")
                 )
@@ -174,14 +186,14 @@ class Boot(Operation):
         """The host asks for permission, then starts the guest."""
         row, host = self.placed()
         try:
-            found = self.ask_to_start(host, "start", self.uuid, row.generation)
+            found = self.starting(host).start(self.uuid, row.generation)
         except HostSilent as error:
             if not self.context.store.read(lambda: start_permission.held(self.uuid, host)):
                 return self._elsewhere(row, error)
             return self._unsettled(row, error)
         except MeshError as error:
             return self._elsewhere(row, error)
-        self.data["power_state"] = int(found.power_state)
+        self.state.power_state = int(found.power_state)
         return Done()
 
     def finish(self) -> Done:
@@ -192,7 +204,7 @@ class Boot(Operation):
                 self.uuid,
                 vm_state=VmState.ACTIVE,
                 task_state=None,
-                power_state=self.data.get("power_state", PowerState.RUNNING),
+                power_state=self.state.power_state,
                 launched_at=now(),
                 progress=100,
                 admin_password=None,  # its guest has it; nobody else needs it any more
@@ -214,12 +226,12 @@ class Boot(Operation):
         if fenced:
             return self._elsewhere(row, Failed(f"{host} was fenced"))
         try:
-            found = self.ask(host, "inspect", self.uuid, timeout_s=0)
+            found = self.compute(host, timeout_s=0).inspect(self.uuid)
         except HostSilent:
             return RetryAfter(seconds=SETTLE_LOOK_S)
         commit: Commit = lambda: set_instance(self.uuid, vm_state=VmState.BUILDING, task_state=TaskState.SPAWNING)  # noqa: E731
         if found is not None and found.power_state == PowerState.RUNNING:
-            self.data["power_state"] = int(found.power_state)
+            self.state.power_state = int(found.power_state)
             return Done(next="finish", commit=commit)
         self.next_round()
         return Done(next="prepare" if found is None else "start", commit=commit)
@@ -228,10 +240,10 @@ class Boot(Operation):
         row = self.instance()
         message = message_of(error)
         details = str(getattr(error, "data", {}).get("trace", message))
-        if isinstance(error, NoValidHost) and self.data.get("reasons"):  # hosts that were chosen know why
-            refused = "; ".join(self.data["reasons"])
+        if isinstance(error, NoValidHost) and self.state.reasons:  # hosts that were chosen know why
+            refused = "; ".join(self.state.reasons)
             message, details = refused, f"{refused}\n{message}\n{details}"
-        together = self.step == "schedule" and not self.data.get("tried") and self.data.get("batch")
+        together = self.step == "schedule" and not self.state.tried and self.state.batch
         if not together:
             self._clean(row)
 
@@ -262,7 +274,7 @@ class Boot(Operation):
     def _wait_for_the_batch(self) -> None:
         """One boot at a time decides for those asked for together; the others then see what it did.
         This only saves work: between conductors the commits decide."""
-        batch = self.data.get("batch")
+        batch = self.state.batch
         while batch and batch in self._deciding:
             self._deciding[batch].wait()
         if batch:
@@ -272,7 +284,7 @@ class Boot(Operation):
     def step_ended(self) -> None:
         if self._decides:
             self._decides = False
-            self._deciding.pop(self.data["batch"]).set()
+            self._deciding.pop(self.state.batch).set()
         unclaimed, self._unclaimed = self._unclaimed, None
         if unclaimed:
             self.context.scheduler.claims_lost(*unclaimed)
@@ -280,9 +292,9 @@ class Boot(Operation):
     def _requests(self) -> tuple[list[Request], int, bool]:
         """This server's request first, then those of the servers asked for with it that have no host yet; how
         many of them have one; whether this one has."""
-        tried = tuple(self.data.get("tried", ()))
+        tried = tuple(self.state.tried)
         row = InstanceRow.known("uuid", self.uuid)
-        mine, batch = Request.of(row, tried=tried), self.data.get("batch")
+        mine, batch = Request.of(row, tried=tried), self.state.batch
         if not batch or tried:
             return [mine], 0, False
         others = InstanceRow.select().where(
@@ -304,9 +316,9 @@ class Boot(Operation):
 
     def _elsewhere(self, row: InstanceRow, error: MeshError) -> Done:
         """This host can't: undo there, and try another, or give up with every host's reason."""
-        reasons = [*self.data.get("reasons", []), error.message[:MOST_DETAILS]]
-        tried = [*self.data.get("tried", []), row.host]
-        self.data |= {"reasons": reasons, "tried": tried}
+        reasons = [*self.state.reasons, error.message[:MOST_DETAILS]]
+        tried = [*self.state.tried, str(row.host)]
+        self.state.reasons, self.state.tried = reasons, tried
         log.warning("%s of %s on %s: %s", self.kind, self.uuid, row.host, error.message)
         if not isinstance(error, ImageUnusable | VolumeError) and not is_own_fault(
             self.step, error
@@ -349,19 +361,19 @@ class Boot(Operation):
         if not row.host:
             return
         try:
-            self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=2.0)
+            self.compute(row.host, timeout_s=2.0).delete(self.uuid, row.generation)
         except HostHasEnough:
             log.warning("%s is busy: cleanup of %s is deferred until the next reconciliation", row.host, self.uuid)
         except MeshError as error:
             log.warning("%s: cleanup of %s is deferred until the host returns: %s", row.host, self.uuid, error.message)
         else:
             return
-        self.data["not_cleaned"] = [*self.data.get("not_cleaned", []), row.host]
+        self.state.not_cleaned = [*self.state.not_cleaned, row.host]
 
     def _owe_drops(self) -> None:
         """In the last transaction. No comparison would remove the disk on such a host if the server moved there
         first."""
-        for host in dict.fromkeys(self.data.get("not_cleaned", ())):
+        for host in dict.fromkeys(self.state.not_cleaned):
             row, there = InstanceRow.known("uuid", self.uuid), HostRow.one("host", host)
             if there is not None and host != row.host:
                 disk = disk_on(there.state.get("shared_storage", ""), row.spec.disk)

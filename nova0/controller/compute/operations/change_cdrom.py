@@ -6,10 +6,11 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 import msgspec
+from msgspec import field
 from msgspec.structs import replace
 
 from nova0.controller.compute import boot_image, create
-from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.kinds import Task, on_a_host
 from nova0.controller.conductor.operation import Done, raise_generation, set_instance
 from nova0.controller.context import RequestContext
@@ -29,9 +30,13 @@ CHANGE = Task(
 )
 
 
-class ChangeCdrom(StagedOperation):
-    """In `data`: `cdrom`, the drive that is to be, and what it `was`; `images`, the id of a CD that is put in."""
+class CdromState(StagedState):
+    cdrom: Cdrom | None = None
+    previous: Cdrom | None = field(name="was", default=None)
+    images: list[str] = field(default_factory=list)  # The ID of the inserted image, which the host may fetch.
 
+
+class ChangeCdrom(StagedOperation[CdromState]):
     kind = "change_cdrom"
     steps = ("begin", "fetch_image", "record", "change", "finish")
     undo: ClassVar[dict[str, str]] = {"record": "roll_back"}
@@ -58,32 +63,31 @@ class ChangeCdrom(StagedOperation):
         return msgspec.to_builtins({"cdrom": wanted, "was": was, "images": [image_id] if image_id else []})
 
     def fetch_image(self) -> Done:
-        if self.data["images"]:
-            image = msgspec.convert(self.data["cdrom"]["image"], ImageRef)
-            self.ask(self.placed()[1], "cache_image", image, on_progress=self.progress)
+        if self.state.images and self.state.cdrom and (image := self.state.cdrom.image):
+            self.compute(self.placed()[1], on_progress=self.progress).cache_image(image)
         return Done()
 
     def record(self) -> Done:
         """At a new generation, so that the next start defines its guest again, with the boot order."""
 
         def commit() -> None:
-            self._keep(self.data["cdrom"])
+            self._keep(self.state.cdrom)
             raise_generation(self.uuid)
 
         return Done(commit=commit)
 
     def change(self) -> Done:
         row, host = self.placed()
-        self.ask(host, "change_cdrom", self.uuid, row.generation)
+        self.compute(host).change_cdrom(self.uuid, row.generation)
         return Done(no_return=True)
 
     def give_back(self, row: InstanceRow) -> None:
-        self._keep(self.data["was"])
+        self._keep(self.state.previous)
         debts.owe(row.host or "", "change_cdrom", self.uuid, row.generation)
 
-    def _keep(self, cdrom: dict[str, Any] | None) -> None:
+    def _keep(self, cdrom: Cdrom | None) -> None:
         spec = InstanceRow.known("uuid", self.uuid).spec
-        set_instance(self.uuid, spec=replace(spec, cdrom=msgspec.convert(cdrom, Cdrom) if cdrom else None))
+        set_instance(self.uuid, spec=replace(spec, cdrom=cdrom))
 
 
 def _iso(image_id: str, context: RequestContext) -> ImageRef:

@@ -13,13 +13,18 @@ from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
 from nova0.controller.api import validation as v
 from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
-from nova0.controller.conductor.operation import Commit, Done, Operation, finish_action, set_instance
+from nova0.controller.conductor.operation import Commit, Done, ServerOperation, finish_action, set_instance
+from nova0.controller.conductor.state import State
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.objects.states import TaskState, VmState
 
 
-class ChangePassword(Operation):
+class PasswordState(State, kw_only=True):
+    secret: str  # The new password.
+
+
+class ChangePassword(ServerOperation[PasswordState]):
     kind = "change_password"
     shown_as = "changePassword"
     steps = ("set_admin_password",)
@@ -38,8 +43,8 @@ class ChangePassword(Operation):
 
     def set_admin_password(self) -> Done:
         row, host = self.placed()
-        self.ask(host, "set_admin_password", self.uuid, row.generation, self.data["secret"])
-        encrypted = _encrypted(self.data["secret"], row.spec.keypair.public_key) if row.spec.keypair else None
+        self.compute(host).set_admin_password(self.uuid, row.generation, self.state.secret)
+        encrypted = _encrypted(self.state.secret, row.spec.keypair.public_key) if row.spec.keypair else None
 
         def commit() -> None:
             set_instance(self.uuid, task_state=None, encrypted_password=encrypted)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute.operations.staged import StagedOperation
+from msgspec import field
+
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed
 from nova0.controller.context import RequestContext
@@ -17,7 +19,11 @@ from nova0.objects.states import TaskState, VmState
 CONFIRM = Task(name="confirmResize", allowed=on_a_host(VmState.RESIZED), state=TaskState.RESIZE_CONFIRMING)
 
 
-class ConfirmResize(StagedOperation):
+class ConfirmState(StagedState):
+    migration_id: str = field(name="migration", default="")
+
+
+class ConfirmResize(StagedOperation[ConfirmState]):
     kind = "confirm_resize"
     shown_as = "confirmResize"
     notified_as = "resize_confirm"
@@ -34,12 +40,12 @@ class ConfirmResize(StagedOperation):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        migrations.set_status(row.data.get("migration", ""), "finished", was=("confirming",))
+        migrations.set_status(cls.state_of(row).migration_id, "finished", was=("confirming",))
 
     def release(self) -> Done:
         """Only if the new host says that it has the guest: else the old disk may be the only one."""
         row, host = self.placed()
-        found = self.ask(host, "inspect", self.uuid)
+        found = self.compute(host).inspect(self.uuid)
         if found is None:
             raise Failed(f"the server's guest was not found on {host}: revert the resize")
         if found.generation > row.generation:
@@ -48,7 +54,7 @@ class ConfirmResize(StagedOperation):
             )
 
         def commit() -> None:
-            migration = MigrationRow.known("uuid", self.data["migration"])
+            migration = MigrationRow.known("uuid", self.state.migration_id)
             # Also the target: one that never started it learns its generation by this.
             for one in dict.fromkeys((host, migration.source_compute)):
                 debts.owe(one, "drop_disk", self.uuid, row.generation, migration.old_disk)
@@ -58,4 +64,4 @@ class ConfirmResize(StagedOperation):
         return Done(commit=commit, no_return=True)
 
     def finished(self) -> None:
-        self.rest(VmState.ACTIVE if self.data["ran"] else VmState.STOPPED)
+        self.rest(VmState.ACTIVE if self.state.was_running else VmState.STOPPED)

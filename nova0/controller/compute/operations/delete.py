@@ -18,13 +18,14 @@ from nova0.controller.conductor.operation import (
     Commit,
     Done,
     HostSilent,
-    Operation,
     RetryAfter,
+    ServerOperation,
     finish_action,
     message_of,
     record_fault,
     set_instance,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
 from nova0.controller.hosts import migrations
@@ -49,7 +50,11 @@ DELETE = Task(
 )
 
 
-class Delete(Operation):
+class DeleteState(State):
+    error: str = ""  # The latest error from the host.
+
+
+class Delete(ServerOperation[DeleteState]):
     kind = "delete"
     actions = (ServerAction(name="forceDelete", task=DELETE),)
     steps = ("supersede", "unhost", "release")
@@ -73,7 +78,7 @@ class Delete(Operation):
         outcome: Done | RetryAfter = Done()
         try:
             if row.host:
-                self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=TIMEOUT_S)
+                self.compute(row.host, timeout_s=TIMEOUT_S).delete(self.uuid, row.generation)
         except HostSilent:
             outcome = RetryAfter(seconds=LOOK_S, commit=self._hide, next="await_host")
         if self.context.store.read(lambda: attachments.of_server(self.uuid)):  # before they are free for others
@@ -87,12 +92,12 @@ class Delete(Operation):
         if self.context.store.read(lambda: _gone_for_good(host)):
             return Done(next="release")
         try:
-            self.ask(host, "delete", self.uuid, row.generation, timeout_s=0)
+            self.compute(host, timeout_s=0).delete(self.uuid, row.generation)
         except HostSilent:
             return RetryAfter(seconds=LOOK_S)
         except MeshError as error:
             self.next_round()
-            self.data["error"] = error.message
+            self.state.error = error.message
             return RetryAfter(seconds=LOOK_S * 10)
         return Done(next="release")
 

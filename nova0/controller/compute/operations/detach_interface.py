@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute.operations.attach_interface import HAS_A_GUEST, detach, owe_attach, release
+from nova0.controller.compute.operations.attach_interface import (
+    HAS_A_GUEST,
+    InterfaceState,
+    detach,
+    owe_attach,
+    release,
+)
 from nova0.controller.compute.operations.staged import StagedOperation
 from nova0.controller.conductor.kinds import Task
 from nova0.controller.conductor.operation import Done
@@ -16,7 +22,7 @@ from nova0.controller.network import facade as networks
 DETACH = Task(name="detach_interface", allowed=HAS_A_GUEST, state=None)
 
 
-class DetachInterface(StagedOperation):
+class DetachInterface(StagedOperation[InterfaceState]):
     kind = "detach_interface"
     notified_as = "interface_detach"
     survives_reboot = True

@@ -6,7 +6,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from nova0.controller.compute.operations.attach_volume import TAKES_VOLUMES, ChangeVolume
+from nova0.controller.compute.operations.attach_volume import TAKES_VOLUMES, AttachmentState, ChangeVolume
 from nova0.controller.compute.operations.staged import close_exports
 from nova0.controller.conductor.kinds import Rule, Task
 from nova0.controller.conductor.operation import Done, HostSilent
@@ -23,7 +23,7 @@ from nova0.objects.states import VmState
 DETACH = Task(name="detach_volume", allowed=Rule(vm_states=TAKES_VOLUMES | {VmState.PAUSED, VmState.ERROR}), state=None)
 
 
-class DetachVolume(ChangeVolume):
+class DetachVolume(ChangeVolume[AttachmentState]):
     kind = "detach_volume"
     notified_as = "volume_detach"
     steps = ("begin", "record", "detach", "close", "finish")
@@ -46,10 +46,10 @@ class DetachVolume(ChangeVolume):
     def abandoned(cls, row: OperationRow) -> None:
         """One that the server's delete has overtaken still saves the volume."""
         if row.past_return:
-            attachments.remove(row.data["attachment_id"])
+            attachments.remove(cls.state_of(row).attachment_id)
         elif OperationRow.where(f"subject = ? AND kind = 'delete' AND state IN {UNFINISHED}", row.subject):
-            VolumeAttachmentRow.change({"id": row.data["attachment_id"]}, delete_on_termination=False)
-        attachments.settle(row.data["volume_id"])
+            VolumeAttachmentRow.change({"id": cls.state_of(row).attachment_id}, delete_on_termination=False)
+        attachments.settle(cls.state_of(row).volume_id)
 
     def detach(self) -> Done:
         owes = False
@@ -72,10 +72,10 @@ class DetachVolume(ChangeVolume):
     def close(self) -> Done:
         """Where the volume's host is silent it owes that, and does it before it opens another."""
         close_exports(self)
-        return Done(commit=lambda: attachments.remove(self.data["attachment_id"]))
+        return Done(commit=lambda: attachments.remove(self.state.attachment_id))
 
     def give_back(self, row: InstanceRow) -> None:
-        attachments.set_status(self.data["attachment_id"], "attached")
+        attachments.set_status(self.state.attachment_id, "attached")
         self.owe_change(row)
 
 

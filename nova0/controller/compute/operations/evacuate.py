@@ -14,7 +14,7 @@ from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.compute import create
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent, RetryAfter
@@ -52,14 +52,16 @@ def _normalised(request: Request) -> dict[str, Any]:
     return {"force": bool(host) and not request.at_least("2.29"), "stopped": request.at_least("2.95")} | request.body
 
 
-def _answer(request: Request, operation: OperationRow) -> dict[str, str] | None:
+def _answer(request: Request, operation: OperationRow) -> dict[str, Any] | None:
     shown = CONF.enable_instance_password and not request.at_least("2.14") and "secret" in operation.data
-    return {"adminPass": operation.data["secret"]["password"]} if shown else None
+    return {"adminPass": Evacuate.state_of(operation).secret.password} if shown else None
 
 
-class Evacuate(Move):
-    """In `data`: `self_fenced`, that its host has cut its power, and runs others on; only the controller says that."""
+class EvacuateState(MoveState):
+    self_fenced: bool = False  # The source powered off this guest, but runs others. Only the controller sets this.
 
+
+class Evacuate(Move[EvacuateState]):
     kind = "evacuate"
     steps = ("begin", "schedule", "define", "power_off", "switch", "start", "finish")
     ejects = True
@@ -123,13 +125,13 @@ class Evacuate(Move):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        migrations.set_status(row.data.get("migration", ""), "failed", was=migrations.MOVING)
+        migrations.set_status(cls.state_of(row).migration_id, "failed", was=migrations.MOVING)
 
     def schedule(self) -> Done | RetryAfter:
         """A disk that has outlived its host is never given up for want of a host that has it."""
-        if not self.data.get("links"):
+        if not self.state.shares_disk:
             return super().schedule()
-        self.data["avoid"] = [self.data["source"], *self.without_its_disk()]
+        self.state.avoid = [self.source, *self.without_its_disk()]
         try:
             return super().schedule()
         except NoValidHost as error:
@@ -138,45 +140,45 @@ class Evacuate(Move):
             ) from error
 
     def claimed(self) -> None:
-        migrations.set_target(self.data["migration"], "pre-migrating", self.target)
-        start_permission.give_ahead(self.uuid, self.target, after=self.data["source"])  # the old host may come back
+        migrations.set_target(self.state.migration_id, "pre-migrating", self.target)
+        start_permission.give_ahead(self.uuid, self.target, after=self.source)  # the old host may come back
 
     def power_off(self) -> Done:
         """A host that was fenced and answers all the same stops its guest first."""
-        if not self.context.liveness.is_down(self.data["source"]):
+        if not self.context.liveness.is_down(self.source):
             with suppress(HostSilent):
                 row = self.instance()
-                self.ask(self.data["source"], "hand_over", self.uuid, row.generation, 0.0, timeout_s=UNDO_TIMEOUT_S)
+                self.compute(self.source, timeout_s=UNDO_TIMEOUT_S).hand_over(self.uuid, row.generation, 0.0)
         return Done()
 
     def define(self) -> Done:
-        if self.data.get("links"):
+        if self.state.shares_disk:
             self.link()
             return super().define()
-        self.ask(self.target, "prepare", *self.planned(), on_progress=self.progress)
+        self.compute(self.target, on_progress=self.progress).prepare(*self.planned())
         return Done()
 
     def switched(self, old: InstanceRow) -> None:
-        source = self.data["source"]
-        if not (self.data.get("self_fenced") or _is_fenced(source)):
+        source = self.source
+        if not (self.state.self_fenced or _is_fenced(source)):
             raise Failed(f"{source} is not fenced any more, so the server stays there")
         super().switched(old)
         migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
-        migrations.set_status(self.data["migration"], "done")
-        if self.data.get("links"):
+        migrations.set_status(self.state.migration_id, "done")
+        if self.state.shares_disk:
             debts.owe(self.target, "unlink_disk", self.uuid, source, old.spec.disk)
 
     def start(self) -> Done:
         """The old host loses its name for the disk first. Where that fails it stays owed."""
-        if self.data.get("links"):
-            old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).old_disk)
+        if self.state.shares_disk:
+            old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.state.migration_id).old_disk)
             with suppress(MeshError):
-                self.ask(self.target, "unlink_disk", self.uuid, self.data["source"], old_disk)
+                self.compute(self.target).unlink_disk(self.uuid, self.source, old_disk)
         return super().start()
 
     def give_back(self, row: InstanceRow) -> None:
-        if self.data.get("self_fenced"):  # its host may have come back meanwhile, and was refused the start
-            self.data["restart"] = self.data.get("ran")
+        if self.state.self_fenced:  # its host may have come back meanwhile, and was refused the start
+            self.state.restart = self.state.was_running
         start_permission.take_back_ahead(self.uuid)
         super().give_back(row)
 

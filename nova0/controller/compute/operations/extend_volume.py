@@ -7,19 +7,24 @@ from nova0.controller.conductor.operation import (
     Commit,
     Done,
     HostSilent,
-    Operation,
+    ServerOperation,
     finish_action,
     message_of,
     record_fault,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.hosts import debts
 from nova0.controller.volume import messages
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 
 
-class ExtendVolume(Operation):
-    """In `data`: `attachment_id`, `volume_id` and `size_gb`."""
+class ExtendVolumeState(State, kw_only=True):
+    attachment_id: str
+    volume_id: str
+    size_gb: int
 
+
+class ExtendVolume(ServerOperation[ExtendVolumeState]):
     kind = "extend_volume"
     notified_as = "volume_extend"
     steps = ("tell",)
@@ -30,11 +35,11 @@ class ExtendVolume(Operation):
 
     def tell(self) -> Done:
         if host := self._host_that_has_it():
-            self.ask(host, "extend_volume", self.uuid, self.data["attachment_id"], self.data["size_gb"])
+            self.compute(host).extend_volume(self.uuid, self.state.attachment_id, self.state.size_gb)
         return Done(commit=lambda: finish_action(self))
 
     def _host_that_has_it(self) -> str | None:
-        is_attached = self.context.store.read(lambda: VolumeAttachmentRow.one("id", self.data["attachment_id"]))
+        is_attached = self.context.store.read(lambda: VolumeAttachmentRow.one("id", self.state.attachment_id))
         return self.instance().host if is_attached else None
 
     def gave_up(self, error: Exception) -> Commit:
@@ -43,11 +48,11 @@ class ExtendVolume(Operation):
         def commit() -> None:
             record_fault(self.uuid, message_of(error), host)
             if host and is_silent:
-                debts.owe(host, "extend_volume", self.uuid, self.data["attachment_id"], self.data["size_gb"])
-            if volume := VolumeRow.one("id", self.data["volume_id"]):
+                debts.owe(host, "extend_volume", self.uuid, self.state.attachment_id, self.state.size_gb)
+            if volume := VolumeRow.one("id", self.state.volume_id):
                 when = "when its host is reachable again" if is_silent else "after a hard reboot"
                 text = (
-                    f"The volume was extended to {self.data['size_gb']} GiB, but server {self.uuid} will see the new "
+                    f"The volume was extended to {self.state.size_gb} GiB, but server {self.uuid} will see the new "
                     f"size only {when}."
                 )
                 messages.record(volume, "extend volume", text, self.row.request_id)

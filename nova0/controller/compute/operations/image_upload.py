@@ -11,7 +11,9 @@ from pathlib import Path
 from nova0.controller.conductor.base import (
     Failed,
     Operation,
+    StateT,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import catalogue, storage
@@ -25,8 +27,19 @@ from nova0.mesh.streams.offers import fetch_offered
 from nova0.system.threads import offload
 
 
-class ImageUpload(Operation):
-    """Its `data` has the `image_id` of a queued image, the copy's `format`, and the host that is its `source`."""
+class ImageUploadState(State, kw_only=True):
+    image_id: str  # A queued image.
+    format: str  # The disk format of the copy.
+    source: str  # The host that has the copy.
+    uploaded: bool = False
+
+
+class ImageUpload(Operation[StateT]):
+    """A mixin for server and volume operations whose data also has the keys of ImageUploadState."""
+
+    @property
+    def _upload(self) -> ImageUploadState:
+        return ImageUploadState.of(self.data)
 
     @abstractmethod
     def offered(self, peer: str) -> FileOffer:
@@ -35,9 +48,9 @@ class ImageUpload(Operation):
     def make_image(self) -> None:
         """Fetch the copy by a stream that can be resumed, then take it in as any upload: hashed, and looked into.
         Raises Failed; HostSilent and FileIncomplete, after which it may be called again."""
-        state_dir, image_id = self.context.state_dir, self.data["image_id"]
+        state_dir, image_id = self.context.state_dir, self._upload.image_id
         try:
-            if not self.data.get("uploaded"):
+            if not self._upload.uploaded:
                 self._fetch(storage.fetched(state_dir, image_id))
                 self._take_in(storage.fetched(state_dir, image_id))
         except (
@@ -57,7 +70,7 @@ class ImageUpload(Operation):
 
     def _awaiting(self, size: int = 0) -> None:
         """In a transaction. Raises Failed where the image awaits no bytes any more, OverLimit."""
-        row = ImageRow.known("id", self.data["image_id"])
+        row = ImageRow.known("id", self._upload.image_id)
         if row.status not in ("queued", "saving"):
             raise Failed(f"image {row.id} is {row.status}: it was changed by another request")
         image_quota.bytes_more(row.owner or "", size)
@@ -69,22 +82,22 @@ class ImageUpload(Operation):
 
         if not path.exists():
             offer = self.offered(self.context.bus.host)
-            offer.ticket.check_of(self.data["source"])
+            offer.ticket.check_of(self._upload.source)
             self.context.store.read(lambda: self._awaiting(offer.size))
             storage.check_room(self.context.state_dir, offer.size)
             fetch_offered(Files(self.context.bus), offer, path, watch)
 
     def _take_in(self, path: Path) -> None:
-        state_dir, image_id, size = self.context.state_dir, self.data["image_id"], path.stat().st_size
+        state_dir, image_id, size = self.context.state_dir, self._upload.image_id, path.stat().st_size
 
         def begin() -> None:
             self._awaiting(size)
-            ImageRow.change({"id": image_id}, status="saving", disk_format=self.data["format"], container_format="bare")
+            ImageRow.change({"id": image_id}, status="saving", disk_format=self._upload.format, container_format="bare")
 
         @contextmanager
         def saving() -> Iterator[str]:
             self.write(begin)
-            yield self.data["format"]
+            yield self._upload.format
 
         def activate(received: storage.Received) -> None:
             self._awaiting(size)

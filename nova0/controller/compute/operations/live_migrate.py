@@ -8,17 +8,19 @@ From `send` on the two hosts may finish it between them, so the engine can't tak
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, Concatenate, Literal, ParamSpec
 
 import gevent
 import msgspec
+from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import StagedOperation
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.instance_view import instance_of
@@ -43,11 +45,13 @@ from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims, compatibility
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost, Stale
-from nova0.objects.host import MigrationMode
+from nova0.objects.host import MigrationMode, MigrationProgress
 from nova0.objects.instance import storage_of
 from nova0.objects.states import MigrationWish, PowerState, SourceState, TargetOrder, TargetState, TaskState, VmState
+from nova0.rpcapi.compute import ComputeAPI
 
 log = logging.getLogger(__name__)
+P = ParamSpec("P")
 
 declare(
     [
@@ -109,16 +113,23 @@ def _normalised(request: Request) -> dict[str, Any]:
     return {"force": request.body["host"] is not None and not request.at_least("2.30")} | request.body
 
 
-class LiveMigrate(Move):
-    """In `data`, beside `run` and `post_copy` of its MigrationMode:
+class LiveMigrateState(MoveState):
+    run: bool = False  # Whether the guest runs or is paused.
+    blanks: bool = False  # Whether the server has ephemeral or swap disks.
+    post_copy: bool = False
+    block_migration: bool | Literal["auto"] = field(name="block", default=True)  # As requested.
+    failure_reason: str = field(name="why", default="")  # Why the transfer ended early.
+    connection_lost: bool = field(name="cut", default=False)
+    earlier_sends: int = field(name="sends", default=0)
+    run_ids: list[str | None] = field(default_factory=list)  # The run IDs of both agents when the transfer began.
+    agent_deadline: float = field(name="until", default=0.0)  # When to stop waiting for a restarted agent.
+    shown_fault: str = field(name="unsettled", default="")  # The fault shown while the result is unknown.
+    database_restored: bool = field(name="restored", default=False)  # The hosts are ahead of the database.
+    source_needs_end: bool = field(name="owes_end", default=False)  # The source has not received end_outgoing.
+    memory_lost: bool = field(name="broken", default=False)  # The guest arrived without all of its memory.
 
-    - `block`: true, false or "auto", as it was asked for;
-    - `why` the sending ended early, and whether that was a `cut`; `sends`, how many were begun before;
-    - `run_ids` of both agents at its beginning, and `until` when one of them may be back with another;
-    - `unsettled`: the fault that it shows; `restored`: that the hosts know more than this store;
-    - `restart`: the source is to boot it; `owes_end`: the source has not heard that it is over;
-    - `broken`: it has arrived without all its memory."""
 
+class LiveMigrate(Move[LiveMigrateState]):
     kind = "live_migrate"
     shown_as = "live-migration"
     notified_as = "live_migration"
@@ -162,19 +173,15 @@ class LiveMigrate(Move):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        migration = MigrationRow.one("uuid", row.data.get("migration", ""))
+        migration = MigrationRow.one("uuid", cls.state_of(row).migration_id)
         if migration is not None:
             status = "cancelled" if migration.wish == MigrationWish.ABORT else "error"
             migrations.set_status(migration.uuid, status, was=migrations.MOVING)
 
     @property
-    def source(self) -> str:
-        return str(self.data["source"])
-
-    @property
     def mode(self) -> MigrationMode:
-        flags = {name: self.data.get(name, False) for name in ("run", "blanks", "post_copy")}
-        return MigrationMode(block=not self.data.get("links"), **flags)
+        state = self.state
+        return MigrationMode(block=not state.shares_disk, run=state.run, blanks=state.blanks, post_copy=state.post_copy)
 
     def schedule(self) -> Done | RetryAfter:
         """Among the hosts that can run its guest as it is; first those that have its disk."""
@@ -186,14 +193,14 @@ class LiveMigrate(Move):
         unlike = {
             host: why for host in states if (why := compatibility.refusal(spec, states[self.source], states[host]))
         }
-        block = self.data.get("block", True)
+        block = self.state.block_migration
         apart = self.without_its_disk() if storage_of(spec.disk) and block is not True else []
         if not block:
             unlike |= {host: f"{host} does not have the shared storage of the server's disk" for host in apart}
-        if self.data["host"] in unlike:
-            raise NoValidHost(f"No valid host was found. {unlike[self.data['host']]}")
+        if self.state.host in unlike:
+            raise NoValidHost(f"No valid host was found. {unlike[self.state.host]}")
         for avoided in (apart, []) if apart and block else ([],):
-            self.data["avoid"] = [self.source, *unlike, *avoided]
+            self.state.avoid = [self.source, *unlike, *avoided]
             try:
                 scheduled = super().schedule()
                 break
@@ -201,20 +208,20 @@ class LiveMigrate(Move):
                 if not avoided:
                     raise NoValidHost("; ".join([error.message, *list(unlike.values())[:MOST_NAMED]])) from error
         both = (states.get(host) for host in (self.source, self.target))
-        self.data["post_copy"] = self.data["run"] and all(state and state.permits_post_copy for state in both)
-        shared = block is not True and storage_of(self.data["disk"]) == storage_of(spec.disk) != ""
-        self.data["links"] = shared or bool(spec.root_volume)
+        self.state.post_copy = self.state.run and all(state and state.permits_post_copy for state in both)
+        shared = block is not True and storage_of(self.state.disk) == storage_of(spec.disk) != ""
+        self.state.shares_disk = shared or bool(spec.root_volume)
         return scheduled
 
     def claimed(self) -> None:
-        migrations.set_target(self.data["migration"], "queued", self.target)
+        migrations.set_target(self.state.migration_id, "queued", self.target)
         set_instance(self.uuid, progress=0)
 
     def queue(self) -> Done | RetryAfter:
         """In the order in which they were asked for."""
 
         def is_due() -> bool:
-            table, own = MigrationRow, MigrationRow.known("uuid", self.data["migration"])
+            table, own = MigrationRow, MigrationRow.known("uuid", self.state.migration_id)
             ahead = table.status.in_(("preparing", "running")) | ((table.status == "queued") & (table.id < own.id))
             others = table.select().where(table.source_compute == self.source, ahead).count()
             return bool(others < CONF.max_concurrent_live_migrations)
@@ -222,7 +229,7 @@ class LiveMigrate(Move):
         def commit() -> None:
             if not is_due():
                 raise StepAgain
-            migrations.set_status(self.data["migration"], "preparing")
+            migrations.set_status(self.state.migration_id, "preparing")
 
         return Done(commit=commit) if self.context.store.read(is_due) else RetryAfter(seconds=QUEUED_S, at_work=True)
 
@@ -237,15 +244,15 @@ class LiveMigrate(Move):
                         f"{host} is fenced or has left the cluster: if it is healthy, run `nova0 fence --undo {host}`"
                     )
             start_permission.give_ahead(self.uuid, self.target, after=self.source)
-            migrations.set_status(self.data["migration"], "running")
+            migrations.set_status(self.state.migration_id, "running")
 
         return Done(commit=commit)
 
     def _prepare(self) -> None:
-        self.data["run_ids"] = self._run_ids()
+        self.state.run_ids = self._run_ids()
         if not self.mode.block:
             self.link()
-        self.ask(self.target, "prepare_incoming", *self.planned(), self.mode)
+        self.compute(self.target).prepare_incoming(*self.planned(), self.mode)
         # QEMU sends the latest state too, but writes it to disk only when the guest resumes.
         self.write_firmware_state(self.read_firmware_state())
 
@@ -257,27 +264,27 @@ class LiveMigrate(Move):
     def send(self) -> Done:
         generation, mode = self.instance().generation, self.mode
         try:
-            tickets = self.ask(self.target, "offer_incoming", self.uuid, generation, self.source, mode)
+            tickets = self.compute(self.target).offer_incoming(self.uuid, generation, self.source, mode)
             target = self.context.store.read(lambda: HostRow.one("host", self.target))
             tunnel_address = target.state.get("tunnel_address", "") if target else ""
-            self.ask(self.source, "begin_outgoing", self.uuid, generation, self.target, tunnel_address, tickets, mode)
+            self.compute(self.source).begin_outgoing(self.uuid, generation, self.target, tunnel_address, tickets, mode)
         except MeshError as error:
             return self._sent(error.message, isinstance(error, HostSilent))
         return Done()
 
     def copy(self) -> Done:
         """Until the source has ended: its progress comes into the store, and what a person wishes goes to it."""
-        generation, migration = self.instance().generation, self.data["migration"]
+        generation, migration = self.instance().generation, self.state.migration_id
         while True:
             wish = self.context.store.read(lambda: MigrationRow.known("uuid", migration).wish) or MigrationWish.NONE
             try:
-                progress = self.ask(self.source, "watch_outgoing", self.uuid, generation, MigrationWish(wish))
+                progress = self.compute(self.source).watch_outgoing(self.uuid, generation, MigrationWish(wish))
             except MeshError as error:
                 return self._sent(error.message, isinstance(error, HostSilent))
             if progress.ended:
                 return self._sent(progress.error, progress.cut)
 
-            def show(progress: Any = progress) -> None:
+            def show(progress: MigrationProgress = progress) -> None:
                 migrations.set_status(migration, "running", progress=msgspec.to_builtins(progress))
                 InstanceRow.change({"uuid": self.uuid}, progress=progress.percent)
 
@@ -285,24 +292,26 @@ class LiveMigrate(Move):
 
     def _sent(self, why: str, cut: bool) -> Done:
         """A new generation ends what the hosts may still be doing."""
-        self.data |= {"why": why, "cut": cut}
+        self.state.failure_reason, self.state.connection_lost = why, cut
 
         def commit() -> None:
             raise_generation(self.uuid)
-            migrations.set_status(self.data["migration"], "post-migrating")
+            migrations.set_status(self.state.migration_id, "post-migrating")
 
         return Done(commit=commit, next="settle")
 
     def settle(self) -> Done | RetryAfter:
         """The source first: where the guest runs there, nobody waits for the target."""
-        generation, run = self.instance().generation, self.data["run"]
+        generation, run = self.instance().generation, self.state.run
         try:
-            source, target = self._word_of(self.source, "end_outgoing", generation, run), None
+            source, target = self._word_of(self.source, ComputeAPI.end_outgoing, generation, run), None
             if source != SourceState.RUNS:
-                target = self._word_of(self.target, "end_incoming", generation, order_for(source, self.mode.block), run)
+                target = self._word_of(
+                    self.target, ComputeAPI.end_incoming, generation, order_for(source, self.mode.block), run
+                )
         except Stale as error:
-            self.data["restored"] = True
-            self.data["why"] = (
+            self.state.database_restored = True
+            self.state.failure_reason = (
                 "the database was restored from a backup, and only the hosts know the migration's result "
                 f"({error.message})"
             )
@@ -312,61 +321,64 @@ class LiveMigrate(Move):
         if arrived is None:
             return self._unsettled(source, target)
         if arrived:
-            self.data["broken"] = target == TargetState.BROKEN
+            self.state.memory_lost = target == TargetState.BROKEN
             return self.switch()
         if source in (SourceState.LEFT, SourceState.LOST):
-            self.data["restart"] = True
+            self.state.restart = True
             lost = (
                 f"{self.target} was fenced" if target == FENCED else f"{self.target} does not have the guest's memory"
             )
-            self.data["why"] = (
+            self.state.failure_reason = (
                 f"the guest stopped on {self.source}, and {lost}: the server reboots from its disk on the source"
             )
         else:
-            self.data["restart"] = False
-        self.data["owes_end"] = source in (None, FENCED)
-        may_go_on = self.data.get("cut") and source in (None, SourceState.RUNS) and "unsettled" not in self.data
-        if not may_go_on or self.data.get("sends", 0) + 1 >= MOST_SENDS:
+            self.state.restart = False
+        self.state.source_needs_end = source in (None, FENCED)
+        may_go_on = self.state.connection_lost and source in (None, SourceState.RUNS) and not self.state.shown_fault
+        if not may_go_on or self.state.earlier_sends + 1 >= MOST_SENDS:
             return Done(next="stay")
-        self.data["until"] = self.context.store.clock.now() + RESTART_S
-        return Done(commit=lambda: migrations.set_status(self.data["migration"], "running"), next="await_agent")
+        self.state.agent_deadline = self.context.store.clock.now() + RESTART_S
+        return Done(commit=lambda: migrations.set_status(self.state.migration_id, "running"), next="await_agent")
 
     def await_agent(self) -> Done | RetryAfter:
         """Streams end with their agent. If that was started again, the migration goes on; a cut link ends it."""
-        wish = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).wish)
+        wish = self.context.store.read(lambda: MigrationRow.known("uuid", self.state.migration_id).wish)
         run_ids = self._run_ids()
-        if wish == MigrationWish.ABORT or None in run_ids or self.context.store.clock.now() > self.data["until"]:
+        if wish == MigrationWish.ABORT or None in run_ids or self.context.store.clock.now() > self.state.agent_deadline:
             return Done(next="stay")
-        if run_ids == self.data["run_ids"]:
+        if run_ids == self.state.run_ids:
             return RetryAfter(seconds=QUEUED_S, at_work=True)
-        generation, run = self.instance().generation, self.data["run"]
+        generation, run = self.instance().generation, self.state.run
         try:
-            source = self.ask(self.source, "end_outgoing", self.uuid, generation, run)
+            source = self.compute(self.source).end_outgoing(self.uuid, generation, run)
             if source != SourceState.RUNS:
-                self.data["restart"] = source != SourceState.STOPPED
+                self.state.restart = source != SourceState.STOPPED
                 return Done(next="stay")
-            self.ask(self.target, "end_incoming", self.uuid, generation, TargetOrder.DISCARD, run)
+            self.compute(self.target).end_incoming(self.uuid, generation, TargetOrder.DISCARD, run)
         except MeshError as error:
-            self.data["why"] = error.message
+            self.state.failure_reason = error.message
             return Done(next="stay")
-        self.data["sends"] = self.data.get("sends", 0) + 1
+        self.state.earlier_sends += 1
         return Done(commit=lambda: raise_generation(self.uuid), next="prepare_again")
 
     def prepare_again(self) -> Done:
         try:
             self._prepare()
         except MeshError as error:
-            self.data["why"] = error.message
+            self.state.failure_reason = error.message
             return Done(next="stay")
         return Done(next="stay" if None in self._run_ids() else "send")
 
-    def _word_of(self, host: str, method: str, *args: Any) -> str | None:
+    def _word_of(
+        self, host: str, method: Callable[Concatenate[ComputeAPI, str, P], str], *args: P.args, **kwargs: P.kwargs
+    ) -> str | None:
         """A host that answers is believed, also one that was fenced."""
         row = self.context.store.read(lambda: HostRow.one("host", host))
         if row is None:
             return FENCED
         try:
-            return str(self.ask(host, method, self.uuid, *args, timeout_s=SETTLE_TIMEOUT_S))
+            agent = self.compute(host, timeout_s=SETTLE_TIMEOUT_S)
+            return str(getattr(agent, method.__name__)(self.uuid, *args, **kwargs))
         except Stale:
             raise
         except MeshError as error:
@@ -391,7 +403,7 @@ class LiveMigrate(Move):
         message = f"The live migration is waiting for {silent}: {known}. "
         lost = "data written since the migration will be lost" if self.mode.block else "the guest will reboot"
         message += f"Fence a host only if it has failed permanently: {lost}"
-        is_new, self.data["unsettled"] = self.data.get("unsettled") != message, message
+        is_new, self.state.shown_fault = self.state.shown_fault != message, message
 
         def commit() -> None:
             set_instance(self.uuid, vm_state=VmState.ERROR)
@@ -404,10 +416,10 @@ class LiveMigrate(Move):
         if HostRow.one("host", self.target) is None:
             raise StepAgain
         migrations.arrive(old, self.target)
-        self._as_before(power_state=PowerState.RUNNING if self.data["run"] else PowerState.PAUSED)
+        self._as_before(power_state=PowerState.RUNNING if self.state.run else PowerState.PAUSED)
 
     def _as_before(self, **columns: Any) -> None:
-        set_instance(self.uuid, vm_state=VmState.ACTIVE if self.data["run"] else VmState.PAUSED, **columns)
+        set_instance(self.uuid, vm_state=VmState.ACTIVE if self.state.run else VmState.PAUSED, **columns)
 
     def release(self) -> Done:
         """The target learns what was changed of the server meanwhile; then the source gives up all it has."""
@@ -415,40 +427,42 @@ class LiveMigrate(Move):
             lambda: instance_of(InstanceRow.known("uuid", self.uuid), self.context.cluster_id)
         )
         with suppress(MeshError):  # it asks for it when it is back
-            self.ask(self.target, "update_metadata", instance, timeout_s=SETTLE_TIMEOUT_S)
+            self.compute(self.target, timeout_s=SETTLE_TIMEOUT_S).update_metadata(instance)
         gevent.sleep(PASSING_ON_S)
 
         def commit() -> None:
-            old_disk = MigrationRow.known("uuid", self.data["migration"]).old_disk
+            old_disk = MigrationRow.known("uuid", self.state.migration_id).old_disk
             debts.owe(self.target, "drop_disk", self.uuid, instance.generation, old_disk)  # and learn its generation
             migrations.leave(self.uuid, self.source, self.context.scheduler, old_disk)
-            if self.data.get("broken"):
+            if self.state.memory_lost:
                 debts.owe(self.target, "start", self.uuid, instance.generation)
 
         return Done(commit=commit)
 
     def finish(self) -> Done:
-        if not self.data.get("broken"):
+        if not self.state.memory_lost:
             return super().finish()
         self.pay_debts()
-        raise Failed(f"the server's memory was lost in post-copy ({self.data['why']}): it reboots on {self.target}")
+        raise Failed(
+            f"the server's memory was lost in post-copy ({self.state.failure_reason}): it reboots on {self.target}"
+        )
 
     def finished(self) -> None:
-        migrations.set_status(self.data["migration"], "completed")
+        migrations.set_status(self.state.migration_id, "completed")
 
     def stay(self) -> Done:
         """The way back, once the target is known not to run the guest."""
-        if "restored" not in self.data:
+        if not self.state.database_restored:
             self.roll_back()
-        raise Failed(self.data["why"] or f"the transfer to {self.target} did not complete")
+        raise Failed(self.state.failure_reason or f"the transfer to {self.target} did not complete")
 
     def give_back(self, row: InstanceRow) -> None:
-        if self.data.get("owes_end"):
-            debts.owe(self.source, "end_outgoing", self.uuid, row.generation, self.data["run"])
-        if "target" in self.data:
+        if self.state.source_needs_end:
+            debts.owe(self.source, "end_outgoing", self.uuid, row.generation, self.state.run)
+        if self.state.target:
             start_permission.take_back_ahead(self.uuid)
-            migrations.leave(self.uuid, self.target, self.context.scheduler, self.data["disk"])
-        if "unsettled" in self.data:
+            migrations.leave(self.uuid, self.target, self.context.scheduler, self.state.disk)
+        if self.state.shown_fault:
             self._as_before()
 
     def failure(self, error: Exception) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 import msgspec
+from msgspec import field
 from msgspec.structs import replace
 
 from nova0.controller.compute.operations.boot import CLAIM_TRIES
-from nova0.controller.compute.operations.replacement import Replacement
+from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, StepAgain
 from nova0.controller.context import RequestContext
@@ -25,11 +26,19 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.instance import storage_of
 
 
-class Move(Replacement):
-    """In `data`: `host`, the one that was asked for; `avoid`, those that will not do; `forced`, that the scheduler's
-    filters have no say; `links`, that the target gets the very disk that the source has, on shared storage or
-    a volume."""
+class MoveState(ReplacementState):
+    migration_id: str = field(name="migration", default="")
+    host: str | None = None  # The requested destination.
+    avoid: list[str] = field(default_factory=list)  # The hosts that must not be selected.
+    forced: bool = False  # Whether the scheduler's filters are skipped.
+    # Whether the destination uses the same disk, on shared storage or a volume.
+    shares_disk: bool = field(name="links", default=False)
 
+
+MoveStateT = TypeVar("MoveStateT", bound=MoveState)
+
+
+class Move(Replacement[MoveStateT]):
     keeps_hardware: ClassVar[bool] = False  # its processor and machine type, for it does not boot there
     ejects: ClassVar[bool] = False  # a CD whose image is gone, for its user can't do that first
 
@@ -72,15 +81,15 @@ class Move(Replacement):
 
     def schedule(self) -> Done | RetryAfter:
         """Choose a host by the server's zone, group and hints; claim it beside what the server has."""
-        scheduler, wanted, avoid = self.context.scheduler, self.data.get("host"), tuple(self.data.get("avoid", ()))
-        self.data.pop("target", None)
+        scheduler, wanted, avoid = self.context.scheduler, self.state.host, tuple(self.state.avoid)
+        del self.state.target
         if self.row.attempt > CLAIM_TRIES:
             raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
 
         def asked() -> Request:
             row = InstanceRow.known("uuid", self.uuid)
-            self.changes(row, self.data)
-            forced = wanted if self.data.get("forced") else None
+            self.changes(row, self.state)
+            forced = wanted if self.state.forced else None
             return replace(Request.of(row, tried=avoid), forced_host=forced, wanted_host=wanted)
 
         request = self.context.store.read(asked)
@@ -92,11 +101,11 @@ class Move(Replacement):
             if scheduler.still_gathering():
                 return RetryAfter(seconds=0.5, at_work=True)
             raise
-        host = self.data["target"] = fitting[0]
+        host = self.state.target = fitting[0]
         limits = scheduler.limits(host)
         pinned = scheduler.pinned(request, host)
-        self.data["disk"] = pinned.get("disk", request.disk)
-        self.data["spec"] |= msgspec.to_builtins({} if self.keeps_hardware else pinned) | {"disk": self.data["disk"]}
+        self.state.disk = pinned.get("disk", request.disk)
+        self.state.spec |= msgspec.to_builtins({} if self.keeps_hardware else pinned) | {"disk": self.state.disk}
 
         def commit() -> None:
             try:
@@ -111,7 +120,7 @@ class Move(Replacement):
 
     def step_ended(self) -> None:
         """Its claims are the store's alone: the scheduler reads them there."""
-        for host in filter(None, (self.data.get("source"), self.data.get("target"))):
+        for host in filter(None, (self.source, self.state.target)):
             self.context.scheduler.refused(host, self.uuid)
 
     def claimed(self) -> None:
@@ -121,20 +130,14 @@ class Move(Replacement):
         """A volume needs none."""
         spec = self.instance().spec
         if not spec.root_volume:
-            self.ask(self.target, "link_disk", self.planned()[0], self.data["source"], spec.disk)
+            self.compute(self.target).link_disk(self.planned()[0], self.source, spec.disk)
 
     def transfer(self) -> Done | RetryAfter:
         """The target fetches the copy by a stream, block by block, each checked."""
         try:
-            offer = None if self.target == self.data["source"] else self.offered(self.target)
-            self.ask(
-                self.target,
-                "receive_disk",
-                self.planned()[0],
-                self.data["format"],
-                offer,
-                on_progress=self.progress,
-                timeout_s=TRANSFER_TIMEOUT_S,
+            offer = None if self.target == self.source else self.offered(self.target)
+            self.compute(self.target, on_progress=self.progress, timeout_s=TRANSFER_TIMEOUT_S).receive_disk(
+                self.planned()[0], self.state.format, offer
             )
         except (HostSilent, FileIncomplete) as error:
             return self.again(error)
@@ -154,5 +157,5 @@ class Move(Replacement):
 
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)
-        if "target" in self.data:
-            migrations.leave(self.uuid, self.target, self.context.scheduler, self.data["disk"])
+        if self.state.target:
+            migrations.leave(self.uuid, self.target, self.context.scheduler, self.state.disk)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.controller.conductor.state import State
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
 
-class Pause(PowerOperation):
+class Pause(PowerOperation[State]):
     kind = "pause"
     rests = (VmState.PAUSED, PowerState.PAUSED)
     actions = (
@@ -23,4 +24,4 @@ class Pause(PowerOperation):
     )
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
-        return self.ask(host, "pause", self.uuid, generation)
+        return self.compute(host).pause(self.uuid, generation)

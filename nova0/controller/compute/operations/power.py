@@ -5,12 +5,13 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import ClassVar
 
-from nova0.controller.conductor.operation import Commit, Done, Operation, finish_action, set_instance
+from nova0.controller.conductor.base import StateT
+from nova0.controller.conductor.operation import Commit, Done, ServerOperation, finish_action, set_instance
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, VmState
 
 
-class PowerOperation(Operation):
+class PowerOperation(ServerOperation[StateT]):
     """Subclasses say what to ask of the host, and how the server then rests."""
 
     steps = ("act",)

@@ -10,6 +10,7 @@ from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor import kinds
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.controller.conductor.state import State
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.objects.host import GuestInfo
@@ -52,7 +53,11 @@ HARD = Task(
 )
 
 
-class Reboot(PowerOperation):
+class RebootState(State):
+    hard: bool = False
+
+
+class Reboot(PowerOperation[RebootState]):
     kind = "reboot"
     rests = (VmState.ACTIVE, PowerState.RUNNING)
     starts_guest = True
@@ -69,4 +74,4 @@ class Reboot(PowerOperation):
         return ended
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
-        return self.ask_to_start(host, "reboot", self.uuid, generation, bool(self.data.get("hard")))
+        return self.starting(host).reboot(self.uuid, generation, self.state.hard)

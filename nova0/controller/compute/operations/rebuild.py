@@ -17,7 +17,7 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.compute import block_devices, boot_image, create, devices, server_actions
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
-from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement
+from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfter, message_of, record_fault
@@ -50,7 +50,7 @@ def _answer(request: Request, operation: OperationRow) -> Answer:
         return row, views.gather(request, [row], one=True)
 
     row, known = request.store.read(closure)
-    Replacement.changes(row, operation.data)
+    Replacement.changes(row, Rebuild.state_of(operation))
     row.task_state = TaskState.REBUILDING
     server = views.updated(request, row, known)
     server.pop("OS-EXT-SRV-ATTR:user_data", None)
@@ -59,7 +59,7 @@ def _answer(request: Request, operation: OperationRow) -> Answer:
     if request.at_least("2.57"):
         server["user_data"] = row.user_data
     if CONF.enable_instance_password:
-        server["adminPass"] = operation.data["secret"]["password"]
+        server["adminPass"] = Rebuild.state_of(operation).secret.password
     return Answer({"server": server}, headers={"Location": server["links"][0]["href"]})
 
 
@@ -89,7 +89,12 @@ def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, rei
     return life.root_with(volumes.image_properties(volumes.usable_image(image.id, volume.size_gb, context)), context)
 
 
-class Rebuild(Replacement):
+class RebuildState(ReplacementState):
+    reimage: str = ""  # The ID of the image that overwrites the root volume.
+    keeps_disk: bool = False
+
+
+class Rebuild(Replacement[RebuildState]):
     kind = "rebuild"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "await_volume", "start", "finish")
     actions = (
@@ -169,8 +174,8 @@ class Rebuild(Replacement):
         return "InstanceActionRebuildPayload", "1.9", {"trusted_image_certificates": None}
 
     def define(self) -> Done:
-        state = self.read_firmware_state() if self.data.get("keeps_disk") else None
-        self.ask(self.target, "prepare", *self.planned())
+        state = self.read_firmware_state() if self.state.keeps_disk else None
+        self.compute(self.target).prepare(*self.planned())
         self.write_firmware_state(state)
         return Done()
 
@@ -179,12 +184,12 @@ class Rebuild(Replacement):
         networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
         if (bus := InstanceRow.known("uuid", self.uuid).spec.devices.disk_bus) != old.spec.devices.disk_bus:
             VolumeAttachmentRow.change({"server_id": self.uuid}, bus=bus)
-        if "reimage" in self.data:
+        if self.state.reimage:
             exports.withdraw_of_server(self.uuid)
-            volumes.reimage(_root_to_overwrite(self.uuid), self.data["reimage"], server_actions.system_context(old))
+            volumes.reimage(_root_to_overwrite(self.uuid), self.state.reimage, server_actions.system_context(old))
 
     def await_volume(self) -> Done | RetryAfter:
-        if "reimage" not in self.data:  # begun by an earlier version
+        if not self.state.reimage:  # begun by an earlier version
             return Done()
         volume = self.context.store.read(lambda: mappings.root_of(self.uuid))
         if volume.status in life.BEING_MADE:
@@ -204,6 +209,6 @@ class Rebuild(Replacement):
         def commit() -> None:
             self.rest(VmState.ERROR)
             message = f"The server still has its old disk, and a hard reboot clears this error: {message_of(error)}"
-            record_fault(self.uuid, message, self.data.get("source"))
+            record_fault(self.uuid, message, self.source or None)
 
         return commit

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
@@ -14,8 +14,12 @@ from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE
 
 
-class Recover(Move):
-    """`data["devices"]` lists the disks that are still to be sent. After a failure, the server is in ERROR."""
+class RecoverState(MoveState, kw_only=True):
+    devices: list[str]  # The disks that are still to be sent.
+
+
+class Recover(Move[RecoverState]):
+    """After a failure, the server is in ERROR."""
 
     kind = "recover"
     steps = ("begin", "schedule", "transfer", "define", "switch", "start", "finish")
@@ -36,20 +40,20 @@ class Recover(Move):
 
     def transfer(self) -> Done | RetryAfter:
         """Send one disk to the new host."""
-        if not self.data["devices"]:
+        if not self.state.devices:
             return Done()
-        device, *remaining = self.data["devices"]
+        device, *remaining = self.state.devices
         try:
             offer = Files(self.context.bus).offer(
                 staging.path(self.context.state_dir, self.uuid, device), peer=self.target
             )
-            arguments = (self.planned()[0], self.data["format"], offer, "" if device == ROOT_DEVICE else device)
-            self.ask(self.target, "receive_disk", *arguments, on_progress=self.progress, timeout_s=TRANSFER_TIMEOUT_S)
+            arguments = (self.planned()[0], self.state.format, offer, "" if device == ROOT_DEVICE else device)
+            self.compute(self.target, on_progress=self.progress, timeout_s=TRANSFER_TIMEOUT_S).receive_disk(*arguments)
         except (HostSilent, FileIncomplete) as error:
             return self.again(error)
         except FileNotFoundError:
             raise Failed("`nova0 restore` was interrupted: run it again") from None
-        self.data["devices"] = remaining
+        self.state.devices = remaining
         self.next_round()
         return Done(next="transfer" if remaining else None)
 

@@ -6,12 +6,13 @@ back that loses nothing; after it the old guest is never started again.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
+from msgspec import field
 
 from nova0.controller.compute import server_actions
-from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.instance_view import plan
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
@@ -28,10 +29,28 @@ from nova0.objects.states import VmState
 IMAGE_PASSED = Awaited(status=400, until="image_passed")
 
 
-class Replacement(StagedOperation):
-    """In `data`: `spec` and `columns`, what changes of the server (also both under `secret`, with a `password` for its
-    config drive); `target`, where that is another host; `images`, the ids of those that its host may fetch."""
+class Secret(msgspec.Struct, frozen=True):
+    """The confidential changes to a server, which are erased when the operation ends."""
 
+    password: str | None = None  # For the config drive.
+    spec: dict[str, Any] = field(default_factory=dict)
+    columns: dict[str, Any] = field(default_factory=dict)
+
+
+class ReplacementState(StagedState):
+    spec: dict[str, Any] = field(default_factory=dict)  # The fields of the ServerSpec that change.
+    columns: dict[str, Any] = field(default_factory=dict)  # The columns of the server that change.
+    secret: Secret = field(default_factory=Secret)
+    target: str = ""  # The destination host. API requests wait for this key.
+    images: list[str] = field(default_factory=list)  # The IDs of the images that the destination may fetch.
+    image_passed: bool = False  # API requests wait for this key.
+    should_run: bool | None = field(name="runs", default=None)  # None: the same as `was_running`.
+
+
+ReplacementStateT = TypeVar("ReplacementStateT", bound=ReplacementState)
+
+
+class Replacement(StagedOperation[ReplacementStateT]):
     starts_guest = True
 
     @staticmethod
@@ -39,31 +58,30 @@ class Replacement(StagedOperation):
         return [part.id for part in image.parts()] if image else []
 
     @staticmethod
-    def changes(row: InstanceRow, data: dict[str, Any]) -> dict[str, Any]:
+    def changes(row: InstanceRow, state: ReplacementState) -> dict[str, Any]:
         """The columns of the server that is to be. They are set in `row`, too, and not saved."""
-        secret = data.get("secret", {})
-        spec = msgspec.to_builtins(row.spec) | data.get("spec", {}) | secret.get("spec", {})
-        columns = spec_columns(msgspec.convert(spec, ServerSpec)) | data.get("columns", {}) | secret.get("columns", {})
+        spec = msgspec.to_builtins(row.spec) | state.spec | state.secret.spec
+        columns = spec_columns(msgspec.convert(spec, ServerSpec)) | state.columns | state.secret.columns
         for name, value in columns.items():
             setattr(row, name, value)
         return columns
 
     @property
     def target(self) -> str:
-        return str(self.data.get("target") or self.data["source"])
+        return self.state.target or self.source
 
     @property
     def runs(self) -> bool:
         """Whether the new guest is started."""
-        return bool(self.data.get("runs", self.data["ran"]))
+        return self.state.was_running if self.state.should_run is None else self.state.should_run
 
     def planned(self) -> tuple[Instance, list[NetworkPiece]]:
         """The server that is to be, as its host must know it."""
 
         def closure() -> tuple[Instance, list[NetworkPiece]]:
             row = InstanceRow.known("uuid", self.uuid)
-            self.changes(row, self.data)
-            row.admin_password = self.data.get("secret", {}).get("password") if row.spec.config_drive else None
+            self.changes(row, self.state)
+            row.admin_password = self.state.secret.password if row.spec.config_drive else None
             return plan(row, self.target, self.context.cluster_id)
 
         return self.context.store.read(closure)
@@ -72,31 +90,31 @@ class Replacement(StagedOperation):
         """Before `begin`, and before the request is answered: another image must pass the scheduler's filters."""
         row, host = self.placed()
         request = self.context.store.read(lambda: Request.of(row))
-        self.changes(row, self.data)
+        self.changes(row, self.state)
         image = row.spec.rescue.image if row.spec.rescue else row.spec.image
         devices = row.spec.boot_devices
         if (image, row.spec.root_volume, devices) != (request.image, request.root_volume, request.devices):
             wanted = msgspec.structs.replace(request, image=image, root_volume=row.spec.root_volume, devices=devices)
             self.context.scheduler.check_image(host, wanted)
-        self.data[IMAGE_PASSED.until] = True
+        self.state.image_passed = True
         return Done()
 
     def fetch_image(self) -> Done:
         """While the old guest still runs."""
         instance = self.planned()[0]
         if image := instance.rescue.image if instance.rescue else instance.image:
-            self.ask(self.target, "cache_image", image, on_progress=self.progress)
+            self.compute(self.target, on_progress=self.progress).cache_image(image)
         return Done()
 
     def define(self) -> Done:
-        self.ask(self.target, "redefine", *self.planned())
+        self.compute(self.target).redefine(*self.planned())
         return Done()
 
     def write_firmware_state(self, state: FirmwareState | None) -> None:
         """Give UEFI variables and TPM state to the new guest, which is defined but has not started."""
         if state is not None:
-            self.ask(
-                self.target, "write_firmware_state", self.uuid, self.instance().generation, self.data["disk"], state
+            self.compute(self.target).write_firmware_state(
+                self.uuid, self.instance().generation, self.state.disk, state
             )
 
     def switch(self) -> Done:
@@ -105,7 +123,7 @@ class Replacement(StagedOperation):
         def commit() -> None:
             set_instance(self.uuid, generation=(InstanceRow.known("uuid", self.uuid).generation // STRIDE + 1) * STRIDE)
             old = InstanceRow.known("uuid", self.uuid)
-            set_instance(self.uuid, **self.changes(InstanceRow.known("uuid", self.uuid), self.data))
+            set_instance(self.uuid, **self.changes(InstanceRow.known("uuid", self.uuid), self.state))
             self.switched(old)
 
         return Done(commit=commit, no_return=True, then=self.tell_networks)
@@ -117,7 +135,7 @@ class Replacement(StagedOperation):
         if not self.runs:
             return Done()
         row, host = self.placed()
-        found = self.ask_to_start(host, "start", self.uuid, row.generation)
+        found = self.starting(host).start(self.uuid, row.generation)
         return Done(commit=lambda: set_instance(self.uuid, power_state=int(found.power_state)))
 
     def finished(self) -> None:

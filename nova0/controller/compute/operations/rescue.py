@@ -10,7 +10,7 @@ from nova0.config import CONF
 from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.compute import block_devices, boot_image, create, devices
-from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement
+from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.context import RequestContext
@@ -35,10 +35,10 @@ def _normalised(request: Request) -> dict[str, Any]:
 
 
 def _answer(request: Request, operation: OperationRow) -> dict[str, Any]:
-    return {"adminPass": operation.data["secret"]["password"]} if CONF.enable_instance_password else {}
+    return {"adminPass": Rescue.state_of(operation).secret.password} if CONF.enable_instance_password else {}
 
 
-class Rescue(Replacement):
+class Rescue(Replacement[ReplacementState]):
     kind = "rescue"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
     actions = (

@@ -10,13 +10,14 @@ from functools import partial
 from typing import Any
 
 import msgspec
+from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.compute import create, devices
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S
 from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, set_instance
@@ -42,9 +43,12 @@ MOVABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED)
 HAS_A_HOST = Awaited(status=400, until="target")
 
 
-class Resize(Move):
-    """In `data`: how many ephemeral disks it `carries`, and has `carried`."""
+class ResizeState(MoveState):
+    ephemeral_disks: int = field(name="carries", default=0)
+    ephemeral_disks_sent: int = field(name="carried", default=0)
 
+
+class Resize(Move[ResizeState]):
     kind = "resize"
     steps = ("begin", "schedule", "power_off", "export", "transfer", "carry", "define", "switch", "start", "finish")
     actions = (
@@ -82,42 +86,42 @@ class Resize(Move):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        migrations.set_status(row.data.get("migration", ""), "error", was=migrations.MOVING)
+        migrations.set_status(cls.state_of(row).migration_id, "error", was=migrations.MOVING)
 
     def schedule(self) -> Done | RetryAfter:
-        if self.context.liveness.is_down(self.data["source"]):
-            raise Failed(f"{self.data['source']} is down, and has the server's disk: see `nova0 agents`")
+        if self.context.liveness.is_down(self.source):
+            raise Failed(f"{self.source} is down, and has the server's disk: see `nova0 agents`")
         return super().schedule()
 
     def claimed(self) -> None:
-        migrations.set_target(self.data["migration"], "pre-migrating", self.target)
+        migrations.set_target(self.state.migration_id, "pre-migrating", self.target)
 
     def exported(self) -> None:
-        migrations.set_status(self.data["migration"], "migrating")
+        migrations.set_status(self.state.migration_id, "migrating")
         set_instance(self.uuid, task_state=TaskState.RESIZE_MIGRATING, progress=0)
 
     def transferred(self) -> None:
-        migrations.set_status(self.data["migration"], "post-migrating")
+        migrations.set_status(self.state.migration_id, "post-migrating")
         set_instance(self.uuid, task_state=TaskState.RESIZE_FINISH)
 
     def following(self, step: str) -> str | None:
         following = super().following(step)
-        return "define" if following == "carry" and not self.data.get("carries") else following
+        return "define" if following == "carry" and not self.state.ephemeral_disks else following
 
     def carry(self) -> Done | RetryAfter:
         """One of its ephemeral disks each time, as the root's two steps do. Swap is made again."""
-        row, source, at = self.instance(), self.data["source"], self.data.get("carried", 0)
+        row, source, at = self.instance(), self.source, self.state.ephemeral_disks_sent
         blank = row.spec.ephemeral_disks[at]
-        copy, ask = blank.beside(self.data["disk"]), partial(self.ask, timeout_s=TRANSFER_TIMEOUT_S)
+        copy, agent = blank.beside(self.state.disk), partial(self.compute, timeout_s=TRANSFER_TIMEOUT_S)
         try:
-            disk_format = ask(source, "export_disk", self.uuid, row.generation, blank.beside(row.spec.disk), copy)
-            offer = None if self.target == source else ask(source, "offer_disk", self.uuid, copy, self.target)
-            ask(self.target, "receive_disk", self.planned()[0], disk_format, offer, blank.device)
+            disk_format = agent(source).export_disk(self.uuid, row.generation, blank.beside(row.spec.disk), copy)
+            offer = None if self.target == source else agent(source).offer_disk(self.uuid, copy, self.target)
+            agent(self.target).receive_disk(self.planned()[0], disk_format, offer, blank.device)
         except (HostSilent, FileIncomplete) as error:
             return self.again(error)
-        self.data["carried"] = at + 1
+        self.state.ephemeral_disks_sent = at + 1
         self.next_round()
-        return Done(next="carry" if at + 1 < self.data["carries"] else "define")
+        return Done(next="carry" if at + 1 < self.state.ephemeral_disks else "define")
 
     def define(self) -> Done:
         state = self.read_firmware_state()
@@ -127,9 +131,9 @@ class Resize(Move):
 
     def switched(self, old: InstanceRow) -> None:
         super().switched(old)
-        migrations.set_status(self.data["migration"], "finished")
+        migrations.set_status(self.state.migration_id, "finished")
         if self.target != old.host:
-            debts.owe(self.data["source"], "drop_disk", self.uuid, old.generation, self.data["disk"])
+            debts.owe(self.source, "drop_disk", self.uuid, old.generation, self.state.disk)
 
     def did_not_start(self) -> None:
         """Back, unless the target may be running it. Either way it is never confirmed but by a person."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute.operations.replacement import Replacement
+from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -15,7 +15,7 @@ from nova0.objects.states import TaskState, VmState
 RESTORE = Task(name="restore", allowed=Rule(vm_states=frozenset({VmState.SOFT_DELETED})), state=TaskState.RESTORING)
 
 
-class Restore(Replacement):
+class Restore(Replacement[ReplacementState]):
     kind = "restore"
     steps = ("begin", "switch", "start", "finish")
     actions = (ServerAction(name="restore", task=RESTORE),)

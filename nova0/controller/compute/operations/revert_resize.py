@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, set_instance
@@ -21,7 +21,7 @@ from nova0.objects.states import TaskState, VmState
 REVERT = Task(name="revertResize", allowed=on_a_host(VmState.RESIZED), state=TaskState.RESIZE_REVERTING)
 
 
-class RevertResize(Move):
+class RevertResize(Move[MoveState]):
     """Its target is the migration's source."""
 
     kind = "revert_resize"
@@ -48,12 +48,12 @@ class RevertResize(Move):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        migrations.set_status(row.data.get("migration", ""), "finished", was=("reverting",))
+        migrations.set_status(cls.state_of(row).migration_id, "finished", was=("reverting",))
 
     def check(self) -> Done:
         """The old host answers, before anything is stopped. The new one need not if it never was permitted to start the
         server (none is since `begin`), or was fenced."""
-        self.ask(self.target, "inspect", self.uuid)
+        self.compute(self.target).inspect(self.uuid)
         host = self.placed()[1]
 
         def may_run() -> bool:
@@ -63,9 +63,9 @@ class RevertResize(Move):
 
     def switched(self, old: InstanceRow) -> None:
         super().switched(old)
-        debts.owe(self.data["source"], "drop_disk", self.uuid, old.generation, old.spec.disk)
-        migrations.leave(self.uuid, self.data["source"], self.context.scheduler)
-        migrations.set_status(self.data["migration"], "reverted")
+        debts.owe(self.source, "drop_disk", self.uuid, old.generation, old.spec.disk)
+        migrations.leave(self.uuid, self.source, self.context.scheduler)
+        migrations.set_status(self.state.migration_id, "reverted")
 
     def give_back(self, row: InstanceRow) -> None:
         """Nothing: both hosts keep what they have."""

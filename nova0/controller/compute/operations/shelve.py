@@ -62,7 +62,7 @@ class Shelve(Snapshot):
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         if not row.past_return:
-            catalogue.delete(row.data.get("image_id", ""))
+            catalogue.delete(cls.state_of(row).image_id)
             ShelvedFirmwareRow.drop(row.subject)
 
     @classmethod
@@ -81,7 +81,7 @@ class Shelve(Snapshot):
         return done
 
     def uploaded(self) -> None:
-        set_instance(self.uuid, shelved_image_id=self.data["image_id"])
+        set_instance(self.uuid, shelved_image_id=self.state.image_id)
 
     def finished(self) -> None:
         spec = InstanceRow.known("uuid", self.uuid).spec

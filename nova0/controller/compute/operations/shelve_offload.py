@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, set_instance
@@ -20,7 +20,7 @@ from nova0.objects.states import TaskState, VmState
 OFFLOAD = Task(name="shelveOffload", allowed=on_a_host(VmState.SHELVED), state=TaskState.SHELVING_OFFLOADING)
 
 
-class ShelveOffload(StagedOperation):
+class ShelveOffload(StagedOperation[StagedState]):
     kind = "shelve_offload"
     shown_as = "shelveOffload"
     steps = ("begin", "release", "finish")
@@ -33,7 +33,7 @@ class ShelveOffload(StagedOperation):
 
     def release(self) -> Done:
         def commit() -> None:
-            row, host = InstanceRow.known("uuid", self.uuid), self.data["source"]
+            row, host = InstanceRow.known("uuid", self.uuid), self.source
             _check_image(row)
             debts.owe(host, "drop_disk", self.uuid, row.generation, row.spec.disk)
             claims.free(self.uuid)

@@ -7,6 +7,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any, ClassVar
 
+from msgspec import field
+
 from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.image import fields
@@ -14,7 +16,7 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.compute import block_devices, server_actions
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.compute.operations.image_upload import ImageUpload
-from nova0.controller.compute.operations.staged import StagedOperation, new_disk_id
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState, new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation, set_instance
 from nova0.controller.context import RequestContext
@@ -37,13 +39,22 @@ _NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_"
 
 
 def image_answer(request: Request, operation: OperationRow) -> Answer:
-    image_id = operation.data["image_id"]
+    image_id = Snapshot.state_of(operation).image_id
     if request.at_least("2.45"):
         return Answer({"image_id": image_id})
     return Answer(headers={"Location": request.services.url(f"/image/v2/images/{image_id}")})
 
 
-class Snapshot(StagedOperation, ImageUpload):
+class SnapshotState(StagedState):
+    image_id: str = ""
+    snapshots: list[str] = field(default_factory=list)  # The IDs of the volume snapshots, if the root disk is a volume.
+    quiesces: bool = False
+    frozen: bool | None = None  # Whether the guest could be frozen. None: it was not tried yet.
+    backup_type: str = ""  # Only for a backup.
+    rotation: int | float | str | None = None  # The number of backups to keep. Earlier versions stored it unparsed.
+
+
+class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
     kind = "snapshot"
     shown_as = "createImage"
     steps: ClassVar[tuple[str, ...]] = ("begin", "export", "upload", "finish")
@@ -106,9 +117,10 @@ class Snapshot(StagedOperation, ImageUpload):
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         """An image that is whole stays."""
-        if not catalogue.ref(row.data.get("image_id", "")):
-            catalogue.delete(row.data.get("image_id", ""))
-            if ids := row.data.get("snapshots"):
+        state = cls.state_of(row)
+        if not catalogue.ref(state.image_id):
+            catalogue.delete(state.image_id)
+            if ids := state.snapshots:
                 snapshot_images.drop(ids, server_actions.system_context(InstanceRow.known("uuid", row.subject)))
 
     @classmethod
@@ -116,26 +128,26 @@ class Snapshot(StagedOperation, ImageUpload):
         return "InstanceActionSnapshotPayload", "1.9", {"snapshot_image_id": data.get("image_id")}
 
     def export(self) -> Done | RetryAfter:
-        if "snapshots" not in self.data:
+        if not self.state.snapshots:
             return super().export()
-        if self.data.get("quiesces") and "frozen" not in self.data:
+        if self.state.quiesces and self.state.frozen is None:
             return self._freeze()
-        statuses = self.context.store.read(lambda: snapshot_images.statuses(self.data["snapshots"]))
+        statuses = self.context.store.read(lambda: snapshot_images.statuses(self.state.snapshots))
         if statuses - {"creating", "available"}:
             raise Failed("a volume snapshot failed or was deleted: see `openstack volume message list`")
         if "creating" in statuses:
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
-        if self.data.get("quiesces"):
-            self._see_quiesced(self.ask(self.data["source"], "thaw", self.uuid))
+        if self.state.quiesces:
+            self._see_quiesced(self.compute(self.source).thaw(self.uuid))
         return Done(commit=self.exported)
 
     def _freeze(self) -> Done:
         """All snapshots are of the one moment at which the guest stands still."""
         row, host = self.placed()
-        self.data["frozen"] = self.ask(host, "freeze", self.uuid, row.generation)
-        self._see_quiesced(self.data["frozen"])
+        self.state.frozen = self.compute(host).freeze(self.uuid, row.generation)
+        self._see_quiesced(self.state.frozen)
         context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
-        return Done(commit=lambda: snapshot_images.begin(self.data["snapshots"], context), next="export")
+        return Done(commit=lambda: snapshot_images.begin(self.state.snapshots, context), next="export")
 
     def _see_quiesced(self, is_frozen: bool) -> None:
         if not is_frozen and self.instance().spec.image_says("os_require_quiesce"):
@@ -145,18 +157,18 @@ class Snapshot(StagedOperation, ImageUpload):
 
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)
-        if self.data.get("quiesces") and self.row.state == "undoing" and row.host:
+        if self.state.quiesces and self.row.state == "undoing" and row.host:
             debts.owe(row.host, "thaw", self.uuid)
 
     def _fetch(self, path: Path) -> None:
-        if "snapshots" in self.data:
+        if self.state.snapshots:
             offload(atomic_file.write, path, b"")
         else:
             super()._fetch(path)
 
     def exported(self) -> None:
-        if self.data["format"] not in ("qcow2", "raw"):
-            raise Failed(f"{self.data['source']} made a copy in the unknown format {self.data['format']}")
+        if self.state.format not in ("qcow2", "raw"):
+            raise Failed(f"{self.source} made a copy in the unknown format {self.state.format}")
         set_instance(self.uuid, task_state=self.uploading, progress=0)
 
     def upload(self) -> Done | RetryAfter:
@@ -176,6 +188,6 @@ class Snapshot(StagedOperation, ImageUpload):
         """In the transaction that ends `upload`."""
 
     def roll_back(self) -> Done:
-        if "image_id" in self.data:
-            offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
+        if self.state.image_id:
+            offload(storage.remove_fetched, self.context.state_dir, self.state.image_id)
         return super().roll_back()

@@ -6,7 +6,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.compute import instances, server_actions
-from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
 from nova0.controller.conductor.kinds import ANY, Rule, Task
 from nova0.controller.conductor.operation import Done, set_instance
@@ -43,7 +43,7 @@ def delete(uuid: str, context: RequestContext) -> None:
     server_actions.begin("forceDelete", uuid, context)
 
 
-class SoftDelete(StagedOperation):
+class SoftDelete(StagedOperation[StagedState]):
     kind = "soft_delete"
     shown_as = "delete"
     steps = ("begin", "stop", "finish")

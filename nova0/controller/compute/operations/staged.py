@@ -5,7 +5,9 @@ from __future__ import annotations
 
 import secrets
 from contextlib import suppress
-from typing import Any, ClassVar
+from typing import ClassVar, TypeVar
+
+from msgspec import field
 
 from nova0.controller.compute import server_actions
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
@@ -15,14 +17,15 @@ from nova0.controller.conductor.operation import (
     Commit,
     Done,
     HostSilent,
-    Operation,
     RetryAfter,
+    ServerOperation,
     finish_action,
     message_of,
     raise_generation,
     record_fault,
     set_instance,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import debts, migrations
@@ -43,21 +46,35 @@ def new_disk_id() -> str:
     return secrets.token_hex(8)
 
 
-def close_exports(operation: Operation) -> None:
+def close_exports(operation: ServerOperation) -> None:
     """Those of its server's volumes that were withdrawn, as far as their hosts answer."""
     context = operation.context
     owed = context.store.read(lambda: exports.owed(operation.uuid))
     exports.pay(context.store, context.bus, context.liveness.is_down, owed)
 
 
-class StagedOperation(Operation):
-    """No step before `begin` changes anything; the last is `finish`.
+class StagedState(State):
+    source: str | None = None  # The server's host at the beginning.
+    was_running: bool = field(name="ran", default=False)  # Whether the guest was meant to run then.
+    networks: list[str] = field(default_factory=list)  # The networks whose hosts are notified at the end.
+    disk: str = ""  # The ID of the disk or copy that the operation creates, if any.
+    format: str = ""  # The disk format of that copy.
+    skipped_steps: list[str] = field(name="skipped", default_factory=list)
+    restart: bool | None = None  # Whether a rollback starts the guest. None: the guest was never stopped.
 
-    In `data`: `source`, the host it was on at the beginning; `ran`, whether its
-    guest was meant to run; `disk`, the id of the disk or copy that this operation makes, if any; `skipped`, steps
-    that this server does not need."""
+
+StagedStateT = TypeVar("StagedStateT", bound=StagedState)
+
+
+class StagedOperation(ServerOperation[StagedStateT]):
+    """No step before `begin` changes anything; the last is `finish`."""
 
     undo: ClassVar[dict[str, str]] = {"begin": "roll_back", "power_off": "note_restart"}
+
+    @property
+    def source(self) -> str:
+        """The server's host at the beginning, or "" if it had none."""
+        return self.state.source or ""
 
     def failure(self, error: Exception) -> str:
         return f"{self.kind} failed at {self.step}: {message_of(error)}"
@@ -68,38 +85,33 @@ class StagedOperation(Operation):
 
     def following(self, step: str) -> str | None:
         following = super().following(step)
-        return self.following(following) if following and following in self.data.get("skipped", ()) else following
+        return self.following(following) if following and following in self.state.skipped_steps else following
 
     def begin(self) -> Done:
         """What is owed from before comes first; then calls of earlier operations are fenced off."""
         self.pay_debts()
 
-        def found() -> dict[str, Any]:
+        def found() -> tuple[str | None, bool, list[str]]:
             row = InstanceRow.known("uuid", self.uuid)
             migration = migrations.unconfirmed(self.uuid)
             ran = (migration.old_vm_state if migration else row.vm_state) in (VmState.ACTIVE, VmState.RESCUED)
-            return {"source": row.host, "ran": ran, "networks": networks.affected_networks(self.uuid)}
+            return row.host, ran, networks.affected_networks(self.uuid)
 
-        self.data |= self.context.store.read(found)
+        state = self.state
+        state.source, state.was_running, state.networks = self.context.store.read(found)
         return Done(commit=lambda: raise_generation(self.uuid))
 
     def power_off(self) -> Done:
         row, host = self.placed()
-        self.ask(host, "hand_over", self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
+        self.compute(host).hand_over(self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
         return Done(commit=lambda: set_instance(self.uuid, power_state=PowerState.SHUTDOWN))
 
     def export(self) -> Done | RetryAfter:
         """Its host copies its root disk."""
         row, host = self.placed()
         try:
-            self.data["format"] = self.ask(
-                host,
-                "export_disk",
-                self.uuid,
-                row.generation,
-                row.spec.disk,
-                self.data["disk"],
-                timeout_s=TRANSFER_TIMEOUT_S,
+            self.state.format = self.compute(host, timeout_s=TRANSFER_TIMEOUT_S).export_disk(
+                self.uuid, row.generation, row.spec.disk, self.state.disk
             )
         except HostSilent as error:
             return self.again(error)
@@ -110,19 +122,14 @@ class StagedOperation(Operation):
         row = self.instance()
         if not row.spec.devices.keeps_state:
             return None
-        state: FirmwareState = self.ask(
-            self.placed()[1], "read_firmware_state", self.uuid, row.generation, row.spec.disk
-        )
-        return state
+        return self.compute(self.placed()[1]).read_firmware_state(self.uuid, row.generation, row.spec.disk)
 
     def exported(self) -> None:
         """In the transaction that ends `export`."""
 
     def offered(self, peer: str) -> FileOffer:
         """The copy, for that host to fetch."""
-        return self.ask(
-            self.data["source"], "offer_disk", self.uuid, self.data["disk"], peer, timeout_s=TRANSFER_TIMEOUT_S
-        )
+        return self.compute(self.source, timeout_s=TRANSFER_TIMEOUT_S).offer_disk(self.uuid, self.state.disk, peer)
 
     def again(self, error: MeshError) -> RetryAfter:
         """Run this step once more; raises the error when that was done often enough."""
@@ -161,10 +168,10 @@ class StagedOperation(Operation):
                 )
 
     def tell_networks(self) -> None:
-        self.context.networks_changed(self.data.get("networks", []))
+        self.context.networks_changed(self.state.networks)
 
     def note_restart(self) -> Done:
-        self.data["restart"] = self.data["ran"] and self.row.cancel is None
+        self.state.restart = self.state.was_running and self.row.cancel is None
         return Done()
 
     def roll_back(self) -> Done:
@@ -174,7 +181,7 @@ class StagedOperation(Operation):
             raise_generation(self.uuid)
             row = InstanceRow.known("uuid", self.uuid)
             self.give_back(row)
-            if self.data.get("restart") and row.host:
+            if self.state.restart and row.host:
                 debts.owe(row.host, "start", self.uuid, row.generation)
 
         self.write(commit)
@@ -184,13 +191,13 @@ class StagedOperation(Operation):
 
     def give_back(self, row: InstanceRow) -> None:
         """In a transaction of the way back: what this operation made or took."""
-        if "disk" in self.data and row.host:
-            debts.owe(row.host, "drop_disk", self.uuid, row.generation, self.data["disk"])
+        if self.state.disk and row.host:
+            debts.owe(row.host, "drop_disk", self.uuid, row.generation, self.state.disk)
 
     def gave_up(self, error: Exception) -> Commit:
         """The server rests where it was, with the power that its host says it has."""
         host, found = self.instance().host, None
-        if host and "restart" in self.data and not self.context.liveness.is_down(host):
+        if host and self.state.restart is not None and not self.context.liveness.is_down(host):
             with suppress(MeshError):
                 found = self.context.bus.stub(ComputeAPI, host, timeout_s=UNDO_TIMEOUT_S).inspect(self.uuid)
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.controller.conductor.state import State
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
 
-class Start(PowerOperation):
+class Start(PowerOperation[State]):
     kind = "start"
     notified_as = "power_on"
     rests = (VmState.ACTIVE, PowerState.RUNNING)
@@ -25,4 +26,4 @@ class Start(PowerOperation):
     )
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
-        return self.ask_to_start(host, "start", self.uuid, generation)
+        return self.starting(host).start(self.uuid, generation)

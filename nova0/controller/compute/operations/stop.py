@@ -4,13 +4,19 @@ from __future__ import annotations
 
 from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.controller.conductor.state import State
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
 SHUTDOWN_TIMEOUT_S = 60.0  # Nova's shutdown_timeout
 
 
-class Stop(PowerOperation):
+class StopState(State):
+    shutdown_timeout_s: float | None = None
+    patience_s: float = SHUTDOWN_TIMEOUT_S  # The key that earlier versions stored instead.
+
+
+class Stop(PowerOperation[StopState]):
     kind = "stop"
     notified_as = "power_off"
     rests = (VmState.STOPPED, PowerState.SHUTDOWN)
@@ -26,5 +32,6 @@ class Stop(PowerOperation):
     )
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
-        shutdown_timeout_s = float(self.data.get("shutdown_timeout_s", self.data.get("patience_s", SHUTDOWN_TIMEOUT_S)))
-        return self.ask(host, "stop", self.uuid, generation, shutdown_timeout_s)
+        state = self.state
+        shutdown_timeout_s = state.patience_s if state.shutdown_timeout_s is None else state.shutdown_timeout_s
+        return self.compute(host).stop(self.uuid, generation, shutdown_timeout_s)

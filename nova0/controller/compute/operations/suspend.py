@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.controller.conductor.state import State
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
 
-class Suspend(PowerOperation):
+class Suspend(PowerOperation[State]):
     kind = "suspend"
     rests = (VmState.SUSPENDED, PowerState.SUSPENDED)
     actions = (
@@ -23,4 +24,4 @@ class Suspend(PowerOperation):
     )
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
-        return self.ask(host, "suspend", self.uuid, generation)
+        return self.compute(host).suspend(self.uuid, generation)

@@ -5,10 +5,13 @@ whichever the store names is the true one, whoever dies. The host ends the mirro
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from msgspec import field
 
 from nova0.controller.compute.operations import staged
-from nova0.controller.compute.operations.attach_volume import ChangeVolume
+from nova0.controller.compute.operations.attach_volume import AttachmentState, ChangeVolume
 from nova0.controller.conductor.kinds import Payload, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation
 from nova0.controller.context import RequestContext
@@ -22,7 +25,10 @@ from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.objects.errors import ControllerUnavailable
 from nova0.objects.states import VmState
 from nova0.objects.volume import Mirror
+from nova0.rpcapi.compute import ComputeAPI
 
+A = TypeVar("A")
+R = TypeVar("R")
 SWAP = Task(
     name="swap_volume",
     allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.RESIZED),
@@ -33,10 +39,14 @@ LOOK_S = 0.5  # how far the mirror is
 _INHERITED = ("device", "bus", "boot_index", "tag", "delete_on_termination")
 
 
-class SwapVolume(ChangeVolume):
-    """In `data`: `volume_id` and `replaces`, the old volume and its attachment; `new_volume_id` and `attachment_id`,
-    the new ones; `migrates`, whether the new volume is a migration's target, and so becomes the old one."""
+class SwapState(AttachmentState):
+    replaces: str = ""  # The attachment of the old volume, `volume_id`.
+    new_volume_id: str = ""  # Its attachment is `attachment_id`.
+    migrates: bool = False  # Whether the new volume is a migration's target, and so takes the old one's identity.
+    failed_calls: int = field(name="silences", default=0)  # Since the last successful call.
 
+
+class SwapVolume(ChangeVolume[SwapState]):
     kind = "swap_volume"
     notified_as = "volume_swap"
     steps = ("begin", "record", "mirror", "pivot", "finish")
@@ -63,46 +73,44 @@ class SwapVolume(ChangeVolume):
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         if not row.past_return:
-            attachments.remove(row.data["attachment_id"])
-            attachments.settle(row.data["volume_id"])
+            attachments.remove(cls.state_of(row).attachment_id)
+            attachments.settle(cls.state_of(row).volume_id)
 
     def mirror(self) -> Done | RetryAfter:
         try:
-            percent = self._tell("mirror_volume", self.context.store.read(self._wanted))
+            percent = self._tell(ComputeAPI.mirror_volume, self.context.store.read(self._wanted))
         except (HostSilent, ControllerUnavailable) as error:
             self.next_round()
             return self._later(error)
 
         def show() -> None:
-            if self.data["migrates"]:
-                targets.show_progress(self.data["new_volume_id"], "mirroring the volume", percent)
+            if self.state.migrates:
+                targets.show_progress(self.state.new_volume_id, "mirroring the volume", percent)
 
         return Done(commit=show) if percent == 100 else RetryAfter(seconds=LOOK_S, at_work=True, commit=show)
 
     def pivot(self) -> Done | RetryAfter:
         try:
-            self._tell("pivot_volume", self.data["attachment_id"])
+            self._tell(ComputeAPI.pivot_volume, self.state.attachment_id)
         except HostSilent as error:
             return self._later(error)
         return Done(commit=self._decide, no_return=True)
 
     def _decide(self) -> None:
         self._wanted()
-        goes_with_it = VolumeAttachmentRow.known("id", self.data["replaces"]).delete_on_termination  # as it is by now
-        attachments.remove(self.data["replaces"])
-        if self.data["migrates"]:
-            targets.decide(self.data["volume_id"], self.data["new_volume_id"])
-            VolumeAttachmentRow.change({"id": self.data["attachment_id"]}, volume_id=self.data["volume_id"])
-        VolumeAttachmentRow.change(
-            {"id": self.data["attachment_id"]}, replaces=None, delete_on_termination=goes_with_it
-        )
-        attachments.complete(self.data["attachment_id"])
+        goes_with_it = VolumeAttachmentRow.known("id", self.state.replaces).delete_on_termination  # as it is by now
+        attachments.remove(self.state.replaces)
+        if self.state.migrates:
+            targets.decide(self.state.volume_id, self.state.new_volume_id)
+            VolumeAttachmentRow.change({"id": self.state.attachment_id}, volume_id=self.state.volume_id)
+        VolumeAttachmentRow.change({"id": self.state.attachment_id}, replaces=None, delete_on_termination=goes_with_it)
+        attachments.complete(self.state.attachment_id)
         raise_generation(self.uuid)
         self.owe_change(InstanceRow.known("uuid", self.uuid))
 
     def pay_debts(self) -> None:
         super().pay_debts()
-        context, both = self.context, (self.data["volume_id"], self.data["new_volume_id"])
+        context, both = self.context, (self.state.volume_id, self.state.new_volume_id)
         owed = [one for one in context.store.read(exports.owed) if one in both]
         exports.pay(context.store, context.bus, context.liveness.is_down, owed)
 
@@ -114,28 +122,30 @@ class SwapVolume(ChangeVolume):
         return Done()
 
     def give_back(self, row: InstanceRow) -> None:
-        attachments.set_status(self.data["attachment_id"], "reserved")
+        attachments.set_status(self.state.attachment_id, "reserved")
         self.owe_change(row)
 
     def _wanted(self) -> Mirror:
         """In a transaction. Raises Failed."""
-        old, new = (VolumeAttachmentRow.one("id", self.data[name]) for name in ("replaces", "attachment_id"))
+        old, new = (VolumeAttachmentRow.one("id", id) for id in (self.state.replaces, self.state.attachment_id))
         if old is None or new is None or old.status != "attached":
-            raise Failed(f"volume {self.data['volume_id']} is no longer assigned to the server")
+            raise Failed(f"volume {self.state.volume_id} is no longer assigned to the server")
         size_gb, room_gb = (VolumeRow.known("id", one.volume_id).size_gb for one in (old, new))
         return Mirror(of=old.id, to=mappings.for_host([new])[0], size_gb=size_gb if size_gb < room_gb else None)
 
-    def _tell(self, method: str, argument: Any) -> Any:
+    def _tell(self, method: Callable[[ComputeAPI, str, int, A], R], argument: A) -> R:
         row, host = self.placed()
-        answer = self.ask(host, method, self.uuid, row.generation, argument, timeout_s=staged.TRANSFER_TIMEOUT_S)
+        answer = self.ask(
+            host, method.__name__, self.uuid, row.generation, argument, timeout_s=staged.TRANSFER_TIMEOUT_S
+        )
         self.next_round()
-        self.data["silences"] = 0
+        self.state.failed_calls = 0
         return answer
 
     def _later(self, error: Exception) -> RetryAfter:
         """QEMU goes on while its agent is started again."""
-        self.data["silences"] = self.data.get("silences", 0) + 1
-        if self.data["silences"] >= staged.TRANSFER_TRIES:
+        self.state.failed_calls += 1
+        if self.state.failed_calls >= staged.TRANSFER_TRIES:
             raise error
         return RetryAfter(seconds=staged.TRANSFER_PAUSE_S, at_work=True)
 

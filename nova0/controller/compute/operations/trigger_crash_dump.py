@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
-from nova0.controller.conductor.operation import Commit, Done, Operation, finish_action, message_of, record_fault
+from nova0.controller.conductor.operation import Commit, Done, ServerOperation, finish_action, message_of, record_fault
+from nova0.controller.conductor.state import State
 from nova0.objects.states import VmState
 
 _RUNS = on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.RESCUED, VmState.RESIZED, VmState.ERROR)
 
 
-class TriggerCrashDump(Operation):
+class TriggerCrashDump(ServerOperation[State]):
     kind = "trigger_crash_dump"
     steps = ("inject_nmi",)
     actions = (
@@ -18,7 +19,7 @@ class TriggerCrashDump(Operation):
 
     def inject_nmi(self) -> Done:
         row, host = self.placed()
-        self.ask(host, "trigger_crash_dump", self.uuid, row.generation)
+        self.compute(host).trigger_crash_dump(self.uuid, row.generation)
         return Done(commit=lambda: finish_action(self))
 
     def gave_up(self, error: Exception) -> Commit:

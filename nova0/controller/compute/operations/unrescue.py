@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute.operations.replacement import Replacement
+from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import debts
@@ -13,7 +13,7 @@ UNRESCUE = Task(
 )
 
 
-class Unrescue(Replacement):
+class Unrescue(Replacement[ReplacementState]):
     kind = "unrescue"
     steps = ("begin", "power_off", "switch", "start", "finish")
     actions = (ServerAction(name="unrescue", task=UNRESCUE),)

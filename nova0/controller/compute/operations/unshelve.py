@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import validation as v
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Awaited, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import Done, Failed
@@ -32,7 +32,11 @@ _BODY = {
 }
 
 
-class Unshelve(Move):
+class UnshelveState(MoveState):
+    image_id: str = ""  # The image that contains the root disk, unless that is a volume.
+
+
+class Unshelve(Move[UnshelveState]):
     kind = "unshelve"
     steps = ("begin", "schedule", "transfer", "define", "switch", "start", "finish")
     ejects = True
@@ -74,37 +78,37 @@ class Unshelve(Move):
         }
 
     def following(self, step: str) -> str | None:
-        return "define" if step == "begin" and self.data["source"] else super().following(step)
+        return "define" if step == "begin" and self.source else super().following(step)
 
     def offered(self, peer: str) -> FileOffer:
-        image = self.context.store.read(lambda: ImageRow.one("id", self.data["image_id"]))
+        image = self.context.store.read(lambda: ImageRow.one("id", self.state.image_id))
         try:
             file = cache.file_of(self.context.state_dir, image, self.raise_if_interrupted)
             return Files(self.context.bus).offer(file, peer=peer)
         except (ImageStoreFailed, storage.StorageFull) as error:
-            raise Failed(f"image {self.data['image_id']}: {error}") from error
+            raise Failed(f"image {self.state.image_id}: {error}") from error
         except OSError as error:
-            where = f"image {self.data['image_id']} on {self.context.bus.host}"
+            where = f"image {self.state.image_id} on {self.context.bus.host}"
             raise Failed(f"{where}: {error.strerror}: restore the image file from a backup") from error
 
     def define(self) -> Done:
         done = super().define()
         kept = self.context.store.read(lambda: ShelvedFirmwareRow.one("instance_uuid", self.uuid))
-        if kept and not self.data["source"]:
+        if kept and not self.source:
             self.write_firmware_state(kept.state)
         return done
 
     def switched(self, old: InstanceRow) -> None:
         ShelvedFirmwareRow.drop(self.uuid)
-        if not self.data["source"]:
+        if not self.source:
             super().switched(old)
-        ImageRow.change({"id": self.data["image_id"]}, protected=False)
+        ImageRow.change({"id": self.state.image_id}, protected=False)
 
     def finished(self) -> None:
         """Only now: where the guest did not start, the image stays as a snapshot."""
         super().finished()
-        catalogue.delete(self.data["image_id"])
+        catalogue.delete(self.state.image_id)
 
     def give_back(self, row: InstanceRow) -> None:
-        if "disk" in self.data:
+        if self.state.disk:
             super().give_back(row)

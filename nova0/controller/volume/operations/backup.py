@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from itertools import islice
 from pathlib import Path
-from typing import ClassVar
+from typing import Any, ClassVar, TypeVar
 
 import msgspec
+from msgspec import field
 
 from nova0.controller.api.validation import MOST_PROPERTIES
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
@@ -24,7 +25,7 @@ from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.backups import backups, blocks, kept, records
-from nova0.controller.volume.operations.copying import Copying
+from nova0.controller.volume.operations.copying import Copying, CopyState
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
@@ -33,16 +34,24 @@ from nova0.disk_image.layout import BadFormat
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
 from nova0.mesh.streams.offers import fetch_offered
+from nova0.rpcapi.volume import VolumeAPI
 from nova0.system.threads import offload
 
 OFFER_S = 600.0  # for which a host may be busy with the volume before it fetches
 TABLES_BYTES = 16 << 20  # a qcow2 file has less than this and a hundredth beside its data
 
 
-class OfBackup(Copying):
+class BackupState(CopyState, kw_only=True):
+    backup_id: str
+
+
+BackupStateT = TypeVar("BackupStateT", bound=BackupState)
+
+
+class OfBackup(Copying[BackupStateT]):
     def backup(self) -> VolumeBackupRow:
         """In a transaction."""
-        row = VolumeBackupRow.one("id", self.data["backup_id"])
+        row = VolumeBackupRow.one("id", self.state.backup_id)
         if row is None:
             raise Failed("the backup was deleted")
         return row
@@ -52,7 +61,7 @@ class OfBackup(Copying):
 
     def file(self, ending: str) -> Path:
         """One of its own, beside the images."""
-        return storage.path(self.context.state_dir, f"copy-{self.data['copy']}.{ending}")
+        return storage.path(self.context.state_dir, f"copy-{self.state.copy_id}.{ending}")
 
     def new_file(self, ending: str) -> Path:
         storage.make_folder(self.context.state_dir)
@@ -70,12 +79,16 @@ class OfBackup(Copying):
             raise Failed(f"A disk error occurred on the controller: {error.strerror}. Ask an administrator.") from error
 
     def drop(self) -> Done:
-        offload(storage.remove, self.context.state_dir, f"copy-{self.data['copy']}")
+        offload(storage.remove, self.context.state_dir, f"copy-{self.state.copy_id}")
         self.drop_copy()
         return Done()
 
 
-class CreateBackup(OfBackup):
+class CreateBackupState(BackupState, kw_only=True):
+    snapshot_id: str | None
+
+
+class CreateBackup(OfBackup[CreateBackupState]):
     kind = "backup.create"
     action = "create backup"
     steps = ("order", "act", "fetch", "keep", "clean")
@@ -84,7 +97,7 @@ class CreateBackup(OfBackup):
 
     @classmethod
     def about(cls, operation: OperationRow) -> VolumeBackupRow | None:
-        return VolumeBackupRow.one("id", operation.data["backup_id"])
+        return VolumeBackupRow.one("id", BackupState.of(operation.data).backup_id)
 
     def act(self) -> Done | RetryAfter:
         row = self.context.store.read(self.backup)
@@ -111,9 +124,9 @@ class CreateBackup(OfBackup):
         return Done()
 
     def _fetch(self, path: Path, shelf: kept.Shelf) -> None:
-        offer = self.tell("offer_copy", self.data["copy"], self.context.bus.host)
-        offer.ticket.check_of(self.volume().host)
-        if offer.size > self.data["most_bytes"]:
+        offer = self.tell(VolumeAPI.offer_copy, self.state.copy_id, self.context.bus.host)
+        offer.ticket.check_of(str(self.volume().host))
+        if offer.size > (self.state.max_bytes or 0):
             raise Failed(f"The volume's host offered {offer.size} bytes, which exceeds the allowed size.")
         fetch_offered(Files(self.context.bus), offer, path, lambda *_: shelf.watch_room())
 
@@ -202,13 +215,20 @@ class CreateBackup(OfBackup):
 
 
 def _release_source(operation: OperationRow) -> None:
-    snapshot_id = operation.data["snapshot_id"]
+    snapshot_id = CreateBackup.state_of(operation).snapshot_id
     source = VolumeSnapshotRow.one("id", snapshot_id) if snapshot_id else VolumeRow.one("id", operation.subject)
     if source and source.status == "backing-up":
         work.change(source, status="available" if snapshot_id else attachments.resting_status(source.id))
 
 
-class RestoreBackup(OfBackup):
+class RestoreBackupState(BackupState, kw_only=True):
+    is_new: bool  # Whether the volume was created for this restore.
+    hints: dict[str, Any] = field(default_factory=dict)
+    status_before: str | None = None
+    may_have_written: bool = False
+
+
+class RestoreBackup(OfBackup[RestoreBackupState]):
     """The host hears of it only when all of the backup was found whole, and replaces all bytes or none."""
 
     kind = "backup.restore"
@@ -220,9 +240,9 @@ class RestoreBackup(OfBackup):
 
     def order(self) -> Done:
         def commit() -> None:
-            if self.data["is_new"]:
+            if self.state.is_new:
                 row = self.stored()
-                host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.data["hints"])
+                host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.state.hints)
                 work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host))
             self.raise_generation()
 
@@ -231,10 +251,10 @@ class RestoreBackup(OfBackup):
     def close(self) -> Done | RetryAfter:
         """The host may not have heard of the last detach yet. It comes before the long step: a store that is restored
         from within that must not catch up with the host, and write over the volume once more."""
-        if self.data["is_new"]:
+        if self.state.is_new:
             return Done()
         self._refuse_attached()
-        return self.call_step(lambda: None, "set_exports", ())
+        return self.call_step(lambda: None, VolumeAPI.set_exports, ())
 
     def _refuse_attached(self) -> None:
         if self.context.store.read(lambda: attachments.of_volume(self.uuid)):
@@ -252,7 +272,7 @@ class RestoreBackup(OfBackup):
     def act(self) -> Done | RetryAfter:
         try:
             offer = Files(self.context.bus).offer(self.file("qcow2"), peer=self.volume().host, expires_s=OFFER_S)
-            self.tell("take_copy", self.data["copy"], offer)
+            self.tell(VolumeAPI.take_copy, self.state.copy_id, offer)
         except (HostSilent, FileIncomplete) as error:
             self.next_round()
             return self.later(error)
@@ -262,7 +282,7 @@ class RestoreBackup(OfBackup):
         def commit() -> None:
             row, had = self.stored(), self.backup().volume
             own, backed_up = row.properties, had["properties"]
-            merged = own | backed_up | (own if self.data["is_new"] else {})
+            merged = own | backed_up | (own if self.state.is_new else {})
             work.change(
                 row,
                 status=attachments.resting_status(row.id) if row.status in self.during else row.status,
@@ -276,20 +296,20 @@ class RestoreBackup(OfBackup):
         return Done(commit=commit)
 
     def failure(self, error: Exception) -> str:
-        self.data["may_have_written"] = self.step in ("act", "clean")
+        self.state.may_have_written = self.step in ("act", "clean")
         return super().failure(error)
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         _release_backup(row, "error")
-        volume, data = VolumeRow.one("id", row.subject), OperationRow.known("uuid", row.uuid).data
+        volume, state = VolumeRow.one("id", row.subject), cls.state_of(OperationRow.known("uuid", row.uuid))
         if volume and volume.status in cls.during:
-            touched = "error_restoring" if data.get("may_have_written") else data.get("status_before")
-            work.change(volume, status="error" if data["is_new"] else touched)
+            touched = "error_restoring" if state.may_have_written else state.status_before
+            work.change(volume, status="error" if state.is_new else touched)
 
 
 def _release_backup(operation: OperationRow, how: str) -> None:
-    if backup := VolumeBackupRow.one("id", operation.data["backup_id"]):
+    if backup := VolumeBackupRow.one("id", BackupState.of(operation.data).backup_id):
         if backup.status == "restoring":
             work.change(backup, status="available")
         notifications.add(f"backup.restore.{how}", backup)

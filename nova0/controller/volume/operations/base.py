@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, ClassVar
+from functools import partial
+from typing import Any, ClassVar, Concatenate, ParamSpec, TypeVar, Unpack
 
+from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.conductor.base import (
+    CallOptions,
     Commit,
     Done,
     Failed,
     HostSilent,
     Operation,
     RetryAfter,
-    StateT,
     Wait,
     call_context,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts.own_faults import is_own_fault
+from nova0.controller.hosts.stubs import intercept
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
 from nova0.controller.volume.encryption import keys, wrapping
@@ -28,7 +32,7 @@ from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
-from nova0.objects.volume import VolumeKey
+from nova0.objects.volume import Volume, VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
 
 declare(
@@ -44,13 +48,23 @@ declare(
     group="volume",
 )
 
+P = ParamSpec("P")
+R = TypeVar("R")
 LOOK_S = 1.0  # how often a silent host is looked for
 ASK_S = 8.0  # how long one that is not known to be down is asked in one go
 COPY_S = 86_400.0  # for a call that copies a whole volume, as long as its host says that it is at work
 COPIES = ("create", "revert", "reimage", "make_copy", "offer_copy", "take_copy")
 
 
-class VolumeOperation(Operation[StateT]):
+class VolumeState(State):
+    caught_up: bool = False  # Whether the generation was raised above the host's, after a database restore.
+    unreachable_since: float | None = field(name="silent_since", default=None)  # In the current step.
+
+
+VolumeStateT = TypeVar("VolumeStateT", bound=VolumeState)
+
+
+class VolumeOperation(Operation[VolumeStateT]):
     """`order` raises the generation, so that no call of an earlier operation does anything from then on."""
 
     subject_kind = "volume"
@@ -100,15 +114,20 @@ class VolumeOperation(Operation[StateT]):
             on_progress=on_progress,
         )
 
-    def tell(self, method: str, *args: Any) -> Any:
+    def agent(self, host: str, **options: Unpack[CallOptions]) -> VolumeAPI:
+        """Return a typed stub for a host's volume agent. Its calls retry and fail like `ask`."""
+        return intercept(VolumeAPI, partial(self.ask, host, **options))
+
+    def tell(self, method: Callable[Concatenate[VolumeAPI, Volume, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Ask the volume's host, at the generation that the store has: an attach may raise it at any time. Raises what
         `ask` raises."""
         while True:
             row = self.volume()
             if not row.host:
                 raise Failed("the volume was never created in a pool: it can only be deleted")
+            agent = self.agent(row.host, timeout_s=ASK_S)
             try:
-                return self.ask(row.host, method, on_the_wire(row), *args, timeout_s=ASK_S)
+                return getattr(agent, method.__name__)(on_the_wire(row), *args, **kwargs)
             except Stale as error:
                 if self.volume().generation == row.generation:
                     self._catch_up(error, row.generation)
@@ -116,20 +135,26 @@ class VolumeOperation(Operation[StateT]):
 
     def _catch_up(self, error: Stale, generation: int) -> None:
         known = newer(error, generation)
-        if not known or self.data.get("caught_up"):
+        if not known or self.state.caught_up:
             raise error
         if self.overwrites and self.step == "act":  # the step before has caught up: so this is a backup's operation
             raise Failed(
                 "The database was restored, and the volume has been used since this request, so it was not "
                 "overwritten again. Ask an administrator to reset its status."
             )
-        self.data["caught_up"] = True
+        self.state.caught_up = True
         self.write(lambda: self.raise_generation(known))
 
-    def call_step(self, commit: Commit, method: str, *args: Any) -> Done | RetryAfter:
+    def call_step(
+        self,
+        commit: Commit,
+        method: Callable[Concatenate[VolumeAPI, Volume, P], Any],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> Done | RetryAfter:
         """A step that is one call, and `commit` after it."""
         try:
-            self.tell(method, *args)
+            self.tell(method, *args, **kwargs)
         except HostSilent as error:
             return self.later(error)
         return Done(commit=commit)
@@ -138,13 +163,15 @@ class VolumeOperation(Operation[StateT]):
         """Each step has all of `host_timeout`."""
         outcome = super().run_step()
         if isinstance(outcome, Done):
-            self.data.pop("silent_since", None)
+            del self.state.unreachable_since
         return outcome
 
     def later(self, error: Exception) -> RetryAfter:
         """The step runs again, and keeps its turn. Raises the error once `host_timeout` is over."""
         moment = self.context.store.clock.now()
-        if moment - self.data.setdefault("silent_since", moment) >= CONF.volume.host_timeout:
+        if self.state.unreachable_since is None:
+            self.state.unreachable_since = moment
+        if moment - self.state.unreachable_since >= CONF.volume.host_timeout:
             raise error
         return RetryAfter(seconds=LOOK_S, at_work=True)
 

@@ -3,33 +3,43 @@
 from __future__ import annotations
 
 import logging
+from typing import TypeVar
 
-import msgspec
+from msgspec import field
 
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter, message_of
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import work
-from nova0.controller.volume.operations.base import VolumeOperation, for_its_user
+from nova0.controller.volume.operations.base import VolumeOperation, VolumeState, for_its_user
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoSpace
-from nova0.objects.volume import Volume
+from nova0.objects.volume import CopyFormat, Volume
+from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
 DROP_LOOK_S = 3.0  # how often a silent host is looked for
 
 
-class Copying(VolumeOperation):
-    """`data["copy"]` is the id of the copy on the volume's host."""
+class CopyState(VolumeState, kw_only=True):
+    copy_id: str = field(name="copy")  # The temporary copy on the volume's host.
+    max_bytes: int | None = field(name="most_bytes", default=None)
 
-    def copy_step(self, disk_format: str, most_bytes: int, snapshot_id: str | None = None) -> Done | RetryAfter:
+
+CopyStateT = TypeVar("CopyStateT", bound=CopyState)
+
+
+class Copying(VolumeOperation[CopyStateT]):
+    def copy_step(self, disk_format: CopyFormat, most_bytes: int, snapshot_id: str | None = None) -> Done | RetryAfter:
         """Its host makes the copy, and gives up as soon as that is over `most_bytes`."""
-        if "most_bytes" not in self.data:  # so that it is the same call after a restart
-            self.data["most_bytes"] = min(most_bytes, 1 << 48)
+        if self.state.max_bytes is None:  # so that it is the same call after a restart
+            self.state.max_bytes = min(most_bytes, 1 << 48)
             self.write(lambda: OperationRow.change({"uuid": self.row.uuid}, data=self.data))
-        most_bytes = self.data["most_bytes"]
+        most_bytes = self.state.max_bytes
         try:
-            return self.call_step(lambda: None, "make_copy", self.data["copy"], disk_format, snapshot_id, most_bytes)
+            return self.call_step(
+                lambda: None, VolumeAPI.make_copy, self.state.copy_id, disk_format, snapshot_id, most_bytes
+            )
         except NoSpace as error:
             if error.data.get("over") is not True:
                 raise
@@ -40,9 +50,9 @@ class Copying(VolumeOperation):
 
     def drop_copy(self) -> None:
         try:
-            self.tell("drop_copy", self.data["copy"])
+            self.tell(VolumeAPI.drop_copy, self.state.copy_id)
         except HostSilent:
-            self.write(lambda: work.drop_copy_later(self.row, self.stored(), self.data["copy"]))
+            self.write(lambda: work.drop_copy_later(self.row, self.stored(), self.state.copy_id))
         except MeshError as error:
             log.warning(
                 "a temporary copy of volume %s remains on its host until the volume is deleted: %s",
@@ -56,7 +66,12 @@ class Copying(VolumeOperation):
         return for_its_user(error, self.row.request_id)
 
 
-class DropCopy(VolumeOperation):
+class DropCopyState(VolumeState, kw_only=True):
+    host: str | None
+    volume: Volume
+
+
+class DropCopy(VolumeOperation[DropCopyState]):
     """A copy that was left on a silent host: its debt, until it answers or leaves. The subject is the copy, so that no
     work on the volume waits for it."""
 
@@ -64,10 +79,10 @@ class DropCopy(VolumeOperation):
     steps = ("await_host",)
 
     def await_host(self) -> Done | RetryAfter:
-        host = self.data["host"]
+        host = self.state.host
         try:
-            if self.context.store.read(lambda: HostRow.one("host", host)):
-                self.ask(host, "drop_copy", msgspec.convert(self.data["volume"], Volume), self.uuid, timeout_s=0)
+            if host and self.context.store.read(lambda: HostRow.one("host", host)):
+                self.agent(host, timeout_s=0).drop_copy(self.state.volume, self.uuid)
         except HostSilent:
             return RetryAfter(seconds=DROP_LOOK_S)
         except MeshError as error:

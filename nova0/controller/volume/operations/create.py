@@ -3,19 +3,29 @@ whatever the host has of it."""
 
 from __future__ import annotations
 
+from typing import Any
+
+from msgspec import field
+
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
 from nova0.controller.volume import attachments, types, work
 from nova0.controller.volume.encryption import keys, wrapping
-from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
 from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import Source
+from nova0.rpcapi.volume import VolumeAPI
 
 
-class Create(VolumeOperation):
+class CreateState(VolumeState, kw_only=True):
+    from_image: str | None
+    hints: dict[str, Any] = field(default_factory=dict)
+
+
+class Create(VolumeOperation[CreateState]):
     kind = "volume.create"
     action = "create volume"
     steps = ("schedule", "act")
@@ -31,16 +41,18 @@ class Create(VolumeOperation):
             row = self.stored()
             if row.key_id and wrapped:
                 keys.fill(row.key_id, wrapped)
-            host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.data["hints"])
-            status = "downloading" if self.data["from_image"] and row.status == "creating" else row.status
+            host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.state.hints)
+            status = "downloading" if self.state.from_image and row.status == "creating" else row.status
             work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
 
         return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
-        source, image = self.context.store.read(lambda: (_source(self.stored()), image_of(self.data["from_image"])))
+        source, image = self.context.store.read(lambda: (_source(self.stored()), image_of(self.state.from_image)))
         key = None if source else self.key()
-        return self.call_step(lambda: self.finish(attachments.resting_status(self.uuid)), "create", source, image, key)
+        return self.call_step(
+            lambda: self.finish(attachments.resting_status(self.uuid)), VolumeAPI.create, source, image, key
+        )
 
 
 def _source(row: VolumeRow) -> Source | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 
-import msgspec
+from msgspec.structs import replace
 
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import HostRow
@@ -16,7 +16,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, usage, work
 from nova0.controller.volume.encryption import keys
-from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
@@ -24,12 +24,20 @@ from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import Stale
 from nova0.objects.volume import Volume
+from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
 LOOK_S = 3.0  # how often a silent host is looked for
 
 
-class Delete(VolumeOperation):
+class DeleteVolumeState(VolumeState):
+    of_migration: bool = False  # Whether it deletes the copy that a migration left behind.
+    old_place_of: str | None = None  # The ID of the volume, if that migration succeeded.
+    host: str = ""  # This and `volume` are set when the row is deleted before the host is reachable.
+    volume: Volume | None = None
+
+
+class Delete(VolumeOperation[DeleteVolumeState]):
     kind = "volume.delete"
     action = "delete volume"
     during = ("deleting",)
@@ -37,46 +45,47 @@ class Delete(VolumeOperation):
 
     def act(self) -> Done | RetryAfter:
         row, context = self.volume(), self.context
-        owed = [one for one in context.store.read(exports.owed) if one == self.data.get("old_place_of")]
+        owed = [one for one in context.store.read(exports.owed) if one == self.state.old_place_of]
         if exports.pay(context.store, context.bus, context.liveness.is_down, owed):
             return RetryAfter(seconds=LOOK_S)  # the new place has yet to hear that it is the volume
         try:
             if row.host:
-                self.tell("delete")
+                self.tell(VolumeAPI.delete)
         except HostSilent:
-            self.data |= {"host": row.host, "volume": msgspec.to_builtins(on_the_wire(self.volume()))}
+            self.state.host, self.state.volume = str(row.host), on_the_wire(self.volume())
             return RetryAfter(seconds=LOOK_S, commit=self._forget, next="await_host")
         return Done(commit=self._forget)
 
     def await_host(self) -> Done | RetryAfter:
-        host = self.data["host"]
+        host, volume = self.state.host, self.state.volume
+        assert volume is not None
         if self.context.store.read(lambda: HostRow.one("host", host)) is None:
             return Done()
         try:
-            self.ask(host, "delete", msgspec.convert(self.data["volume"], Volume), timeout_s=0)
+            self.agent(host, timeout_s=0).delete(volume)
         except HostSilent:
-            self._find_successor()
+            self._find_successor(volume)
             return RetryAfter(seconds=LOOK_S)
         except MeshError as error:
             log.warning("%s could not remove the deleted volume %s; retrying: %s", host, self.uuid, error.message)
             self.next_round()
-            if known := newer(error, self.data["volume"]["generation"]):
-                if self.data.get("of_migration"):
+            if known := newer(error, volume.generation):
+                if self.state.of_migration:
                     return Done()
-                self.data["volume"]["generation"] = known + 1
+                self.state.volume = replace(volume, generation=known + 1)
             return RetryAfter(seconds=LOOK_S * 20)
         return Done()
 
-    def _find_successor(self) -> None:
+    def _find_successor(self, volume: Volume) -> None:
         """Of a volume in a pool that another host names too."""
-        liveness, volume = self.context.liveness, self.data["volume"]
+        liveness = self.context.liveness
         places = self.context.store.read(lambda: takeover.successors(liveness.is_alive, liveness.is_down))
-        if place := places.get((self.data["host"], volume["backend"])):
-            self.data["host"], volume["backend"] = place
-            volume["generation"] += 1
+        if place := places.get((self.state.host, volume.backend)):
+            self.state.host, backend = place
+            self.state.volume = replace(volume, backend=backend, generation=volume.generation + 1)
 
     def _catch_up(self, error: Stale, generation: int) -> None:
-        if self.data.get("of_migration"):
+        if self.state.of_migration:
             raise Failed(
                 "The database was restored to a point before this copy became the active volume, so its data was kept."
             )

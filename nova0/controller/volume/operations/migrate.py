@@ -7,13 +7,14 @@ import contextlib
 import logging
 import time
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 import gevent
 import msgspec
+from msgspec import field
 
 from nova0.controller.compute import server_actions
-from nova0.controller.compute.operations.swap_volume import SWAP
+from nova0.controller.compute.operations.swap_volume import SWAP, SwapVolume
 from nova0.controller.conductor.base import (
     PROGRESS_EVERY_S,
     Commit,
@@ -31,77 +32,96 @@ from nova0.controller.errors import ApiError
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, work
 from nova0.controller.volume.migration import holds, targets
-from nova0.controller.volume.operations.base import ASK_S, VolumeOperation
+from nova0.controller.volume.operations.base import ASK_S, VolumeOperation, VolumeState
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import FileIncomplete
+from nova0.objects.volume import Volume
+from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
 SWAP_LOOK_S = 0.5
 
 
-class Migrate(VolumeOperation):
-    """In `data`: `target`; `mirrored_by`, a server or None; `parts`, each a snapshot (None: the volume itself), its
-    size, and the id of its copy; `done`, how many of them are there."""
+class Part(NamedTuple):
+    """A snapshot that is copied to the destination, or the volume itself if `snapshot_id` is None."""
 
+    snapshot_id: str | None
+    size_gb: int
+    copy_id: str
+
+
+class MigrateState(VolumeState, kw_only=True):
+    target: str  # The ID of the destination volume.
+    mirrored_by: str | None  # The server whose guest mirrors the volume.
+    retype: bool = False
+    parts: list[Part] = field(default_factory=list)
+    parts_done: int = field(name="done", default=0)
+    percent_sent: int = field(name="sent", default=0)  # Of the current part.
+
+
+class Migrate(VolumeOperation[MigrateState]):
     kind = holds.KIND
     action = "migrate volume"
     steps = ("order", "close", "export", "send", "keep", "size", "swap", "await_swap", "decide", "settle")
 
     def order(self) -> Done:
-        def parts() -> list[list[Any]]:
-            found = [[one.id, one.size_gb, new_id()] for one in snapshots.of_volume(self.uuid)]
-            return found if self.data["mirrored_by"] else [*found, [None, self.stored().size_gb, new_id()]]
+        def parts() -> list[Part]:
+            found = [Part(one.id, one.size_gb, new_id()) for one in snapshots.of_volume(self.uuid)]
+            return found if self.state.mirrored_by else [*found, Part(None, self.stored().size_gb, new_id())]
 
         def commit() -> None:
             self.raise_generation()
-            if not self.data["mirrored_by"]:
+            if not self.state.mirrored_by:
                 exports.withdraw(VolumeExportRow.volume_id == self.uuid)
 
-        self.data |= {"parts": self.context.store.read(parts), "done": 0}
-        return Done(commit=commit, next=self._next() if self.data["mirrored_by"] else "close")
+        self.state.parts, self.state.parts_done = self.context.store.read(parts), 0
+        return Done(commit=commit, next=self._next() if self.state.mirrored_by else "close")
 
     def close(self) -> Done | RetryAfter:
         """No write of a guest that was thought to be off comes after the copy."""
-        return self.call_step(lambda: None, "set_exports", ())
+        return self.call_step(lambda: None, VolumeAPI.set_exports, ())
 
     def export(self) -> Done | RetryAfter:
         snapshot_id, _, copy_id = self._part()
         self._show("reading", 0)
-        return self.call_step(lambda: None, "make_copy", copy_id, "qcow2", snapshot_id)
+        return self.call_step(lambda: None, VolumeAPI.make_copy, copy_id, "qcow2", snapshot_id)
 
     def send(self) -> Done | RetryAfter:
         """Its end raises the target's generation: no call that is late writes this part over the next."""
         _, size_gb, copy_id = self._part()
         try:
-            offer = self.tell("offer_copy", copy_id, self._target().host)
-            self._ask_target("take_copy", copy_id, offer, True, size_gb=size_gb)
+            offer = self.tell(VolumeAPI.offer_copy, copy_id, self._target().host or "")
+            agent, target = self._target_agent()
+            agent.take_copy(msgspec.structs.replace(target, size_gb=size_gb), copy_id, offer, True)
         except (HostSilent, FileIncomplete) as error:
             self.next_round()
             return self.later(error)
-        raised = VolumeRow.update(generation=VolumeRow.generation + 1).where(VolumeRow.id == self.data["target"])
+        raised = VolumeRow.update(generation=VolumeRow.generation + 1).where(VolumeRow.id == self.state.target)
         return Done(commit=raised.execute)
 
     def keep(self) -> Done | RetryAfter:
         snapshot_id, _, copy_id = self._part()
         try:
             if snapshot_id:
-                self._ask_target("snapshot", snapshot_id)
-            self.tell("drop_copy", copy_id)
+                agent, target = self._target_agent()
+                agent.snapshot(target, snapshot_id)
+            self.tell(VolumeAPI.drop_copy, copy_id)
         except HostSilent as error:
             return self.later(error)
-        self.data["done"] += 1
+        self.state.parts_done += 1
         self.next_round()
         return Done(next=self._next())
 
     def size(self) -> Done | RetryAfter:
         """Something for the guest to mirror to."""
         try:
-            if self.data["parts"]:
-                self._ask_target("extend")
+            agent, target = self._target_agent()
+            if self.state.parts:
+                agent.extend(target)
             else:
-                self._ask_target("create", None, None, self.key())
+                agent.create(target, None, None, self.key())
         except HostSilent as error:
             return self.later(error)
         return Done()
@@ -110,11 +130,11 @@ class Migrate(VolumeOperation):
         """That operation decides, if anything does."""
 
         def commit() -> None:
-            server = InstanceRow.one("uuid", self.data["mirrored_by"])
+            server = InstanceRow.one("uuid", self.state.mirrored_by)
             if server is None or server.deleted_at is not None:
                 raise Failed("The volume's server was deleted during the migration: migrate the volume again.")
             context = replace(server_actions.system_context(server), request_id=self.row.request_id)
-            wanted = {"volume_id": self.uuid, "target": self.data["target"]}
+            wanted = {"volume_id": self.uuid, "target": self.state.target}
             server_actions.begin_task(SWAP.name, SWAP, server.uuid, context, wanted)
 
         return Done(commit=commit)
@@ -122,20 +142,20 @@ class Migrate(VolumeOperation):
     def await_swap(self) -> Done | RetryAfter:
         def found() -> tuple[bool, str | None]:
             condition = f"subject = ? AND kind = ? AND state IN {UNFINISHED}"
-            swaps = OperationRow.where(condition, self.data["mirrored_by"], SWAP.name)
-            return any(one.data["volume_id"] == self.uuid for one in swaps), self.stored().migration_status
+            swaps = OperationRow.where(condition, self.state.mirrored_by, SWAP.name)
+            return any(SwapVolume.state_of(one).volume_id == self.uuid for one in swaps), self.stored().migration_status
 
         under_way, status = self.context.store.read(found)
         if under_way:
             return RetryAfter(seconds=SWAP_LOOK_S, at_work=True)
         if status != "completing":
             raise Failed(
-                f"The server could not mirror the volume: see `openstack server event list {self.data['mirrored_by']}`."
+                f"The server could not mirror the volume: see `openstack server event list {self.state.mirrored_by}`."
             )
         return Done(next="settle")
 
     def decide(self) -> Done:
-        return Done(commit=lambda: targets.decide(self.uuid, self.data["target"]))
+        return Done(commit=lambda: targets.decide(self.uuid, self.state.target))
 
     def settle(self) -> Done:
         """The new place hears that it is the volume before the old one is deleted, which waits for that."""
@@ -145,7 +165,7 @@ class Migrate(VolumeOperation):
         def commit() -> None:
             targets.end(self.row)
             if row := self.about(self.row):
-                notifications.add("volume.retype" if self.data["retype"] else f"{self.kind}.end", row)
+                notifications.add("volume.retype" if self.state.retype else f"{self.kind}.end", row)
 
         return Done(commit=commit)
 
@@ -154,44 +174,45 @@ class Migrate(VolumeOperation):
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        volume, left = VolumeRow.one("id", row.subject), row.data.get("parts", [])[row.data.get("done", 0) :]
+        state = cls.state_of(row)
+        volume, left = VolumeRow.one("id", row.subject), state.parts[state.parts_done :]
         if volume and volume.host and left:
-            work.drop_copy_later(row, volume, left[0][2])
+            work.drop_copy_later(row, volume, left[0].copy_id)
         targets.end(row)
         super().abandoned(row)
 
     def progress(self, value: Any) -> None:
         percent = value.get("percent") if isinstance(value, dict) else None
         if isinstance(percent, int) and 0 <= percent <= 100:
-            if percent > self.data.get("sent", 0):
-                self.data["sent"] = percent
-                self.data.pop("silent_since", None)
+            if percent > self.state.percent_sent:
+                self.state.percent_sent = int(percent)
+                del self.state.unreachable_since
             if percent == 100 or time.monotonic() - self._progress_at > PROGRESS_EVERY_S:
                 self._progress_at = time.monotonic()
                 gevent.spawn(self._show, "sending" if percent < 100 else "writing", percent)
 
     def _show(self, doing: str, percent: int) -> None:
-        done, parts = self.data["done"], self.data["parts"]
-        what = f"snapshot {done + 1}" if done < len(parts) and parts[done][0] else "the volume"
+        done, parts = self.state.parts_done, self.state.parts
+        what = f"snapshot {done + 1}" if done < len(parts) and parts[done].snapshot_id else "the volume"
         with contextlib.suppress(FenceLost, StoreUnavailable):  # the step finds that out, too
-            self.write(lambda: targets.show_progress(self.data["target"], f"{doing} {what}", percent))
+            self.write(lambda: targets.show_progress(self.state.target, f"{doing} {what}", percent))
 
-    def _part(self) -> tuple[str | None, int, str]:
-        return tuple(self.data["parts"][self.data["done"]])
+    def _part(self) -> Part:
+        return self.state.parts[self.state.parts_done]
 
     def _next(self) -> str:
-        self.data["sent"] = 0
-        if self.data["done"] < len(self.data["parts"]):
+        self.state.percent_sent = 0
+        if self.state.parts_done < len(self.state.parts):
             return "export"
-        return "size" if self.data["mirrored_by"] else "decide"
+        return "size" if self.state.mirrored_by else "decide"
 
     def _target(self) -> VolumeRow:
-        row = self.context.store.read(lambda: VolumeRow.one("id", self.data["target"]))
+        row = self.context.store.read(lambda: VolumeRow.one("id", self.state.target))
         if row is None or row.status != "creating":
             raise Failed("The copy in the destination pool was deleted or lost during the migration.")
         return row
 
-    def _ask_target(self, method: str, *args: Any, **changes: int) -> None:
+    def _target_agent(self) -> tuple[VolumeAPI, Volume]:
+        """Return a stub for the destination host, and the destination volume."""
         row = self._target()
-        volume = msgspec.structs.replace(on_the_wire(row), **changes)
-        self.ask(row.host or "", method, volume, *args, on_progress=self.progress, timeout_s=ASK_S)
+        return self.agent(row.host or "", on_progress=self.progress, timeout_s=ASK_S), on_the_wire(row)

@@ -8,16 +8,18 @@ from nova0.controller.hosts import zones
 from nova0.controller.recovery import staging
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.copying import CopyState
 from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE
+from nova0.rpcapi.volume import VolumeAPI
 
 RESTORING = "restoring-backup"
 
 
-class RecoverVolume(VolumeOperation):
+class RecoverVolume(VolumeOperation[CopyState]):
     """Restores a volume from `nova0 backup --all`. After a failure, its status is error."""
 
     kind = "volume.recover"
@@ -40,7 +42,9 @@ class RecoverVolume(VolumeOperation):
         """Send the file to the pool's host."""
         file = staging.path(self.context.state_dir, self.uuid, ROOT_DEVICE)
         try:
-            self.tell("take_copy", self.data["copy"], Files(self.context.bus).offer(file, peer=self.volume().host))
+            self.tell(
+                VolumeAPI.take_copy, self.state.copy_id, Files(self.context.bus).offer(file, peer=self.volume().host)
+            )
         except (HostSilent, FileIncomplete) as error:
             self.next_round()
             return self.later(error)
@@ -52,4 +56,4 @@ class RecoverVolume(VolumeOperation):
     def abandoned(cls, row: OperationRow) -> None:
         super().abandoned(row)
         if (volume := VolumeRow.one("id", row.subject)) and volume.host:
-            work.drop_copy_later(row, volume, row.data["copy"])
+            work.drop_copy_later(row, volume, cls.state_of(row).copy_id)

@@ -5,16 +5,21 @@ from __future__ import annotations
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume import usage
-from nova0.controller.volume.operations.base import VolumeOperation
+from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeSnapshotRow
 from nova0.objects.errors import VolumeNotFound
+from nova0.rpcapi.volume import VolumeAPI
 
 
-class OfSnapshot(VolumeOperation):
+class VolumeSnapshotState(VolumeState, kw_only=True):
+    snapshot_id: str
+
+
+class OfSnapshot(VolumeOperation[VolumeSnapshotState]):
     @classmethod
     def about(cls, operation: OperationRow) -> VolumeSnapshotRow | None:
-        return VolumeSnapshotRow.one("id", operation.data["snapshot_id"])
+        return VolumeSnapshotRow.one("id", cls.state_of(operation).snapshot_id)
 
 
 class CreateSnapshot(OfSnapshot):
@@ -33,7 +38,9 @@ class CreateSnapshot(OfSnapshot):
         return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
-        return self.call_step(lambda: self.finish("available", progress="100%"), "snapshot", self.data["snapshot_id"])
+        return self.call_step(
+            lambda: self.finish("available", progress="100%"), VolumeAPI.snapshot, self.state.snapshot_id
+        )
 
 
 class DeleteSnapshot(OfSnapshot):
@@ -44,7 +51,7 @@ class DeleteSnapshot(OfSnapshot):
 
     def act(self) -> Done | RetryAfter:
         try:
-            return self.call_step(self._forget, "delete_snapshot", self.data["snapshot_id"])
+            return self.call_step(self._forget, VolumeAPI.delete_snapshot, self.state.snapshot_id)
         except VolumeNotFound:
             return Done(commit=self._forget)
 
@@ -52,4 +59,4 @@ class DeleteSnapshot(OfSnapshot):
         self.finish("deleted")
         if row := self.about(self.row):
             usage.close(row)
-        VolumeSnapshotRow.delete().where(VolumeSnapshotRow.id == self.data["snapshot_id"]).execute()
+        VolumeSnapshotRow.delete().where(VolumeSnapshotRow.id == self.state.snapshot_id).execute()

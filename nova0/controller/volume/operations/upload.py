@@ -11,14 +11,21 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import catalogue, storage
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, work
-from nova0.controller.volume.operations.copying import Copying
+from nova0.controller.volume.operations.copying import Copying, CopyState
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import FileOffer
+from nova0.objects.volume import CopyFormat
+from nova0.rpcapi.volume import VolumeAPI
 from nova0.system.threads import offload
 
 
-class Upload(Copying, ImageUpload):
+class UploadState(CopyState, kw_only=True):
+    image_id: str
+    format: CopyFormat
+
+
+class Upload(Copying[UploadState], ImageUpload[UploadState]):
     kind = "volume.upload"
     action = "copy volume to image"
     steps = ("order", "act", "upload", "clean")
@@ -27,14 +34,13 @@ class Upload(Copying, ImageUpload):
 
     def act(self) -> Done | RetryAfter:
         allowed = self.context.store.read(
-            lambda: image_quota.room(ImageRow.known("id", self.data["image_id"]).owner or "")
+            lambda: image_quota.room(ImageRow.known("id", self.state.image_id).owner or "")
         )
         free = storage.room(self.context.state_dir) // 2  # it lies there twice while it is taken in
-        return self.copy_step(self.data["format"], free if allowed is None else max(0, min(free, allowed)))
+        return self.copy_step(self.state.format, free if allowed is None else max(0, min(free, allowed)))
 
     def offered(self, peer: str) -> FileOffer:
-        offer: FileOffer = self.tell("offer_copy", self.data["copy"], peer)
-        return offer
+        return self.tell(VolumeAPI.offer_copy, self.state.copy_id, peer)
 
     def upload(self) -> Done | RetryAfter:
         try:
@@ -49,15 +55,15 @@ class Upload(Copying, ImageUpload):
         return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
 
     def drop(self) -> Done:
-        offload(storage.remove_fetched, self.context.state_dir, self.data["image_id"])
+        offload(storage.remove_fetched, self.context.state_dir, self.state.image_id)
         self.drop_copy()
         return Done()
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         """An image that is whole stays."""
-        if not catalogue.ref(row.data["image_id"]):
-            catalogue.delete(row.data["image_id"])
+        if not catalogue.ref(cls.state_of(row).image_id):
+            catalogue.delete(cls.state_of(row).image_id)
         volume = VolumeRow.one("id", row.subject)
         if volume and volume.status in cls.during:
             work.change(volume, status=attachments.resting_status(volume.id))
