@@ -61,7 +61,10 @@ class Awaited:
 
 @dataclass(frozen=True, kw_only=True)
 class ServerAction:
-    """What a user asks for by `POST /servers/{id}/action`."""
+    """What a user asks for by `POST /servers/{id}/action`.
+
+    A plug-in also declares its request and response here. Built-in actions do so in `api/compute/action_handlers.py`.
+    """
 
     name: str  # the key of the request's body: os-stop
     task: Task | dict[str, Task]  # where it depends on an attribute of the body: by its value, in upper case

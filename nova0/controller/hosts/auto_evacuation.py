@@ -202,7 +202,7 @@ class AutoEvacuation:
         row, server = HostRow.known("host", seen.host), InstanceRow.known("uuid", uuid)
         is_back = row.lease_renewed_at != seen.lease_renewed_at or self._outages.get(row.host) is not outage
         if server.host == row.host and not is_back:
-            body = {"force": False, "stopped": False, "self_fenced": not outage.is_off}
+            body = evacuate.EvacuateOptions(self_fenced=not outage.is_off)
             server_actions.begin_task("evacuate", evacuate.AUTOMATIC, uuid, server_actions.system_context(server), body)
 
 

@@ -1,4 +1,4 @@
-"""POST /servers/{id}/action. Those that begin an operation are declared with it, in `controller/compute/operations`."""
+"""POST /servers/{id}/action. Each action that an operation declares gets a route, served by `action_handlers.py`."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from contextlib import suppress
 from typing import Any
 
 from nova0.controller.api import validation as v
+from nova0.controller.api.compute.action_handlers import handler_for
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import console, instances, security_groups, server_actions
+from nova0.controller.compute.service import server_actions
 from nova0.controller.conductor import kinds
 from nova0.controller.conductor.kinds import Awaited, ServerAction
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.network import facade as networks
 from nova0.objects.states import VmState
 
 PATH = "/servers/<server_id>/action"
@@ -39,17 +39,17 @@ _GROUP = v.obj({"name": v.NAME}, ["name"])
 
 def _of_operation(action: ServerAction) -> Callable[[Request, str], Any]:
     """State and quota are checked and the task is written; the work is the conductor's."""
+    handler = handler_for(action)
 
     @route(
-        "POST", PATH, action=action.name, needs=action.needs, success=action.success, body=action.body,
-        since=action.since, until=action.until,
+        "POST", PATH, action=action.name, needs=action.needs, success=handler.success, body=handler.body,
+        since=handler.since, until=handler.until,
     )  # fmt: skip
     def act(request: Request, server_id: str) -> Any:
-        body = action.normalised(request) if action.normalised else request.body
-        begun = request.store.write(lambda: server_actions.begin(action.name, server_id, request.context, body))
-        if begun and action.awaited and not request.at_least(action.awaited.before):
-            wait_for(request, begun, action.awaited)
-        return action.answer(request, begun) if begun and action.answer else None
+        begun = handler.begin(request, server_id)
+        if begun and handler.awaited and not request.at_least(handler.awaited.before):
+            wait_for(request, begun, handler.awaited)
+        return handler.answer(request, begun) if begun and handler.answer else None
 
     return act
 
@@ -74,19 +74,19 @@ for _name, (_kind, _action) in kinds.server_actions().items():
 @route("POST", PATH, action="lock", needs="member", success=202, body={"2.1": _ANYTHING, "2.73": _LOCK_REASON})
 def lock(request: Request, server_id: str) -> None:
     reason = request.body.get("locked_reason") if request.at_least("2.73") and request.body else None
-    request.store.write(lambda: server_actions.lock(server_id, request.context, reason))
+    server_actions.lock(request, server_id, reason)
 
 
 @route("POST", PATH, action="unlock", needs="member", success=202, body=_ANYTHING)
 def unlock(request: Request, server_id: str) -> None:
-    request.store.write(lambda: server_actions.unlock(server_id, request.context))
+    server_actions.unlock(request, server_id)
 
 
 @route("POST", PATH, action="os-resetState", needs="admin", success=202,
        body=v.obj({"state": {"enum": ["active", "error"]}}, ["state"]))  # fmt: skip
 def reset_state(request: Request, server_id: str) -> None:
     vm_state = VmState.ACTIVE if request.body["state"] == "active" else VmState.ERROR
-    request.store.write(lambda: server_actions.reset_state(server_id, request.context, vm_state))
+    server_actions.reset_state(request, server_id, vm_state)
 
 
 @route(
@@ -96,26 +96,19 @@ def reset_state(request: Request, server_id: str) -> None:
 def console_output(request: Request, server_id: str) -> dict[str, Any]:
     length = request.body.get("length")
     lines = None if length is None else int(length)
-    return {"output": console.output(request.services, server_id, request.context, lines)}
+    return {"output": server_actions.console_output(request, server_id, lines)}
 
 
 @route("POST", PATH, action="addSecurityGroup", needs="member", success=202, body=_GROUP)
 def add_security_group(request: Request, server_id: str) -> None:
-    changed = request.store.write(lambda: security_groups.add(server_id, request.context, request.body["name"]))
-    request.services.guests.networks_changed(changed)
-    request.services.guests.update_metadata(server_id)
+    server_actions.add_security_group(request, server_id, request.body["name"])
 
 
 @route("POST", PATH, action="removeSecurityGroup", needs="member", success=202, body=_GROUP)
 def remove_security_group(request: Request, server_id: str) -> None:
-    changed = request.store.write(lambda: security_groups.remove(server_id, request.context, request.body["name"]))
-    request.services.guests.networks_changed(changed)
-    request.services.guests.update_metadata(server_id)
+    server_actions.remove_security_group(request, server_id, request.body["name"])
 
 
 @route("POST", PATH, action="injectNetworkInfo", needs="admin", success=202, body=_ANYTHING)
 def inject_network_info(request: Request, server_id: str) -> None:
-    """Its host gets its ports again, for DHCP and the metadata service."""
-    changed = request.store.read(lambda: networks.affected_networks(instances.get(server_id, request.context).uuid))
-    request.services.guests.networks_changed(changed)
-    request.services.guests.update_metadata(server_id)
+    server_actions.inject_network_info(request, server_id)

@@ -10,7 +10,6 @@ from typing import Any, Unpack
 import msgspec
 from msgspec.structs import replace
 
-from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.network import limits, ports
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.base import CallOptions
@@ -41,6 +40,7 @@ from nova0.objects.states import VmState
 
 log = logging.getLogger(__name__)
 
+MAX_INTERFACES = 64
 HAS_A_GUEST = on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED)
 ATTACH = Task(name="attach_interface", allowed=HAS_A_GUEST, state=None)
 
@@ -58,9 +58,9 @@ class AttachInterface(StagedOperation[InterfaceState]):
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
         entry = _entry(row, context, body)
-        free = set(range(schemas.MOST_PARTS)) - {port.position for port in networks.rows_of(row.uuid)}
+        free = set(range(MAX_INTERFACES)) - {port.position for port in networks.rows_of(row.uuid)}
         if not free:
-            raise BadRequest(f"Instance {row.uuid} has {schemas.MOST_PARTS} interfaces: detach one first.")
+            raise BadRequest(f"Instance {row.uuid} has {MAX_INTERFACES} interfaces: detach one first.")
         if "port" not in entry:
             limits.check(ports.RESOURCE, row.project_id)
         port = networks.add_port(row, entry, min(free))

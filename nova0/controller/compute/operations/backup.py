@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
-from nova0.controller.api.compute.schemas import server as schemas
-from nova0.controller.compute.operations.snapshot import HAS_A_DISK, Snapshot, image_answer
+from nova0.controller.compute.operations.snapshot import HAS_A_DISK, Snapshot
 from nova0.controller.conductor.kinds import ServerAction, Task
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -14,13 +12,6 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.image import catalogue
 from nova0.objects.states import TaskState
-
-_FIELDS = {
-    "name": v.TITLE,
-    "backup_type": v.TEXT,
-    "rotation": {**schemas.COUNT, "minimum": 0},
-    "metadata": schemas.METADATA,
-}
 
 
 class Backup(Snapshot):
@@ -31,9 +22,7 @@ class Backup(Snapshot):
         ServerAction(
             name="createBackup",
             task=Task(name="createBackup", allowed=HAS_A_DISK, state=TaskState.IMAGE_BACKUP),
-            body=v.obj(_FIELDS, ["name", "backup_type", "rotation"]),
             keeps=("backup_type", "rotation"),
-            answer=image_answer,
         ),
     )
 

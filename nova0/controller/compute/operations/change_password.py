@@ -11,8 +11,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
-from nova0.controller.api import validation as v
-from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
+from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Commit, Done, ServerOperation, finish_action, set_instance
 from nova0.controller.conductor.state import State
 from nova0.controller.context import RequestContext
@@ -32,14 +31,12 @@ class ChangePassword(ServerOperation[PasswordState]):
         ServerAction(
             name="changePassword",
             task=Task(name="changePassword", allowed=on_a_host(VmState.ACTIVE), state=TaskState.UPDATING_PASSWORD),
-            body=v.obj({"adminPass": v.NAME}, ["adminPass"]),
-            awaited=Awaited(status=409),
         ),
     )
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        return {"secret": body["adminPass"]}
+    def accept(cls, row: InstanceRow, context: RequestContext, body: str) -> dict[str, Any]:
+        return {"secret": body}
 
     def set_admin_password(self) -> Done:
         row, host = self.placed()

@@ -28,7 +28,7 @@ class ConfirmResize(StagedOperation[ConfirmState]):
     shown_as = "confirmResize"
     notified_as = "resize_confirm"
     steps = ("begin", "release", "finish")
-    actions = (ServerAction(name="confirmResize", task=CONFIRM, success=204),)
+    actions = (ServerAction(name="confirmResize", task=CONFIRM),)
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:

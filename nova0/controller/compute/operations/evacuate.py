@@ -10,9 +10,6 @@ from typing import Any
 
 import msgspec
 
-from nova0.config import CONF
-from nova0.controller.api import validation as v
-from nova0.controller.api.request import Request
 from nova0.controller.compute import create
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.conductor import start_permission
@@ -37,24 +34,15 @@ EVACUATE = Task(
 AUTOMATIC = replace(
     EVACUATE, allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED, VmState.ERROR, lock_blocks=False)
 )
-_FIELDS = {"host": v.NAME, "adminPass": v.TEXT}
-_BODY = {
-    "2.1": v.obj(_FIELDS | {"onSharedStorage": v.BOOLEAN}, ["onSharedStorage"]),
-    "2.14": v.obj(_FIELDS),
-    "2.29": v.obj(_FIELDS | {"force": v.BOOLEAN}),
-    "2.68": v.obj(_FIELDS),
-}
 
 
-def _normalised(request: Request) -> dict[str, Any]:
-    """Below 2.29 a host that is named is forced; from 2.95 on the server stays stopped."""
-    host = request.body.get("host")
-    return {"force": bool(host) and not request.at_least("2.29"), "stopped": request.at_least("2.95")} | request.body
-
-
-def _answer(request: Request, operation: OperationRow) -> dict[str, Any] | None:
-    shown = CONF.enable_instance_password and not request.at_least("2.14") and "secret" in operation.data
-    return {"adminPass": Evacuate.state_of(operation).secret.password} if shown else None
+class EvacuateOptions(msgspec.Struct, frozen=True, kw_only=True):
+    host: str | None = None
+    force: bool = False  # Whether the scheduler's filters are skipped for `host`.
+    leave_stopped: bool = False
+    admin_password: str | None = None
+    on_shared_storage: bool | None = None  # If it is given, it must match where the disk is stored.
+    self_fenced: bool = False  # See EvacuateState.
 
 
 class EvacuateState(MoveState):
@@ -65,21 +53,11 @@ class Evacuate(Move[EvacuateState]):
     kind = "evacuate"
     steps = ("begin", "schedule", "define", "power_off", "switch", "start", "finish")
     ejects = True
-    actions = (
-        ServerAction(
-            name="evacuate",
-            task=EVACUATE,
-            body=_BODY,
-            normalised=_normalised,
-            needs="admin",
-            success=200,
-            answer=_answer,
-        ),
-    )
+    actions = (ServerAction(name="evacuate", task=EVACUATE, needs="admin"),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        host, forced, image = body.get("host"), v.truth(body["force"]), row.spec.image
+    def accept(cls, row: InstanceRow, context: RequestContext, body: EvacuateOptions) -> dict[str, Any]:
+        host, forced, image = body.host, body.force, row.spec.image
         if host is not None and HostRow.one("host", host) is None:
             raise NotFound(f"Compute host {host} could not be found.")
         if forced and not host:
@@ -88,7 +66,7 @@ class Evacuate(Move[EvacuateState]):
             raise BadRequest("host: the target host can't be the same one.")
         links = bool(storage_of(row.spec.disk))
         keeps = links or bool(row.spec.root_volume)
-        if v.truth(body.get("onSharedStorage", links)) != links and not row.spec.root_volume:
+        if body.on_shared_storage not in (None, links) and not row.spec.root_volume:
             where = "on shared storage, and is kept" if links else f"not on shared storage: it is lost with {row.host}"
             raise BadRequest(f"onSharedStorage: the server's disk is {where}.")
         if keeps and row.spec.devices.tpm_version:
@@ -96,9 +74,9 @@ class Evacuate(Move[EvacuateState]):
                 f"The state of the server's TPM is only on {row.host}, and its disk may be unreadable without it. "
                 "Repair that host, or delete the server and create another one."
             )
-        if keeps and "adminPass" in body:
+        if keeps and body.admin_password is not None:
             raise BadRequest("adminPass cannot be set, because the server keeps its disk and its existing password.")
-        if not (body.get("self_fenced") or _is_fenced(str(row.host))):
+        if not (body.self_fenced or _is_fenced(str(row.host))):
             raise BadRequest(
                 f"Compute service of {row.host} is still in use and may be running the server. Power off that host, "
                 f"then run `nova0 fence {row.host}`."
@@ -108,7 +86,7 @@ class Evacuate(Move[EvacuateState]):
                 raise BadRequest(f"Image {part.id} is required to rebuild the server, but is no longer available.")
         new_password = {
             "columns": {"encrypted_password": None},
-            "secret": {"password": body.get("adminPass") or create.new_password()},
+            "secret": {"password": body.admin_password or create.new_password()},
         }
         data = cls.recorded(row, context, "evacuation", row.spec.flavor)
         if image and image.is_iso and not links:  # its disk is empty again
@@ -117,9 +95,9 @@ class Evacuate(Move[EvacuateState]):
             "host": host,
             "forced": forced,
             "avoid": [row.host],
-            "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body["stopped"],
+            "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body.leave_stopped,
             "links": links,
-            "self_fenced": bool(body.get("self_fenced")),
+            "self_fenced": body.self_fenced,
             **({} if keeps else new_password),
         }
 

@@ -18,13 +18,11 @@ from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.api import validation as v
-from nova0.controller.api.request import Request
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import StagedOperation
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.instance_view import instance_of
-from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
+from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import (
     Commit,
     Done,
@@ -81,15 +79,6 @@ MIGRATE = Task(
     state=TaskState.MIGRATING,
     service_version=1,
 )
-_HOST = {"host": v.or_null(v.NAME)}
-_BLOCK = {"block_migration": {"enum": [*v.BOOLEAN["enum"], "auto"]}}
-_BODY = {
-    "2.1": v.obj(_HOST | {"block_migration": v.BOOLEAN, "disk_over_commit": v.BOOLEAN},
-                 ["host", "block_migration", "disk_over_commit"]),
-    "2.25": v.obj(_HOST | _BLOCK, ["host", "block_migration"]),
-    "2.30": v.obj(_HOST | _BLOCK | {"force": v.BOOLEAN}, ["host", "block_migration"]),
-    "2.68": v.obj(_HOST | _BLOCK, ["host", "block_migration"]),
-}  # fmt: skip
 
 
 def order_for(source: str | None, block: bool) -> TargetOrder:
@@ -108,9 +97,10 @@ def has_arrived(source: str | None, target: str | None) -> bool | None:
     return True if target in (TargetState.ARRIVED, TargetState.BROKEN) else None
 
 
-def _normalised(request: Request) -> dict[str, Any]:
-    """Below 2.30 a host that is named is forced."""
-    return {"force": request.body["host"] is not None and not request.at_least("2.30")} | request.body
+class LiveMigrateOptions(msgspec.Struct, frozen=True, kw_only=True):
+    host: str | None = None
+    force: bool = False  # Whether the scheduler's filters are skipped for `host`.
+    block_migration: bool | Literal["auto"] = "auto"
 
 
 class LiveMigrateState(MoveState):
@@ -136,25 +126,15 @@ class LiveMigrate(Move[LiveMigrateState]):
     steps = ("begin", "schedule", "queue", "prepare", "send", "copy", "settle", "release", "finish")
     final = "send"
     keeps_hardware = True
-    actions = (
-        ServerAction(
-            name="os-migrateLive",
-            task=MIGRATE,
-            body=_BODY,
-            normalised=_normalised,
-            needs="manager",
-            awaited=Awaited(status=400, until="target", before="2.34"),
-        ),
-    )
+    actions = (ServerAction(name="os-migrateLive", task=MIGRATE, needs="manager"),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        host, forced = body["host"], v.truth(body.get("force", False))
+    def accept(cls, row: InstanceRow, context: RequestContext, body: LiveMigrateOptions) -> dict[str, Any]:
+        host, forced, block = body.host, body.force, body.block_migration
         if host and not context.is_admin:
             raise Forbidden("Policy doesn't allow os_compute_api:os-migrate-server:migrate_live:host to be performed.")
         if forced and not host:
             raise BadRequest("force: a destination host must be specified.")
-        block = "auto" if body["block_migration"] == "auto" else v.truth(body["block_migration"])
         if not block and (row.spec.blank_disks or not (storage_of(row.spec.disk) or row.spec.root_volume)):
             raise BadRequest(
                 f"block_migration: the server's disk on {row.host} is not on shared storage: use true or auto "

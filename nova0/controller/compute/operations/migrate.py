@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
-from nova0.controller.compute.operations.resize import HAS_A_HOST, MOVABLE, Resize
+from nova0.controller.compute.operations.resize import MOVABLE, Resize
 from nova0.controller.conductor.kinds import ServerAction, Task
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -18,11 +17,7 @@ class Migrate(Resize):
     notified_as = "resize"
     actions = (
         ServerAction(
-            name="migrate",
-            task=Task(name="migrate", allowed=MOVABLE, state=TaskState.RESIZE_PREP),
-            body={"2.1": v.or_null(v.obj({})), "2.56": v.or_null(v.obj({"host": v.or_null(v.NAME)}))},
-            needs="manager",
-            awaited=HAS_A_HOST,
+            name="migrate", task=Task(name="migrate", allowed=MOVABLE, state=TaskState.RESIZE_PREP), needs="manager"
         ),
     )
 

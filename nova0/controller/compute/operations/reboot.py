@@ -16,12 +16,6 @@ from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
-_BODY = {
-    "type": "object",
-    "properties": {"type": {"enum": ["HARD", "Hard", "hard", "SOFT", "Soft", "soft"]}},
-    "required": ["type"],
-    "additionalProperties": False,
-}
 SOFT = Task(
     name="reboot",
     allowed=Rule(vm_states=frozenset({VmState.ACTIVE}), must_have_host=True),
@@ -61,7 +55,7 @@ class Reboot(PowerOperation[RebootState]):
     kind = "reboot"
     rests = (VmState.ACTIVE, PowerState.RUNNING)
     starts_guest = True
-    actions = (ServerAction(name="reboot", body=_BODY, chosen_by="type", task={"SOFT": SOFT, "HARD": HARD}),)
+    actions = (ServerAction(name="reboot", chosen_by="type", task={"SOFT": SOFT, "HARD": HARD}),)
 
     @classmethod
     def end_others(cls, row: OperationRow) -> list[str]:

@@ -7,23 +7,18 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
+from msgspec import UNSET, UnsetType, field
 from msgspec.structs import replace
 
-from nova0.config import CONF
-from nova0.controller.api import validation as v
-from nova0.controller.api.compute.schemas import server as schemas
-from nova0.controller.api.compute.views import server as views
-from nova0.controller.api.request import Answer, Request
 from nova0.controller.compute import block_devices, boot_image, create, devices, server_actions
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
-from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement, ReplacementState
+from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfter, message_of, record_fault
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
-from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import debts
 from nova0.controller.network import facade as networks
@@ -42,29 +37,28 @@ REBUILD = Task(
 )
 
 
-def _answer(request: Request, operation: OperationRow) -> Answer:
-    """The server as it will be."""
+class RebuildOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The new image of a server, and other changes. An attribute that is UNSET keeps its value."""
 
-    def closure() -> tuple[InstanceRow, views.Gathered]:
-        row = InstanceRow.known("uuid", operation.subject)
-        return row, views.gather(request, [row], one=True)
+    image_id: str
+    reimage_volume: bool = True  # Whether a root volume is overwritten. Otherwise, the image must stay the same.
+    admin_password: str | None = None
+    name: str | UnsetType = UNSET
+    hostname: str | UnsetType = UNSET
+    description: str | UnsetType | None = UNSET
+    metadata: dict[str, str] | UnsetType = UNSET
+    disk_config: str | UnsetType = UNSET
+    access_ip_v4: str | UnsetType | None = UNSET
+    access_ip_v6: str | UnsetType | None = UNSET
+    key_name: str | UnsetType | None = UNSET
+    user_data: str | UnsetType | None = UNSET
+    personality: list[dict[str, str]] = field(default_factory=list)  # Files, each with a path and base64 contents.
+    preserve_ephemeral: bool = False  # Not supported.
+    trusted_image_certificates: list[str] | None = None  # Not supported.
 
-    row, known = request.store.read(closure)
-    Replacement.changes(row, Rebuild.state_of(operation))
-    row.task_state = TaskState.REBUILDING
-    server = views.updated(request, row, known)
-    server.pop("OS-EXT-SRV-ATTR:user_data", None)
-    if request.at_least("2.54"):
-        server["key_name"] = row.key_name
-    if request.at_least("2.57"):
-        server["user_data"] = row.user_data
-    if CONF.enable_instance_password:
-        server["adminPass"] = Rebuild.state_of(operation).secret.password
-    return Answer({"server": server}, headers={"Location": server["links"][0]["href"]})
 
-
-def _normalised(request: Request) -> dict[str, Any]:
-    return request.body | {"reimages": request.at_least("2.93")}
+def _given(**values: Any) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value is not UNSET}
 
 
 def _root_to_overwrite(uuid: str) -> VolumeRow:
@@ -97,47 +91,36 @@ class RebuildState(ReplacementState):
 class Rebuild(Replacement[RebuildState]):
     kind = "rebuild"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "await_volume", "start", "finish")
-    actions = (
-        ServerAction(
-            name="rebuild",
-            task=REBUILD,
-            body=schemas.REBUILD,
-            normalised=_normalised,
-            answer=_answer,
-            awaited=IMAGE_PASSED,
-        ),
-    )
+    actions = (ServerAction(name="rebuild", task=REBUILD),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        if v.truth(body.get("preserve_ephemeral", False)):
+    def accept(cls, row: InstanceRow, context: RequestContext, body: RebuildOptions) -> dict[str, Any]:
+        if body.preserve_ephemeral:
             raise BadRequest("preserve_ephemeral: the current driver does not support preserving ephemeral partitions.")
-        if body.get("trusted_image_certificates"):
+        if body.trusted_image_certificates:
             raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
-        image, flavor = boot_image.ref(body["imageRef"].rsplit("/", 1)[-1], context), row.spec.flavor
+        image, flavor = boot_image.ref(body.image_id, context), row.spec.flavor
         if image.properties.get(block_devices.PROPERTY):
             raise BadRequest("imageRef: the image is backed by volume snapshots. Create a new server from it instead.")
-        root = row.spec.root_volume and _root_volume(row, context, image, body.get("reimages", False))
-        reimages = bool(root and body.get("reimages"))
+        root = row.spec.root_volume and _root_volume(row, context, image, body.reimage_volume)
+        reimages = bool(root and body.reimage_volume)
         create.check_fit(flavor, root or image)
         if numa.wanted(flavor, image.properties) != numa.wanted(flavor, row.spec.image_properties):
             raise BadRequest(
                 "imageRef: the image requires a different NUMA topology or CPU pinning than the server has."
             )
-        expiry.check_of_server(body.get("metadata", {}), row.metadata)
-        quota.metadata_items(row.project_id, len(body.get("metadata", ())))
+        metadata = {} if body.metadata is UNSET else body.metadata
+        expiry.check_of_server(metadata, row.metadata)
+        quota.metadata_items(row.project_id, len(metadata))
         host = HostRow.one("host", row.host)
         storage = host.state.get("shared_storage", "") if host and not root else ""
         spec: dict[str, Any] = {
             **({"root_volume": root} if root else {"image": image, "cdrom": Cdrom.for_image(image)}),
             "disk": disk_on(storage, new_disk_id()),
         }
-        spec |= {
-            ours: body[name]
-            for name, ours in (("description", "description"), ("OS-DCF:diskConfig", "disk_config"))
-            if name in body
-        }
-        spec |= {f"access_ip_v{n}": create.canonical(body[f"accessIPv{n}"]) for n in (4, 6) if f"accessIPv{n}" in body}
+        spec |= _given(description=body.description, disk_config=body.disk_config)
+        addresses = _given(access_ip_v4=body.access_ip_v4, access_ip_v6=body.access_ip_v6)
+        spec |= {name: create.canonical(address) for name, address in addresses.items()}
         if host and row.spec.cpu is None and (cpu := host.state.get("hardware", {}).get("emulated_cpu")):
             spec["cpu"] = msgspec.convert(cpu, GuestCpu)
         keeps_disk = bool(root and not reimages)
@@ -148,12 +131,12 @@ class Rebuild(Replacement[RebuildState]):
             # A libvirt host of release 0.1.0 reports no devices. The request stays as it is, so check_image refuses it.
             spec["devices"] = wanted if is_qemu and not offered else wanted.on_host(offered)
             spec["root_device_name"] = device_path("vda", spec["devices"].disk_bus)
-        if "key_name" in body:
-            spec["keypair"] = create.keypair(context, body["key_name"])
-        files = create.files(row.project_id, body.get("personality", []))
+        if body.key_name is not UNSET:
+            spec["keypair"] = create.keypair(context, body.key_name)
+        files = create.files(row.project_id, body.personality)
         create.checked(replace(row.spec, files=files, **spec))
-        columns = {name: body[name].strip() for name in ("name", "hostname") if name in body}
-        columns |= {"metadata": body["metadata"]} if "metadata" in body else {}
+        columns = {name: text.strip() for name, text in _given(name=body.name, hostname=body.hostname).items()}
+        columns |= _given(metadata=body.metadata)
         return {
             "disk": spec["disk"],
             "images": [part.id for part in replace(row.spec, **spec).made_of],
@@ -163,9 +146,9 @@ class Rebuild(Replacement[RebuildState]):
             "spec": msgspec.to_builtins(spec),
             "columns": columns | {"encrypted_password": None},
             "secret": {
-                "password": body.get("adminPass") or create.new_password(),
+                "password": body.admin_password or create.new_password(),
                 "spec": {"files": files},
-                "columns": {"user_data": create.user_data(body["user_data"])} if "user_data" in body else {},
+                "columns": {"user_data": create.user_data(body.user_data)} if body.user_data is not UNSET else {},
             },
         }
 

@@ -14,7 +14,6 @@ from msgspec import field
 from nova0.controller.compute import server_actions
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.instance_view import plan
-from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.scheduler.request import Request
@@ -25,8 +24,6 @@ from nova0.objects.instance import Instance
 from nova0.objects.network.topology import NetworkPiece
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import VmState
-
-IMAGE_PASSED = Awaited(status=400, until="image_passed")
 
 
 class Secret(msgspec.Struct, frozen=True):

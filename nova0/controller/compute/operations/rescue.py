@@ -6,16 +6,12 @@ from typing import Any
 
 import msgspec
 
-from nova0.config import CONF
-from nova0.controller.api import validation as v
-from nova0.controller.api.request import Request
 from nova0.controller.compute import block_devices, boot_image, create, devices
-from nova0.controller.compute.operations.replacement import IMAGE_PASSED, Replacement, ReplacementState
+from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.objects.states import TaskState, VmState
 
@@ -26,41 +22,27 @@ RESCUE = Task(
     data={"runs": True},
 )
 ANY_SERVER_GB = 4  # a rescue disk has no claim: it is at most as large as this, or as the server's own
-_BODY = v.or_null(v.obj({"adminPass": v.TEXT, "rescue_image_ref": v.NAME}))
 _STABLE = {"hw_rescue_device": ("disk", "cdrom"), "hw_rescue_bus": ("virtio", "scsi", "sata", "ide", "usb")}
 
 
-def _normalised(request: Request) -> dict[str, Any]:
-    return (request.body or {}) | {"knows_volumes": request.at_least("2.87")}
-
-
-def _answer(request: Request, operation: OperationRow) -> dict[str, Any]:
-    return {"adminPass": Rescue.state_of(operation).secret.password} if CONF.enable_instance_password else {}
+class RescueOptions(msgspec.Struct, frozen=True, kw_only=True):
+    image_id: str | None = None
+    admin_password: str | None = None
+    allow_volume_backed: bool = True
 
 
 class Rescue(Replacement[ReplacementState]):
     kind = "rescue"
     steps = ("check_image", "begin", "fetch_image", "power_off", "define", "switch", "start", "finish")
-    actions = (
-        ServerAction(
-            name="rescue",
-            task=RESCUE,
-            body=_BODY,
-            normalised=_normalised,
-            success=200,
-            answer=_answer,
-            awaited=IMAGE_PASSED,
-        ),
-    )
+    actions = (ServerAction(name="rescue", task=RESCUE),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        body = body or {}
-        if row.spec.root_volume and not body.get("knows_volumes"):
+    def accept(cls, row: InstanceRow, context: RequestContext, body: RescueOptions) -> dict[str, Any]:
+        if row.spec.root_volume and not body.allow_volume_backed:
             raise BadRequest("Cannot rescue a volume-backed instance below microversion 2.87.")
         own = row.image_id or row.spec.image_properties.get("image_id", "")
         try:
-            image = boot_image.ref(body.get("rescue_image_ref") or own, context)
+            image = boot_image.ref(body.image_id or own, context)
         except BadRequest as error:
             raise BadRequest(f"rescue_image_ref: {error.message}: specify a rescue image.") from None
         if image.properties.get(block_devices.PROPERTY):
@@ -80,7 +62,7 @@ class Rescue(Replacement[ReplacementState]):
             "disk": disk,
             "images": cls.ids_of(image),
             "spec": {"rescue": {"image": msgspec.to_builtins(image), "disk": disk, "firmware": firmware}},
-            "secret": {"password": body.get("adminPass") or create.new_password()},
+            "secret": {"password": body.admin_password or create.new_password()},
         }
 
     @classmethod

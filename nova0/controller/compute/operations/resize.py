@@ -14,12 +14,10 @@ from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.api import validation as v
-from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.compute import create, devices
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S
-from nova0.controller.conductor.kinds import Awaited, ServerAction, Task, on_a_host
+from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -40,7 +38,11 @@ declare(
 )
 
 MOVABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED)
-HAS_A_HOST = Awaited(status=400, until="target")
+
+
+class ResizeOptions(msgspec.Struct, frozen=True, kw_only=True):
+    flavor_id: str
+    disk_config: str | None = None
 
 
 class ResizeState(MoveState):
@@ -51,18 +53,11 @@ class ResizeState(MoveState):
 class Resize(Move[ResizeState]):
     kind = "resize"
     steps = ("begin", "schedule", "power_off", "export", "transfer", "carry", "define", "switch", "start", "finish")
-    actions = (
-        ServerAction(
-            name="resize",
-            task=Task(name="resize", allowed=MOVABLE, state=TaskState.RESIZE_PREP),
-            body=v.obj({"flavorRef": schemas.FLAVOR_REF, "OS-DCF:diskConfig": schemas.DISK_CONFIG}, ["flavorRef"]),
-            awaited=HAS_A_HOST,
-        ),
-    )
+    actions = (ServerAction(name="resize", task=Task(name="resize", allowed=MOVABLE, state=TaskState.RESIZE_PREP)),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        old, new = row.spec.flavor, create.flavor_for(context, str(body["flavorRef"]).rsplit("/", 1)[-1])
+    def accept(cls, row: InstanceRow, context: RequestContext, body: ResizeOptions) -> dict[str, Any]:
+        old, new = row.spec.flavor, create.flavor_for(context, body.flavor_id)
         if new.flavor_id == old.flavor_id:
             raise BadRequest("flavorRef: when resizing, instances must change flavor.")
         if row.spec.image:
@@ -76,8 +71,8 @@ class Resize(Move[ResizeState]):
         devices.check_resize(row.spec, new)
         data = cls.recorded(row, context, "resize", new)
         data["spec"]["blanks"] = msgspec.to_builtins(blank_disks.of_resize(row, new))
-        if "OS-DCF:diskConfig" in body:
-            data["spec"]["disk_config"] = body["OS-DCF:diskConfig"]
+        if body.disk_config:
+            data["spec"]["disk_config"] = body.disk_config
         return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host]}
 
     @classmethod

@@ -9,10 +9,7 @@ from typing import Any, ClassVar
 
 from msgspec import field
 
-from nova0.controller.api import validation as v
-from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.image import fields
-from nova0.controller.api.request import Answer, Request
 from nova0.controller.compute import block_devices, server_actions
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.compute.operations.image_upload import ImageUpload
@@ -38,13 +35,6 @@ HAS_A_DISK = on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.
 _NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_", "cache_in_nova", "bittorrent")
 
 
-def image_answer(request: Request, operation: OperationRow) -> Answer:
-    image_id = Snapshot.state_of(operation).image_id
-    if request.at_least("2.45"):
-        return Answer({"image_id": image_id})
-    return Answer(headers={"Location": request.services.url(f"/image/v2/images/{image_id}")})
-
-
 class SnapshotState(StagedState):
     image_id: str = ""
     snapshots: list[str] = field(default_factory=list)  # The IDs of the volume snapshots, if the root disk is a volume.
@@ -61,10 +51,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
     uploading: ClassVar[TaskState] = TaskState.IMAGE_UPLOADING
     actions = (
         ServerAction(
-            name="createImage",
-            task=Task(name="createImage", allowed=HAS_A_DISK, state=TaskState.IMAGE_SNAPSHOT),
-            body=v.obj({"name": v.TITLE, "metadata": schemas.METADATA}, ["name"]),
-            answer=image_answer,
+            name="createImage", task=Task(name="createImage", allowed=HAS_A_DISK, state=TaskState.IMAGE_SNAPSHOT)
         ),
     )
 

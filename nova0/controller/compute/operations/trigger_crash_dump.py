@@ -13,9 +13,7 @@ _RUNS = on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.RESCUED, VmState.RESIZ
 class TriggerCrashDump(ServerOperation[State]):
     kind = "trigger_crash_dump"
     steps = ("inject_nmi",)
-    actions = (
-        ServerAction(name=kind, task=Task(name=kind, allowed=_RUNS, state=None), body={"type": "null"}, since="2.17"),
-    )
+    actions = (ServerAction(name=kind, task=Task(name=kind, allowed=_RUNS, state=None)),)
 
     def inject_nmi(self) -> Done:
         row, host = self.placed()

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
+import msgspec
+from msgspec import UNSET, UnsetType
+
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import new_disk_id
-from nova0.controller.conductor.kinds import Awaited, Rule, ServerAction, Task
+from nova0.controller.conductor.kinds import Rule, ServerAction, Task
 from nova0.controller.conductor.operation import Done, Failed
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
@@ -25,11 +27,11 @@ UNSHELVE = Task(
     state=TaskState.UNSHELVING,
     data={"runs": True, "columns": {"shelved_image_id": None}},
 )
-_BODY = {
-    "2.1": v.or_null(v.obj({})),
-    "2.77": v.or_null(v.obj({"availability_zone": v.NAME}, ["availability_zone"])),
-    "2.91": v.or_null(v.obj({"availability_zone": v.or_null(v.NAME), "host": v.NAME})),
-}
+
+
+class UnshelveOptions(msgspec.Struct, frozen=True, kw_only=True):
+    host: str | None = None
+    zone: str | UnsetType | None = UNSET
 
 
 class UnshelveState(MoveState):
@@ -40,16 +42,15 @@ class Unshelve(Move[UnshelveState]):
     kind = "unshelve"
     steps = ("begin", "schedule", "transfer", "define", "switch", "start", "finish")
     ejects = True
-    actions = (ServerAction(name="unshelve", task=UNSHELVE, body=_BODY, awaited=Awaited(status=400, until="target")),)
+    actions = (ServerAction(name="unshelve", task=UNSHELVE),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        body = body or {}
-        host, zone = body.get("host"), body.get("availability_zone", row.spec.zone)
+    def accept(cls, row: InstanceRow, context: RequestContext, body: UnshelveOptions) -> dict[str, Any]:
+        host, zone = body.host, row.spec.zone if body.zone is UNSET else body.zone
         if host and not context.is_admin:
             raise Forbidden("Policy doesn't allow os_compute_api:os-shelve:unshelve_to_host to be performed.")
         if row.host:
-            if body:
+            if body != UnshelveOptions():
                 raise Conflict(
                     f"Instance {row.uuid} is still on its host: offload it before you specify a zone or a host."
                 )

@@ -15,7 +15,6 @@ from typing import Any, ClassVar, TypeVar
 import msgspec
 from msgspec import field
 
-from nova0.controller.api.validation import MOST_PROPERTIES
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.image_tables import ImageRemovalRow
 from nova0.controller.db.operation_tables import OperationRow
@@ -37,6 +36,7 @@ from nova0.mesh.streams.offers import fetch_offered
 from nova0.rpcapi.volume import VolumeAPI
 from nova0.system.threads import offload
 
+MAX_PROPERTIES = 128  # The same limit that the API sets for the metadata of a volume.
 OFFER_S = 600.0  # for which a host may be busy with the volume before it fetches
 TABLES_BYTES = 16 << 20  # a qcow2 file has less than this and a hundredth beside its data
 
@@ -286,7 +286,7 @@ class RestoreBackup(OfBackup[RestoreBackupState]):
             work.change(
                 row,
                 status=attachments.resting_status(row.id) if row.status in self.during else row.status,
-                properties=dict(islice(merged.items(), max(len(own), MOST_PROPERTIES))),
+                properties=dict(islice(merged.items(), max(len(own), MAX_PROPERTIES))),
                 bootable=had["bootable"],
                 image_properties=had["image_properties"],
             )
