@@ -333,7 +333,7 @@ class ConductorAgent(ConductorAPI):
         bus, is_down = self.controller.bus, self.controller.liveness.is_down
         takeover.take_over(self.store, self.controller.liveness.is_alive, is_down)
         exports.withdraw_of_evicted(self.store, bus.evicted_hosts())
-        return f"still pending: {exports.pay(self.store, bus, is_down, self.store.read(exports.owed))}"
+        return f"still pending: {self.controller.removals.deliver_volume_calls()}"
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
         return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)

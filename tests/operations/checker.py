@@ -143,7 +143,7 @@ def _volumes(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
     rows = [(id, volume, servers[server], status) for id, volume, server, status in rows if server in servers]
     begun = [(volume, status) for _, volume, server, status in rows if status != "attached" and server["launched_at"]]
     yield from _differ("attachments in mid-change", begun, [])
-    yield from _differ("exports that are owed", cloud.sql("SELECT volume_id FROM volume_export_debt"), [])
+    yield from _differ("exports that are owed", cloud.sql("SELECT subject FROM debt WHERE method = 'set_exports'"), [])
     held = cloud.sql("SELECT id FROM volume WHERE status IN ('in-use', 'reserved', 'attaching', 'detaching')")
     had = cloud.sql("SELECT volume_id FROM volume_attachment")
     yield from _differ("volumes that nobody holds", set(held) - set(had), [])

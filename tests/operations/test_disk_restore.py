@@ -10,8 +10,8 @@ from nova0.cli.backups.client import Capture
 from nova0.cli.backups.repository import Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
+from nova0.controller.hosts import retry
 from nova0.controller.recovery import inventory
-from nova0.controller.volume.operations import base
 from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Bitmaps
@@ -36,7 +36,7 @@ def repository(world, tmp_path, monkeypatch):
     monkeypatch.setattr(inventory, "RECONNECT_TIMEOUT_S", 0)
     monkeypatch.setattr(restoring, "POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr(saving, "RETRY_DELAYS_S", (0, 0))
-    monkeypatch.setattr(base, "LOOK_S", 0.02)
+    monkeypatch.setattr(retry.VOLUME_STEP, "pause_s", 0.02)
     (world.controller_dir / "run").mkdir(exist_ok=True)
     return Repository.create(tmp_path / "backups", "c1")
 

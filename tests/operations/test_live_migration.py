@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from nova0.controller.compute.operations import live_migrate
 from nova0.controller.conductor import departure
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.host.operations import adopt, by_person, delete, outgoing
 from nova0.host.virt.fake import FakeDriver, FakeMigration
 from nova0.mesh import wire
@@ -481,7 +481,7 @@ def test_a_disk_that_a_silent_host_kept_goes_also_if_the_server_comes_there_firs
         raise Busy("it has not come to that yet")
 
     with monkeypatch.context() as patch:
-        patch.setattr(debts, "pay", not_now)
+        patch.setattr(deferred_calls, "deliver", not_now)
         patch.setattr(adopt, "reconcile", lambda guests: None)
         if left_by == "an attempt that failed":
             when(world, "guest", b"whole", lambda: world.apart.add("lab2"))

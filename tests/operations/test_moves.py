@@ -7,7 +7,7 @@ import pytest
 from nova0.config import CONF
 from nova0.controller.conductor import departure, operation
 from nova0.controller.conductor.operation import Operation
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.scheduler.hosts import host_state_cache
 from nova0.host.operations import adopt, by_person, delete
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NetworkError, NoSpace, StartRefused
@@ -142,12 +142,12 @@ def test_the_way_back_does_not_wait_for_a_silent_target_and_its_debts_harm_no_la
         reached()
         world.kill("lab2")
     assert world.rested(server).items() >= {"status": "ACTIVE", "OS-EXT-STS:power_state": 1}.items()
-    owed = world.store.read(lambda: debts.of_server(server))
+    owed = world.store.read(lambda: deferred_calls.of_server(server))
     assert {debt.host for debt in owed} == {"lab2"} and migration(world, server)["status"] == "error"
     world.heal()
     world.do(server, "migrate", {"host": "lab2"})
     for debt in owed:
-        debts.pay(world.store, world.machines[CONTROLLER].bus, debt)
+        deferred_calls.deliver(world.store, world.machines[CONTROLLER].bus, debt)
 
 
 def test_a_server_that_does_not_start_at_its_target_goes_back_and_that_host_is_avoided_for_a_while(world, monkeypatch):
@@ -325,7 +325,7 @@ def test_a_source_that_hangs_while_it_cleans_up_holds_up_no_confirm(world, monke
     monkeypatch.setattr(operation, "HOST_TIMEOUT_S", 0.2)
     with world.machines["lab1"].guests.locks.hold(server):
         assert world.do(server, "confirmResize")["status"] == "ACTIVE"
-        assert {debt.host for debt in world.store.read(lambda: debts.of_server(server))} == {"lab1"}
+        assert {debt.host for debt in world.store.read(lambda: deferred_calls.of_server(server))} == {"lab1"}
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ import pytest
 
 from nova0.controller.api.compute.views import times
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.hosts import retry
 from nova0.controller.image import storage
 from nova0.controller.volume import usage
 from nova0.controller.volume.operations import base
@@ -35,7 +36,7 @@ def back_up(world, volume):
 
 @pytest.fixture(autouse=True)
 def nothing_stays(world, monkeypatch):
-    monkeypatch.setattr(base, "LOOK_S", 0.02)
+    monkeypatch.setattr(retry.VOLUME_STEP, "pause_s", 0.02)
     monkeypatch.setattr("nova0.controller.upkeep.IMPORTS_S", 0.05)
     yield
     for plan in world.request("GET", PLANS).json()["backup_plans"]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.controller.volume.operations import base, delete
+from nova0.controller.hosts import retry
+from nova0.controller.volume.operations import base
 from nova0.host.volumes import volumes as host_volumes
 from tests.operations import checker
 from tests.operations.test_crash_matrix import VICTIMS
@@ -84,8 +85,8 @@ def run(world, name, at=None, controller=True, returns=True):
 @pytest.mark.covers("S034")
 @pytest.mark.parametrize("name", sample(CASES, gate=["create", "delete", "snapshot"]))
 def test_no_crash_loses_doubles_or_strands_a_volume(world, monkeypatch, name):
-    for module in (base, delete):
-        monkeypatch.setattr(module, "LOOK_S", 0.02)
+    for policy in (retry.VOLUME_STEP, retry.DELETION):
+        monkeypatch.setattr(policy, "pause_s", 0.02)
     monkeypatch.setattr(base, "ASK_S", 0.1)
     monkeypatch.setattr(host_volumes, "crash_point", world._within)
     points = run(world, name)

@@ -11,10 +11,10 @@ from msgspec import structs
 
 from nova0.controller.conductor import signals
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.operation_tables import DebtRow, OperationRow
-from nova0.controller.volume.operations import base, delete
+from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
+from nova0.controller.hosts import retry
 from nova0.controller.volume.scheduler import pools, takeover
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 from nova0.host.operations import by_person
 from nova0.host.volumes import volumes as host_volumes
 from nova0.objects.errors import DriverError, StartRefused, VolumeError
@@ -31,8 +31,8 @@ POOL, NAME_ID = "os-vol-host-attr:host", "os-vol-mig-status-attr:name_id"
 
 @pytest.fixture(autouse=True)
 def _hasty(world, monkeypatch):
-    monkeypatch.setattr(base, "LOOK_S", 0.02)
-    monkeypatch.setattr(delete, "LOOK_S", 0.02)
+    monkeypatch.setattr(retry.VOLUME_STEP, "pause_s", 0.02)
+    monkeypatch.setattr(retry.DELETION, "pause_s", 0.02)
     monkeypatch.setattr(host_volumes, "crash_point", world._within)
 
 
@@ -175,7 +175,7 @@ def test_a_store_that_was_restored_from_before_the_decision_deletes_no_target_th
 
 def test_nor_does_one_that_was_restored_from_the_midst_of_a_mirror(world):
     volume, _, server, _ = apart(world)
-    tables = (VolumeRow, VolumeAttachmentRow, VolumeExportRow, VolumeExportDebtRow, InstanceRow, DebtRow)
+    tables = (VolumeRow, VolumeAttachmentRow, VolumeExportRow, InstanceRow, DeferredCallRow)
 
     def saved():
         return world.store.read(lambda: {table: list(table.select()) for table in tables})
@@ -423,7 +423,7 @@ def test_the_old_place_is_kept_until_the_new_one_knows_that_it_is_the_volume(wor
         world.cut.update(set(HOSTS) - {old})
     wait_until(lambda: world.volume(volume)["migration_status"] == "success", world.unfinished)
     wait_until(lambda: [(kind, step) for kind, _, step, _ in world.unfinished()] == [("volume.delete", "act")])
-    gevent.sleep(10 * delete.LOOK_S)  # no event says that nothing happens
+    gevent.sleep(10 * retry.DELETION.pause_s)  # no event says that nothing happens
     assert volume in world.machines[old].volumes.drivers["fake"].volumes
     world.heal()
     world.wait_idle()

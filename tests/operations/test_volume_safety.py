@@ -5,9 +5,9 @@ import pytest
 from nova0.controller.conductor import departure
 from nova0.controller.db.image_tables import ImageRemovalRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import retry
 from nova0.controller.image import storage
 from nova0.controller.volume.backups import kept
-from nova0.controller.volume.operations import delete as volume_delete
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow
 from nova0.host.operations import delete
 from nova0.mesh.errors import Busy
@@ -38,7 +38,7 @@ def leave(world, host, server):
 
 
 def test_neither_host_of_a_volume_migration_can_leave(world, monkeypatch):
-    monkeypatch.setattr(volume_delete, "LOOK_S", 0.02)
+    monkeypatch.setattr(retry.DELETION, "pause_s", 0.02)
     volume, target = volume_and_other_host(world)
     source, context = one_place(world, volume), world.machines[CONTROLLER].context
     with world.held("drop_copy") as reached:

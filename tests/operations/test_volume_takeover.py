@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from nova0.controller.conductor import departure
-from nova0.controller.volume.operations import delete
+from nova0.controller.hosts import retry
 from nova0.host.volumes import records
 from nova0.host.volumes.rbd import driver
 from tests import ceph
@@ -25,7 +25,7 @@ def cluster(world, monkeypatch):
     made = ceph.Cluster(cephx=True)
     entries = (f"ceph:rbd:{made.pool('volumes')}",)
     monkeypatch.setattr(driver, "FIRST_LOOK_S", 60)
-    monkeypatch.setattr(delete, "LOOK_S", 0.02)
+    monkeypatch.setattr(retry.DELETION, "pause_s", 0.02)
     monkeypatch.setattr(world, "timeout_s", 120)
     with monkeypatch.context() as patch:
         patch.setattr(worlds, "start_host", partial(worlds.start_host, volume_backends=entries))

@@ -24,16 +24,16 @@ from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
 from nova0.controller.assembly import Controller
 from nova0.controller.compute import flavors
-from nova0.controller.compute.operations import boot, delete, live_migrate, rebuild, snapshot, staged, swap_volume
+from nova0.controller.compute.operations import boot, live_migrate, rebuild, snapshot, swap_volume
 from nova0.controller.conductor import base, engine, execution
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql import leases
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
+from nova0.controller.hosts import retry
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.image import catalogue
-from nova0.controller.volume.operations import copying, migrate
-from nova0.controller.volume.servers import exports
+from nova0.controller.volume.operations import migrate
 from nova0.host.disk import file_server, shared_storage
 from nova0.host.guests import lease, records
 from nova0.host.operations import adopt, disks, incoming, interfaces, outgoing, prepare, start, volumes
@@ -53,13 +53,13 @@ HOSTS = ("lab1", "lab2", "lab3")
 CONTROLLER = "ctl"
 SHORTER = (
     (engine, "LOOK_S", 0.02), (execution, "UNDO_PAUSE_S", 0.01), (base, "ASK_AGAIN_S", 0.01),
-    (boot, "SETTLE_LOOK_S", 0.02), (delete, "LOOK_S", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
-    (staged, "TRANSFER_PAUSE_S", 0.01), (staged, "TRANSFER_TRIES", 3),
-    (live_migrate, "QUEUED_S", 0.02), (live_migrate, "UNSETTLED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),
+    (retry.UNKNOWN_RESULT, "pause_s", 0.02), (retry.DELETION, "pause_s", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
+    (retry.TRANSFER, "pause_s", 0.01), (retry.TRANSFER, "max_attempts", 3),
+    (live_migrate, "QUEUED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),
     (live_migrate, "RESTART_S", 0.1), (outgoing, "WATCH_S", 0.05),
     (boot, "VOLUMES_LOOK_S", 0.02), (rebuild, "VOLUMES_LOOK_S", 0.02), (snapshot, "VOLUMES_LOOK_S", 0.02),
-    (exports, "PAUSE_S", 0.01), (swap_volume, "LOOK_S", 0.0), (migrate, "SWAP_LOOK_S", 0.02),
-    (copying, "DROP_LOOK_S", 0.02),
+    (retry.OPEN_EXPORTS, "pause_s", 0.01), (swap_volume, "LOOK_S", 0.0), (migrate, "SWAP_LOOK_S", 0.02),
+    (retry.CLOSE_EXPORTS, "pause_s", 0.01),
 )  # fmt: skip
 
 

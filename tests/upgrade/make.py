@@ -99,7 +99,11 @@ def use(cloud: Cloud) -> dict[str, Any]:
     )
     wait_until(lambda: _remembered(cloud, "tombstones", going), "a host has begun to delete a server", timeout_s=90)
     cloud.kill()  # a running controller settles such a debt at once
-    in_store(cloud, "INSERT INTO volume_export_debt SELECT volume_id FROM volume_export")
+    in_store(
+        cloud,
+        "INSERT INTO debt (host, topic, method, subject, arguments, created_at) "
+        "SELECT '', 'volume', 'set_exports', volume_id, '[]', 1.5 FROM volume_export",
+    )
     if empty := empty_tables(cloud):
         raise SystemExit(f"these tables have no row, so no test would migrate one: {', '.join(empty)}")
     return {**told, "coming": coming, "going": going}

@@ -23,6 +23,7 @@ from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import Store
 from nova0.controller.hosts.liveness import HostLiveness
+from nova0.controller.hosts.retry import RetryPolicy
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments, Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, Unreachable
@@ -118,6 +119,13 @@ class HostHasEnough(Exception):
 class StepAgain(Exception):
     """Raised by a commit that finds the store changed since its step read it: nothing is written, and the
     step runs again (`row.attempt` grows)."""
+
+
+def retry_step(policy: RetryPolicy, error: Exception, *, attempts: int = 0, elapsed_s: float = 0.0) -> RetryAfter:
+    """Run the step again without releasing its subject, or raise `error` if the policy is exhausted."""
+    if policy.is_exhausted(attempts=attempts, elapsed_s=elapsed_s):
+        raise error
+    return RetryAfter(seconds=policy.pause_s, at_work=True)
 
 
 class CallOptions(TypedDict, total=False):
@@ -345,8 +353,10 @@ class Operation(BaseKind, ABC, Generic[StateT]):
         on_progress: Callable[[Any], None] | None,
         timeout_s: float,
     ) -> Any:
-        deadline = time.monotonic() + timeout_s
-        pause, retries = ASK_AGAIN_S, 0
+        policy = RetryPolicy(
+            pause_s=ASK_AGAIN_S, max_pause_s=ASK_AGAIN_MOST_S, max_attempts=NEW_ID_TRIES, timeout_s=timeout_s
+        )
+        began, pause, retries = time.monotonic(), 0.0, 0
         while True:
             self.raise_if_interrupted()
             try:
@@ -359,22 +369,20 @@ class Operation(BaseKind, ABC, Generic[StateT]):
                 self.row.attempt += 1
                 self._record_attempt()
                 retries += 1
-                if retries >= NEW_ID_TRIES:
+                if retries >= policy.max_attempts:
                     raise HostSilent(
                         f"{host} did not report the result of {method} after {retries} attempts ({error.message}): "
                         "see the log of that host"
                     ) from error
                 if retries > 1:
-                    gevent.sleep(pause)
-                    pause = min(pause * 2, ASK_AGAIN_MOST_S)
+                    gevent.sleep(pause := policy.next_pause(pause))
             except (CallTimeout, Unreachable, Busy) as error:
-                if self.context.liveness.is_down(host) or time.monotonic() > deadline:
+                if self.context.liveness.is_down(host) or policy.is_exhausted(elapsed_s=time.monotonic() - began):
                     raise HostSilent(
                         f"{host} is unreachable ({method}: {error.message}): see `nova0 agents` and the log of that "
                         "host"
                     ) from error
-                gevent.sleep(pause)
-                pause = min(pause * 2, ASK_AGAIN_MOST_S)
+                gevent.sleep(pause := policy.next_pause(pause))
 
     def raise_if_interrupted(self) -> None:
         if self._interrupted and self._in_step:

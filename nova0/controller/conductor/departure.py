@@ -20,7 +20,7 @@ from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.operation import OperationContext, raise_generation, record_fault, set_instance
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
-from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
+from nova0.controller.db.operation_tables import UNFINISHED, DeferredCallRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.hosts import migrations, privacy
 from nova0.controller.network import exposure
@@ -191,5 +191,5 @@ def _forget(host: str) -> None:
     exposure.remove_all("host", host)
     privacy.remember(host)
     HostRow.delete().where(HostRow.host == host).execute()
-    DebtRow.delete().where(DebtRow.host == host).execute()
+    DeferredCallRow.delete().where(DeferredCallRow.host == host).execute()
     notify(Topic.HOSTS)

@@ -39,7 +39,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import StoreUnavailable, Topic, notify
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.hosts.stubs import intercept
 from nova0.controller.notifications import outbox
@@ -150,20 +150,20 @@ class ServerOperation(Kind, base.Operation[StateT]):
             self.ask(host, method, *args, timeout_s=UNDO_TIMEOUT_S)
         except (HostSilent, HostHasEnough) as error:
             log.warning("%s of %s: call to %s (%s) deferred: %s", self.kind, self.uuid, host, method, error)
-            return Done(commit=lambda: debts.owe(host, method, *args))
+            return Done(commit=lambda: getattr(deferred_calls.enqueue(host), method)(*args))
         return Done()
 
     def pay_debts(self) -> None:
         """Have hosts do what they owe for this server, as far as they answer."""
         context, silent = self.context, set()
-        for debt in context.store.read(lambda: debts.of_server(self.uuid)):
+        for debt in context.store.read(lambda: deferred_calls.of_server(self.uuid)):
             if debt.host in silent or context.liveness.is_down(debt.host):
                 silent.add(debt.host)
                 continue
             try:
                 with self._asking(debt.host):
-                    debts.pay(context.store, context.bus, debt, HOST_TIMEOUT_S)
-            except (*debts.NOT_NOW, HostHasEnough) as error:
+                    deferred_calls.deliver(context.store, context.bus, debt, HOST_TIMEOUT_S)
+            except (*deferred_calls.NOT_NOW, HostHasEnough) as error:
                 log.warning(
                     "%s of %s: call to %s (%s) deferred: %s", self.kind, self.uuid, debt.host, debt.method, error
                 )

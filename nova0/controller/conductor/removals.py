@@ -1,7 +1,4 @@
-"""What a host is still to do: it is asked when it answers again.
-
-It may hold guests of servers that were deleted or moved while it was away, and owe what an operation had it take back
-(`DebtRow`).
+"""Background delivery of deferred calls, and removal of guests that were deleted or moved while their host was away.
 
 The comparison only tells a host which guests are unassigned; a host removes many guests on no such list (it
 might be a mistaken store's), but obeys a delete, which names one server and its generation.
@@ -16,45 +13,62 @@ from gevent.pool import Pool
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.reports import still_unassigned
 from nova0.controller.db.base_table import new_id
-from nova0.controller.db.operation_tables import DebtRow
-from nova0.controller.hosts.debts import NOT_NOW, pay
+from nova0.controller.db.operation_tables import DeferredCallRow
+from nova0.controller.hosts import deferred_calls
+from nova0.controller.hosts.deferred_calls import NOT_NOW
+from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import MeshError
 from nova0.objects.host import UnassignedGuest
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
 AT_ONCE = 50  # hosts asked at once; the others are asked after their next comparison
 
 
 class Removals:
-    """Nothing is kept: what a host still holds after a failure, it tells again a minute later."""
+    """Calls one agent in order, and several concurrently. Guest removals are not stored: hosts report them again."""
 
     def __init__(self, context: OperationContext) -> None:
         self._context = context
-        self._hosts: set[str] = set()  # being asked
+        self._hosts: set[tuple[str, str]] = set()  # The host and topic of each delivery in progress.
         self._pool = Pool(AT_ONCE)
 
     def ask(self, host: str, unassigned: list[UnassignedGuest]) -> None:
-        """In the background, one after the other; not while that host is being asked already."""
-        owed = self._context.store.read(lambda: list(DebtRow.select().where(DebtRow.host == host).order_by(DebtRow.id)))
-        if (unassigned or owed) and host not in self._hosts and self._pool.free_count():
-            self._hosts.add(host)
-            self._pool.spawn(self._ask, host, [one.uuid for one in unassigned], owed)
+        """Deliver the calls for a host's compute agent, then remove its unassigned guests."""
+        calls = self._context.store.read(lambda: deferred_calls.for_compute_agent(host))
+        self._start(host, ComputeAPI.topic, calls, [one.uuid for one in unassigned])
+
+    def deliver_volume_calls(self) -> int:
+        """Update exports now, start the other calls for volume agents, and return the number of pending updates."""
+        context = self._context
+        calls = context.store.read(deferred_calls.for_volume_agents)
+        for host in {call.host for call in calls}:
+            if host and not context.liveness.is_down(host):
+                self._start(host, VolumeAPI.topic, [call for call in calls if call.host == host], [])
+        volume_ids = [call.subject for call in calls if call.method == deferred_calls.SET_EXPORTS]
+        return exports.deliver(context.store, context.bus, context.liveness.is_down, volume_ids)
 
     def stop(self) -> None:
         self._pool.kill()
 
-    def _ask(self, host: str, uuids: list[str], owed: list[DebtRow]) -> None:
+    def _start(self, host: str, topic: str, calls: list[DeferredCallRow], uuids: list[str]) -> None:
+        if (uuids or calls) and (host, topic) not in self._hosts and self._pool.free_count():
+            self._hosts.add((host, topic))
+            self._pool.spawn(self._deliver, host, topic, calls, uuids)
+
+    def _deliver(self, host: str, topic: str, calls: list[DeferredCallRow], uuids: list[str]) -> None:
         removed = 0
         try:
-            for debt in owed:
-                pay(self._context.store, self._context.bus, debt)
+            for call in calls:
+                deferred_calls.deliver(self._context.store, self._context.bus, call)
             for uuid in uuids:
                 removed += self._remove(host, uuid)
         except NOT_NOW as error:
-            log.info("%s: removing stale guests failed: %s; retrying", host, error.message)
+            what = "stale guests" if topic == ComputeAPI.topic else "temporary volume copies"
+            log.info("%s: removing %s failed: %s; retrying", host, what, error.message)
         finally:
-            self._hosts.discard(host)
+            self._hosts.discard((host, topic))
             if removed:
                 log.info(
                     "%s removed %d guests of servers that were deleted or moved while it was unreachable", host, removed

@@ -17,7 +17,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ActionRow, ClaimRow, HostRow, InstanceRow, PastInstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Topic, after_commit, notify
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import kept_copies
 from nova0.controller.scheduler.hosts import capacity, claims
@@ -129,7 +129,7 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
                 and guest.disk != row.shown_spec.disk
             ):
                 # A move cleans up by debts. Without one, it has moved there since the backup that this store is from.
-                unknown += [] if debts.of_server(guest.uuid) else [guest.uuid]
+                unknown += [] if deferred_calls.of_server(guest.uuid) else [guest.uuid]
             else:
                 unassigned.append(_unassigned(row))
             continue
@@ -195,7 +195,7 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         return  # as nearly always
     if row.task_state is not None or row.deleted_at is not None or _busy(row.uuid):
         return
-    if any(debt.host == row.host and debt.method in ("start", "stop") for debt in debts.of_server(row.uuid)):
+    if any(debt.host == row.host and debt.method in ("start", "stop") for debt in deferred_calls.of_server(row.uuid)):
         return
     if row.power_state != power_state:
         InstanceRow.update(power_state=power_state).where(InstanceRow.uuid == row.uuid).execute()
@@ -215,7 +215,7 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         PowerState.RUNNING,
         PowerState.PAUSED,
     ):
-        debts.owe(str(row.host), "stop", row.uuid, row.generation, 0.0)
+        deferred_calls.enqueue(str(row.host)).stop(row.uuid, row.generation, 0.0)
     elif row.vm_state in (VmState.ACTIVE, VmState.PAUSED) and power_state == PowerState.SUSPENDED:
         InstanceRow.change({"uuid": row.uuid}, vm_state=VmState.SUSPENDED, updated_at=now())
         _happened("suspend", row, f"the server is suspended on {row.host}: resume it")

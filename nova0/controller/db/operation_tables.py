@@ -51,18 +51,25 @@ OperationRow.add_index(
 )
 
 
-class DebtRow(Table):
-    """What a host is still to do for an operation that ended without it: asked of it when it answers again."""
+class DeferredCallRow(Table):
+    """A call that is made when its host is reachable: see `hosts/deferred_calls.py`."""
 
     id = AutoField()
-    host = CharField(index=True)
-    method = CharField()  # of ComputeAPI; asked again and again, so it must come to the same end
+    host = CharField(index=True)  # Empty for set_exports, which goes to the volume's current host.
+    method = CharField()  # It must be idempotent.
     arguments = JsonField(default=list)
     created_at = FloatField(default=now)
-    subject = CharField(default="", index=True)  # the server
+    subject = CharField(default="", index=True)  # The ID of the server, volume or temporary copy.
+    topic = CharField(default="compute")  # The agent: "compute" or "volume".
 
     class Meta:
         table_name = "debt"
+
+
+DeferredCallRow.add_index(
+    DeferredCallRow.subject, unique=True, where=DeferredCallRow.method == "set_exports", name="debt_exports"
+)
+DebtRow = DeferredCallRow  # The former name.
 
 
 class OutboxRow(Table):

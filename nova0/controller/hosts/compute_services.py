@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from nova0.config import CONF
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow
-from nova0.controller.db.operation_tables import DebtRow
+from nova0.controller.db.operation_tables import DeferredCallRow
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import privacy, zones
@@ -146,5 +146,5 @@ def remove(row: HostRow, hosts: Hosts) -> None:
     allocations.forget_host(row.host)
     privacy.remember(row.host)
     row.delete_instance()
-    DebtRow.delete().where(DebtRow.host == row.host).execute()
+    DeferredCallRow.delete().where(DeferredCallRow.host == row.host).execute()
     notify(Topic.HOSTS)

@@ -16,7 +16,7 @@ from nova0.controller.conductor import instance_actions, start_permission
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ClaimRow, FlavorRow, HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import after_commit
-from nova0.controller.hosts import debts, zones
+from nova0.controller.hosts import deferred_calls, zones
 from nova0.controller.network import facade as networks
 from nova0.controller.quota import check as quota
 from nova0.controller.scheduler.hosts import claims
@@ -110,9 +110,9 @@ def leave(uuid: str, host: str, scheduler: Scheduler, disk: str | None = None) -
     if host != row.host:
         networks.drop_binding(uuid, host)
         exports.withdraw_of_server(uuid, host=host)
-        debts.owe(host, "delete", uuid, row.generation)
+        deferred_calls.enqueue(host).delete(uuid, row.generation)
         if disk is not None:
-            debts.owe(host, "drop_disk", uuid, row.generation, disk)
+            deferred_calls.enqueue(host).drop_disk(uuid, row.generation, disk)
 
 
 def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:

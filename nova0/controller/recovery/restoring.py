@@ -16,6 +16,7 @@ from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow, spec_columns
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import ApiError
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import port_rows, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
@@ -23,7 +24,7 @@ from nova0.controller.volume import attachments, snapshots, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration.targets import LEAP
 from nova0.controller.volume.operations.recover import RESTORING, RecoverVolume
-from nova0.controller.volume.tables import VolumeExportDebtRow, VolumeExportRow, VolumeKeyRow, VolumeRow
+from nova0.controller.volume.tables import VolumeExportRow, VolumeKeyRow, VolumeRow
 from nova0.objects.backup import Item, OperationStatus, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
 from nova0.objects.errors import RecoveryRefused
@@ -79,7 +80,7 @@ def begin_volume(context: OperationContext, saved: SavedVolume) -> str:
         for snapshot in snapshots.of_volume(id):
             work.change(snapshot, status="error")
         VolumeExportRow.delete().where(VolumeExportRow.volume_id == id).execute()
-        VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == id).execute()
+        deferred_calls.discard(id)
         keys.release(row.key_id)
         work.change(
             row,

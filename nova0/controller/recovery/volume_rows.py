@@ -8,12 +8,11 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import zones
+from nova0.controller.hosts import deferred_calls, zones
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments, types, usage, work
 from nova0.controller.volume.tables import (
     VolumeAttachmentRow,
-    VolumeExportDebtRow,
     VolumeExportRow,
     VolumeKeyRow,
     VolumeRow,
@@ -147,5 +146,5 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
             )
             if is_free and (export.host, export.read_only) == (host, attachment.read_only):
                 table.create(name=export.name, volume_id=volume_id, attachment_id=attachment.id, host=host)
-    VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == volume_id).execute()
+    deferred_calls.discard(volume_id)
     VolumeRow.change({"id": volume_id}, generation=max(row.generation, copy.volume.generation))

@@ -166,12 +166,3 @@ class VolumeExportRow(Table):
     class Meta:
         table_name = "volume_export"
         indexes = ((("attachment_id", "host"), True),)
-
-
-class VolumeExportDebtRow(Table):
-    """A volume whose host has not yet said that it has those exports and no others."""
-
-    volume_id = CharField(primary_key=True)
-
-    class Meta:
-        table_name = "volume_export_debt"

@@ -10,11 +10,11 @@ from gevent.lock import RLock
 from nova0.agents.conductor import ConductorAgent
 
 from nova0.controller.assembly import Controller
-from nova0.controller.compute.operations import boot, delete
 from nova0.controller.conductor import engine, instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.hosts import retry
 from nova0.mesh.errors import CallTimeout, Unreachable
 from nova0.objects.errors import InstanceNotFound, StartRefused
 from nova0.objects.flavor import Flavor
@@ -221,7 +221,7 @@ class Cloud:
 
 @pytest.fixture(autouse=True)
 def looks_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module, name in ((boot, "SETTLE_LOOK_S"), (delete, "LOOK_S"), (engine, "LOOK_S")):
+    for module, name in ((retry.UNKNOWN_RESULT, "pause_s"), (retry.DELETION, "pause_s"), (engine, "LOOK_S")):
         monkeypatch.setattr(module, name, 0.2)
 
 

@@ -10,7 +10,7 @@ from gevent.event import Event
 
 from nova0.controller.conductor import signals
 from nova0.controller.conductor.operation import Done, Failed, RetryAfter, Wait
-from nova0.controller.db.operation_tables import UNFINISHED, DebtRow, OperationRow
+from nova0.controller.db.operation_tables import UNFINISHED, DeferredCallRow, OperationRow
 from nova0.controller.errors import Conflict
 from nova0.controller.notifications import outbox
 from nova0.mesh.errors import OutcomeUnknown
@@ -151,7 +151,7 @@ def test_a_debt_whose_outcome_is_unknown_is_asked_for_again(cloud, monkeypatch):
 
     stub, host.guests_here[SERVER] = cloud.bus.stub, 1
     monkeypatch.setattr(cloud.bus, "stub", lost_once)
-    cloud.store.write(lambda: DebtRow.create(host="lab1", method="delete", arguments=[SERVER, 1]))
+    cloud.store.write(lambda: DeferredCallRow.create(host="lab1", method="delete", arguments=[SERVER, 1]))
     wait_until(lambda: (host.bus.stub(ConductorAPI).reconcile_guests([]), not host.guests_here)[1])
 
 

@@ -11,7 +11,7 @@ from gevent.event import Event
 from nova0.controller.conductor import execution, kinds, operation, signals
 from nova0.controller.conductor.operation import Done, Failed, Operation, Wait
 from nova0.controller.db.base_table import new_id
-from nova0.controller.db.operation_tables import DebtRow, OperationRow
+from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.errors import Conflict, NotFound
 from nova0.rpcapi.conductor import ConductorAPI
 from tests.waiting import wait_until
@@ -229,11 +229,11 @@ def test_a_silent_host_keeps_nobody_waiting_and_does_its_part_when_it_is_back(cl
     monkeypatch.setattr(operation, "HOST_TIMEOUT_S", 0.2)
     uuid = begin(cloud, host="lab1")
     wait_for_state(cloud, uuid, "failed")
-    assert cloud.store.read(lambda: DebtRow.select().count()) == 1
+    assert cloud.store.read(lambda: DeferredCallRow.select().count()) == 1
     back = cloud.host("lab1")
     back.bus.stub(ConductorAPI).reconcile_guests([])
     wait_until(lambda: ("delete", SERVER) in back.asked)
-    wait_until(lambda: not cloud.store.read(lambda: DebtRow.select().count()))
+    wait_until(lambda: not cloud.store.read(lambda: DeferredCallRow.select().count()))
 
 
 def test_the_store_lets_one_be_at_work_on_a_subject(cloud):

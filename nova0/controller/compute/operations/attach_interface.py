@@ -7,7 +7,6 @@ import dataclasses
 import logging
 from typing import Any, Unpack
 
-import msgspec
 from msgspec.structs import replace
 
 from nova0.controller.api.network import limits, ports
@@ -29,7 +28,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
 from nova0.controller.network import sharing
 from nova0.controller.network.physical import needs
@@ -107,7 +106,7 @@ class AttachInterface(StagedOperation[InterfaceState]):
 
 def owe_attach(operation: ServerOperation[InterfaceState], row: InstanceRow) -> None:
     """In a transaction: the port stays the server's, so its guest is to have it."""
-    debts.owe(row.host or "", "attach_interface", row.uuid, row.generation, operation.state.port_id)
+    deferred_calls.enqueue(row.host or "").attach_interface(row.uuid, row.generation, operation.state.port_id)
 
 
 def detach(operation: ServerOperation[InterfaceState], **how: Unpack[CallOptions]) -> None:
@@ -123,7 +122,7 @@ def release(operation: OperationRow) -> None:
     uuid = operation.subject
     for port in _ports(operation):
         host = InstanceRow.known("uuid", uuid).host or ""
-        debts.owe(host, "detach_interface", uuid, raise_generation(uuid), msgspec.to_builtins(port))
+        deferred_calls.enqueue(host).detach_interface(uuid, raise_generation(uuid), port)
         networks.release(uuid, port.id)
 
 

@@ -13,7 +13,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.volume import attachments, volumes
 from nova0.controller.volume.servers import exports, life, mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow
@@ -71,7 +71,7 @@ class ChangeVolume(StagedOperation[AttachmentStateT]):
             self.compute(row.host).change_volumes(self.uuid, row.generation)
 
     def owe_change(self, row: InstanceRow) -> None:
-        debts.owe(row.host or "", "change_volumes", self.uuid, row.generation)
+        deferred_calls.enqueue(row.host or "").change_volumes(self.uuid, row.generation)
 
     def withdraw_exports(self) -> None:
         exports.withdraw(VolumeExportRow.attachment_id == self.state.attachment_id)

@@ -39,7 +39,7 @@ from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.store import after_commit
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.network import facade as networks
@@ -57,9 +57,7 @@ from nova0.objects.states import PowerState, TaskState, VmState
 log = logging.getLogger(__name__)
 
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
-STORE_TRIES = 3  # each is recorded, so the store was back in between
 VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
-SETTLE_LOOK_S = 2.0  # how often a silent host that may have started a guest is asked
 
 
 class BootState(State):
@@ -172,12 +170,12 @@ class Boot(ServerOperation[BootState]):
             self.compute(host, on_progress=self.progress).prepare(instance, views)
         except ControllerUnavailable:  # it asked us for the image while our store was away: no fault of that host's
             self.state.database_outages += 1
-            if self.state.database_outages > STORE_TRIES:
+            if retry.DATABASE_OUTAGE.is_exhausted(attempts=self.state.database_outages):
                 return self._elsewhere(
                     row, Failed(f"{host} repeatedly reported that the controller's database is unavailable")
                 )
             self.next_round()
-            return RetryAfter(seconds=0.5, at_work=True)
+            return RetryAfter(seconds=retry.DATABASE_OUTAGE.pause_s, at_work=True)
         except MeshError as error:
             return self._elsewhere(row, error)
         return Done(then=self._tell_networks)
@@ -228,7 +226,7 @@ class Boot(ServerOperation[BootState]):
         try:
             found = self.compute(host, timeout_s=0).inspect(self.uuid)
         except HostSilent:
-            return RetryAfter(seconds=SETTLE_LOOK_S)
+            return RetryAfter(seconds=retry.UNKNOWN_RESULT.pause_s)
         commit: Commit = lambda: set_instance(self.uuid, vm_state=VmState.BUILDING, task_state=TaskState.SPAWNING)  # noqa: E731
         if found is not None and found.power_state == PowerState.RUNNING:
             self.state.power_state = int(found.power_state)
@@ -349,7 +347,7 @@ class Boot(ServerOperation[BootState]):
             set_instance(self.uuid, vm_state=VmState.ERROR, task_state=None)
             record_fault(self.uuid, message, row.host)
 
-        return RetryAfter(seconds=SETTLE_LOOK_S, commit=commit, next="settle")
+        return RetryAfter(seconds=retry.UNKNOWN_RESULT.pause_s, commit=commit, next="settle")
 
     def _raise_generation(self) -> None:
         # Fenced: a boot that a delete superseded must not raise what the delete has told hosts already.
@@ -377,7 +375,7 @@ class Boot(ServerOperation[BootState]):
             row, there = InstanceRow.known("uuid", self.uuid), HostRow.one("host", host)
             if there is not None and host != row.host:
                 disk = disk_on(there.state.get("shared_storage", ""), row.spec.disk)
-                debts.owe(host, "drop_disk", self.uuid, row.generation, disk)
+                deferred_calls.enqueue(host).drop_disk(self.uuid, row.generation, disk)
 
     def _end_in_error(self, host: str | None, message: str, details: str) -> None:
         claims.free(self.uuid)

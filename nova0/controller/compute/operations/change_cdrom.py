@@ -16,7 +16,7 @@ from nova0.controller.conductor.operation import Done, raise_generation, set_ins
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, Conflict
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom
 from nova0.objects.states import TaskState, VmState
@@ -83,7 +83,7 @@ class ChangeCdrom(StagedOperation[CdromState]):
 
     def give_back(self, row: InstanceRow) -> None:
         self._keep(self.state.previous)
-        debts.owe(row.host or "", "change_cdrom", self.uuid, row.generation)
+        deferred_calls.enqueue(row.host or "").change_cdrom(self.uuid, row.generation)
 
     def _keep(self, cdrom: Cdrom | None) -> None:
         spec = InstanceRow.known("uuid", self.uuid).spec

@@ -13,7 +13,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.objects.states import TaskState, VmState
 
 CONFIRM = Task(name="confirmResize", allowed=on_a_host(VmState.RESIZED), state=TaskState.RESIZE_CONFIRMING)
@@ -57,7 +57,7 @@ class ConfirmResize(StagedOperation[ConfirmState]):
             migration = MigrationRow.known("uuid", self.state.migration_id)
             # Also the target: one that never started it learns its generation by this.
             for one in dict.fromkeys((host, migration.source_compute)):
-                debts.owe(one, "drop_disk", self.uuid, row.generation, migration.old_disk)
+                deferred_calls.enqueue(one).drop_disk(self.uuid, row.generation, migration.old_disk)
             migrations.leave(self.uuid, migration.source_compute, self.context.scheduler)
             migrations.set_status(migration.uuid, "confirmed")
 

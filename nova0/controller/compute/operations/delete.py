@@ -28,7 +28,7 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
-from nova0.controller.hosts import migrations
+from nova0.controller.hosts import migrations, retry
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
@@ -38,7 +38,6 @@ from nova0.controller.volume.servers import exports, life
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import PowerState, TaskState, VmState
 
-LOOK_S = 3.0  # how often a silent host is looked for
 TIMEOUT_S = 8.0  # how long a user's delete waits for a host not known to be down
 
 DELETE = Task(
@@ -80,7 +79,7 @@ class Delete(ServerOperation[DeleteState]):
             if row.host:
                 self.compute(row.host, timeout_s=TIMEOUT_S).delete(self.uuid, row.generation)
         except HostSilent:
-            outcome = RetryAfter(seconds=LOOK_S, commit=self._hide, next="await_host")
+            outcome = RetryAfter(seconds=retry.DELETION.pause_s, commit=self._hide, next="await_host")
         if self.context.store.read(lambda: attachments.of_server(self.uuid)):  # before they are free for others
             self.write(lambda: exports.withdraw_of_server(self.uuid))
             close_exports(self)
@@ -94,11 +93,11 @@ class Delete(ServerOperation[DeleteState]):
         try:
             self.compute(host, timeout_s=0).delete(self.uuid, row.generation)
         except HostSilent:
-            return RetryAfter(seconds=LOOK_S)
+            return RetryAfter(seconds=retry.DELETION.pause_s)
         except MeshError as error:
             self.next_round()
             self.state.error = error.message
-            return RetryAfter(seconds=LOOK_S * 10)
+            return RetryAfter(seconds=retry.DELETION.pause_s * 10)
         return Done(next="release")
 
     def release(self) -> Done:

@@ -19,7 +19,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.image import catalogue
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost
@@ -144,7 +144,7 @@ class Evacuate(Move[EvacuateState]):
         migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
         migrations.set_status(self.state.migration_id, "done")
         if self.state.shares_disk:
-            debts.owe(self.target, "unlink_disk", self.uuid, source, old.spec.disk)
+            deferred_calls.enqueue(self.target).unlink_disk(self.uuid, source, old.spec.disk)
 
     def start(self) -> Done:
         """The old host loses its name for the disk first. Where that fails it stays owed."""

@@ -13,7 +13,7 @@ from nova0.controller.conductor.operation import (
     record_fault,
 )
 from nova0.controller.conductor.state import State
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.volume import messages
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 
@@ -48,7 +48,7 @@ class ExtendVolume(ServerOperation[ExtendVolumeState]):
         def commit() -> None:
             record_fault(self.uuid, message_of(error), host)
             if host and is_silent:
-                debts.owe(host, "extend_volume", self.uuid, self.state.attachment_id, self.state.size_gb)
+                deferred_calls.enqueue(host).extend_volume(self.uuid, self.state.attachment_id, self.state.size_gb)
             if volume := VolumeRow.one("id", self.state.volume_id):
                 when = "when its host is reachable again" if is_silent else "after a hard reboot"
                 text = (

@@ -38,7 +38,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations, retry
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims, compatibility
 from nova0.mesh.errors import MeshError
@@ -65,7 +65,6 @@ declare(
 )
 
 QUEUED_S = 1.0  # between two looks for its turn
-UNSETTLED_S = 2.0  # between two questions to a host whose word is missing
 SETTLE_TIMEOUT_S = 5.0  # how long a host may be silent to one of them
 PASSING_ON_S = 1.0  # the source passes frames on for so long after the other hosts were told
 RESTART_S = 20.0  # after a cut: how long an agent may take to be back, for the guest to be sent again
@@ -389,7 +388,7 @@ class LiveMigrate(Move[LiveMigrateState]):
             set_instance(self.uuid, vm_state=VmState.ERROR)
             record_fault(self.uuid, message, self.source)
 
-        return RetryAfter(seconds=UNSETTLED_S, at_work=True, commit=commit if is_new else None)
+        return RetryAfter(seconds=retry.UNKNOWN_RESULT.pause_s, at_work=True, commit=commit if is_new else None)
 
     def switched(self, old: InstanceRow) -> None:
         """The guest is there, whatever was said of that host since."""
@@ -412,10 +411,12 @@ class LiveMigrate(Move[LiveMigrateState]):
 
         def commit() -> None:
             old_disk = MigrationRow.known("uuid", self.state.migration_id).old_disk
-            debts.owe(self.target, "drop_disk", self.uuid, instance.generation, old_disk)  # and learn its generation
+            deferred_calls.enqueue(self.target).drop_disk(
+                self.uuid, instance.generation, old_disk
+            )  # and learn its generation
             migrations.leave(self.uuid, self.source, self.context.scheduler, old_disk)
             if self.state.memory_lost:
-                debts.owe(self.target, "start", self.uuid, instance.generation)
+                deferred_calls.enqueue(self.target).start(self.uuid, instance.generation)
 
         return Done(commit=commit)
 
@@ -438,7 +439,7 @@ class LiveMigrate(Move[LiveMigrateState]):
 
     def give_back(self, row: InstanceRow) -> None:
         if self.state.source_needs_end:
-            debts.owe(self.source, "end_outgoing", self.uuid, row.generation, self.state.run)
+            deferred_calls.enqueue(self.source).end_outgoing(self.uuid, row.generation, self.state.run)
         if self.state.target:
             start_permission.take_back_ahead(self.uuid)
             migrations.leave(self.uuid, self.target, self.context.scheduler, self.state.disk)

@@ -20,7 +20,7 @@ from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfte
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
 from nova0.controller.quota import check as quota
 from nova0.controller.volume import attachments, volumes, work
@@ -163,7 +163,7 @@ class Rebuild(Replacement[RebuildState]):
         return Done()
 
     def switched(self, old: InstanceRow) -> None:
-        debts.owe(self.target, "drop_disk", self.uuid, old.generation, old.spec.disk)
+        deferred_calls.enqueue(self.target).drop_disk(self.uuid, old.generation, old.spec.disk)
         networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
         if (bus := InstanceRow.known("uuid", self.uuid).spec.devices.disk_bus) != old.spec.devices.disk_bus:
             VolumeAttachmentRow.change({"server_id": self.uuid}, bus=bus)

@@ -23,7 +23,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.volume.servers import blank_disks
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.flavor import Flavor
@@ -128,7 +128,7 @@ class Resize(Move[ResizeState]):
         super().switched(old)
         migrations.set_status(self.state.migration_id, "finished")
         if self.target != old.host:
-            debts.owe(self.source, "drop_disk", self.uuid, old.generation, self.state.disk)
+            deferred_calls.enqueue(self.source).drop_disk(self.uuid, old.generation, self.state.disk)
 
     def did_not_start(self) -> None:
         """Back, unless the target may be running it. Either way it is never confirmed but by a person."""

@@ -14,7 +14,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.scheduler.hosts import claims
 from nova0.objects.states import TaskState, VmState
 
@@ -63,7 +63,7 @@ class RevertResize(Move[MoveState]):
 
     def switched(self, old: InstanceRow) -> None:
         super().switched(old)
-        debts.owe(self.source, "drop_disk", self.uuid, old.generation, old.spec.disk)
+        deferred_calls.enqueue(self.source).drop_disk(self.uuid, old.generation, old.spec.disk)
         migrations.leave(self.uuid, self.source, self.context.scheduler)
         migrations.set_status(self.state.migration_id, "reverted")
 

@@ -11,7 +11,7 @@ from nova0.controller.conductor.operation import Done, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
@@ -35,7 +35,7 @@ class ShelveOffload(StagedOperation[StagedState]):
         def commit() -> None:
             row, host = InstanceRow.known("uuid", self.uuid), self.source
             _check_image(row)
-            debts.owe(host, "drop_disk", self.uuid, row.generation, row.spec.disk)
+            deferred_calls.enqueue(host).drop_disk(self.uuid, row.generation, row.spec.disk)
             claims.free(self.uuid)
             networks.bind(self.uuid, None)
             start_permission.withdraw(self.uuid)

@@ -21,7 +21,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.image import catalogue, storage
 from nova0.controller.quota import check as quota
 from nova0.controller.quota import images as image_quota
@@ -145,7 +145,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)
         if self.state.quiesces and self.row.state == "undoing" and row.host:
-            debts.owe(row.host, "thaw", self.uuid)
+            deferred_calls.enqueue(row.host).thaw(self.uuid)
 
     def _fetch(self, path: Path) -> None:
         if self.state.snapshots:

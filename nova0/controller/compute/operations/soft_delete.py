@@ -12,7 +12,7 @@ from nova0.controller.conductor.kinds import ANY, Rule, Task
 from nova0.controller.conductor.operation import Done, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.objects.states import PowerState, TaskState, VmState
 
 declare(
@@ -52,7 +52,7 @@ class SoftDelete(StagedOperation[StagedState]):
         def commit() -> None:
             row = InstanceRow.known("uuid", self.uuid)
             if row.host:
-                debts.owe(row.host, "stop", self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
+                deferred_calls.enqueue(row.host).stop(self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
 
         return Done(commit=commit, no_return=True)
 

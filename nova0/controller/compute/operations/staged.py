@@ -12,6 +12,7 @@ from msgspec import field
 from nova0.controller.compute import server_actions
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
 from nova0.controller.conductor import reports
+from nova0.controller.conductor.base import retry_step
 from nova0.controller.conductor.operation import (
     UNDO_TIMEOUT_S,
     Commit,
@@ -28,7 +29,7 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.conductor.state import State
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations, retry
 from nova0.controller.network import facade as networks
 from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import MeshError
@@ -37,8 +38,6 @@ from nova0.objects.devices import FirmwareState
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
 
-TRANSFER_TRIES = 30  # of a copy or a stream that was cut; each goes on where the last one ended
-TRANSFER_PAUSE_S = 2.0
 TRANSFER_TIMEOUT_S = 5.0  # how long a host may be silent in one try
 
 
@@ -49,8 +48,8 @@ def new_disk_id() -> str:
 def close_exports(operation: ServerOperation) -> None:
     """Those of its server's volumes that were withdrawn, as far as their hosts answer."""
     context = operation.context
-    owed = context.store.read(lambda: exports.owed(operation.uuid))
-    exports.pay(context.store, context.bus, context.liveness.is_down, owed)
+    owed = context.store.read(lambda: exports.pending(operation.uuid))
+    exports.deliver(context.store, context.bus, context.liveness.is_down, owed)
 
 
 class StagedState(State):
@@ -134,9 +133,7 @@ class StagedOperation(ServerOperation[StagedStateT]):
     def again(self, error: MeshError) -> RetryAfter:
         """Run this step once more; raises the error when that was done often enough."""
         self.next_round()
-        if self.data["round"] >= TRANSFER_TRIES:
-            raise error
-        return RetryAfter(seconds=TRANSFER_PAUSE_S, at_work=True)
+        return retry_step(retry.TRANSFER, error, attempts=self.data["round"])
 
     def finish(self) -> Done:
         """Hosts clean up, and the server is free."""
@@ -182,7 +179,7 @@ class StagedOperation(ServerOperation[StagedStateT]):
             row = InstanceRow.known("uuid", self.uuid)
             self.give_back(row)
             if self.state.restart and row.host:
-                debts.owe(row.host, "start", self.uuid, row.generation)
+                deferred_calls.enqueue(row.host).start(self.uuid, row.generation)
 
         self.write(commit)
         self.pay_debts()
@@ -192,7 +189,7 @@ class StagedOperation(ServerOperation[StagedStateT]):
     def give_back(self, row: InstanceRow) -> None:
         """In a transaction of the way back: what this operation made or took."""
         if self.state.disk and row.host:
-            debts.owe(row.host, "drop_disk", self.uuid, row.generation, self.state.disk)
+            deferred_calls.enqueue(row.host).drop_disk(self.uuid, row.generation, self.state.disk)
 
     def gave_up(self, error: Exception) -> Commit:
         """The server rests where it was, with the power that its host says it has."""

@@ -12,12 +12,14 @@ from msgspec import field
 
 from nova0.controller.compute.operations import staged
 from nova0.controller.compute.operations.attach_volume import AttachmentState, ChangeVolume
+from nova0.controller.conductor.base import retry_step
 from nova0.controller.conductor.kinds import Payload, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.hosts import retry
 from nova0.controller.volume import attachments, volumes, work
 from nova0.controller.volume.migration import targets
 from nova0.controller.volume.servers import exports, mappings
@@ -111,8 +113,8 @@ class SwapVolume(ChangeVolume[SwapState]):
     def pay_debts(self) -> None:
         super().pay_debts()
         context, both = self.context, (self.state.volume_id, self.state.new_volume_id)
-        owed = [one for one in context.store.read(exports.owed) if one in both]
-        exports.pay(context.store, context.bus, context.liveness.is_down, owed)
+        owed = [one for one in context.store.read(exports.pending) if one in both]
+        exports.deliver(context.store, context.bus, context.liveness.is_down, owed)
 
     def roll_back(self) -> Done:
         """Its export is closed whether or not the host has ended the mirror."""
@@ -145,9 +147,7 @@ class SwapVolume(ChangeVolume[SwapState]):
     def _later(self, error: Exception) -> RetryAfter:
         """QEMU goes on while its agent is started again."""
         self.state.failed_calls += 1
-        if self.state.failed_calls >= staged.TRANSFER_TRIES:
-            raise error
-        return RetryAfter(seconds=staged.TRANSFER_PAUSE_S, at_work=True)
+        return retry_step(retry.TRANSFER, error, attempts=self.state.failed_calls)
 
 
 def _fit(attachment: VolumeAttachmentRow, new_volume_id: str, context: RequestContext) -> VolumeRow:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.objects.states import TaskState, VmState
 
 UNRESCUE = Task(
@@ -20,4 +20,4 @@ class Unrescue(Replacement[ReplacementState]):
 
     def switched(self, old: InstanceRow) -> None:
         if old.spec.rescue:
-            debts.owe(self.target, "drop_disk", self.uuid, old.generation, old.spec.rescue.disk)
+            deferred_calls.enqueue(self.target).drop_disk(self.uuid, old.generation, old.spec.rescue.disk)

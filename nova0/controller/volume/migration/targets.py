@@ -13,12 +13,12 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import zones
+from nova0.controller.hosts import deferred_calls, zones
 from nova0.controller.volume import attachments, snapshots, types, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration import holds
 from nova0.controller.volume.scheduler import pool_selection, pools
-from nova0.controller.volume.tables import NO_PROJECT, VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.controller.volume.tables import NO_PROJECT, VolumeExportRow, VolumeRow
 from nova0.objects.errors import NoValidHost
 from nova0.objects.states import VmState
 
@@ -144,7 +144,7 @@ def decide(volume_id: str, target_id: str) -> None:
     work.change(row, **there, multiattach=multiattach, migration_status="completing")
     work.change(target, **here)
     VolumeExportRow.update(volume_id=row.id).where(VolumeExportRow.volume_id == target.id).execute()
-    VolumeExportDebtRow.insert(volume_id=row.id).on_conflict_ignore().execute()
+    deferred_calls.enqueue_exports(row.id)
 
 
 def end(operation: OperationRow) -> None:

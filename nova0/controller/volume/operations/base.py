@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any, ClassVar, Concatenate, ParamSpec, TypeVar, Unpack
 
@@ -20,9 +21,11 @@ from nova0.controller.conductor.base import (
     RetryAfter,
     Wait,
     call_context,
+    retry_step,
 )
 from nova0.controller.conductor.state import State
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import retry
 from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.hosts.stubs import intercept
 from nova0.controller.notifications import volumes as notifications
@@ -50,7 +53,6 @@ declare(
 
 P = ParamSpec("P")
 R = TypeVar("R")
-LOOK_S = 1.0  # how often a silent host is looked for
 ASK_S = 8.0  # how long one that is not known to be down is asked in one go
 COPY_S = 86_400.0  # for a call that copies a whole volume, as long as its host says that it is at work
 COPIES = ("create", "revert", "reimage", "make_copy", "offer_copy", "take_copy")
@@ -171,9 +173,8 @@ class VolumeOperation(Operation[VolumeStateT]):
         moment = self.context.store.clock.now()
         if self.state.unreachable_since is None:
             self.state.unreachable_since = moment
-        if moment - self.state.unreachable_since >= CONF.volume.host_timeout:
-            raise error
-        return RetryAfter(seconds=LOOK_S, at_work=True)
+        policy = replace(retry.VOLUME_STEP, timeout_s=CONF.volume.host_timeout)
+        return retry_step(policy, error, elapsed_s=moment - self.state.unreachable_since)
 
     @classmethod
     def about(cls, operation: OperationRow) -> Stored | None:

@@ -10,6 +10,7 @@ from msgspec import field
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter, message_of
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.volume import work
 from nova0.controller.volume.operations.base import VolumeOperation, VolumeState, for_its_user
 from nova0.mesh.errors import MeshError
@@ -18,7 +19,6 @@ from nova0.objects.volume import CopyFormat, Volume
 from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
-DROP_LOOK_S = 3.0  # how often a silent host is looked for
 
 
 class CopyState(VolumeState, kw_only=True):
@@ -72,19 +72,18 @@ class DropCopyState(VolumeState, kw_only=True):
 
 
 class DropCopy(VolumeOperation[DropCopyState]):
-    """A copy that was left on a silent host: its debt, until it answers or leaves. The subject is the copy, so that no
-    work on the volume waits for it."""
+    """Remove a leftover copy now, or defer the call. The subject is the copy, so the volume is not blocked."""
 
     kind = "volume.drop_copy"
     steps = ("await_host",)
 
-    def await_host(self) -> Done | RetryAfter:
-        host = self.state.host
+    def await_host(self) -> Done:
+        host, volume = self.state.host or "", self.state.volume
         try:
-            if host and self.context.store.read(lambda: HostRow.one("host", host)):
-                self.agent(host, timeout_s=0).drop_copy(self.state.volume, self.uuid)
+            if self.context.store.read(lambda: HostRow.one("host", host)):
+                self.agent(host, timeout_s=0).drop_copy(volume, self.uuid)
         except HostSilent:
-            return RetryAfter(seconds=DROP_LOOK_S)
+            return Done(commit=lambda: deferred_calls.enqueue_drop_copy(host, volume, self.uuid))
         except MeshError as error:
             log.warning("a temporary copy remains on %s until its volume is deleted: %s", host, error.message)
         return Done()

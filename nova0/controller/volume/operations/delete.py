@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import retry
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import snapshots, usage, work
 from nova0.controller.volume.encryption import keys
@@ -27,7 +28,6 @@ from nova0.objects.volume import Volume
 from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
-LOOK_S = 3.0  # how often a silent host is looked for
 
 
 class DeleteVolumeState(VolumeState):
@@ -45,15 +45,15 @@ class Delete(VolumeOperation[DeleteVolumeState]):
 
     def act(self) -> Done | RetryAfter:
         row, context = self.volume(), self.context
-        owed = [one for one in context.store.read(exports.owed) if one == self.state.old_place_of]
-        if exports.pay(context.store, context.bus, context.liveness.is_down, owed):
-            return RetryAfter(seconds=LOOK_S)  # the new place has yet to hear that it is the volume
+        owed = [one for one in context.store.read(exports.pending) if one == self.state.old_place_of]
+        if exports.deliver(context.store, context.bus, context.liveness.is_down, owed):
+            return RetryAfter(seconds=retry.DELETION.pause_s)  # the new place has yet to hear that it is the volume
         try:
             if row.host:
                 self.tell(VolumeAPI.delete)
         except HostSilent:
             self.state.host, self.state.volume = str(row.host), on_the_wire(self.volume())
-            return RetryAfter(seconds=LOOK_S, commit=self._forget, next="await_host")
+            return RetryAfter(seconds=retry.DELETION.pause_s, commit=self._forget, next="await_host")
         return Done(commit=self._forget)
 
     def await_host(self) -> Done | RetryAfter:
@@ -65,7 +65,7 @@ class Delete(VolumeOperation[DeleteVolumeState]):
             self.agent(host, timeout_s=0).delete(volume)
         except HostSilent:
             self._find_successor(volume)
-            return RetryAfter(seconds=LOOK_S)
+            return RetryAfter(seconds=retry.DELETION.pause_s)
         except MeshError as error:
             log.warning("%s could not remove the deleted volume %s; retrying: %s", host, self.uuid, error.message)
             self.next_round()
@@ -73,7 +73,7 @@ class Delete(VolumeOperation[DeleteVolumeState]):
                 if self.state.of_migration:
                     return Done()
                 self.state.volume = replace(volume, generation=known + 1)
-            return RetryAfter(seconds=LOOK_S * 20)
+            return RetryAfter(seconds=retry.DELETION.pause_s * 20)
         return Done()
 
     def _find_successor(self, volume: Volume) -> None:

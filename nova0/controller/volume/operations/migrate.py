@@ -160,7 +160,7 @@ class Migrate(VolumeOperation[MigrateState]):
     def settle(self) -> Done:
         """The new place hears that it is the volume before the old one is deleted, which waits for that."""
         context = self.context
-        exports.pay(context.store, context.bus, context.liveness.is_down, [self.uuid])
+        exports.deliver(context.store, context.bus, context.liveness.is_down, [self.uuid])
 
         def commit() -> None:
             targets.end(self.row)

@@ -13,11 +13,13 @@ from typing import Any
 import gevent
 
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
+from nova0.controller.db.operation_tables import DeferredCallRow
 from nova0.controller.db.store import Store
+from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.migration import holds
 from nova0.controller.volume.orders import newer, on_the_wire
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportDebtRow, VolumeExportRow, VolumeRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, MeshError, OutcomeUnknown, Unreachable
 from nova0.objects.errors import InstanceNotFound, Stale, VolumeError, VolumeNotFound
@@ -25,8 +27,6 @@ from nova0.objects.volume import Connection, Export, Targets, target_of
 from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
-TRIES = 8  # of telling a volume's host, while others change that volume or its agent is started again
-PAUSE_S = 0.25
 TELL_TIMEOUT_S = 8.0
 CLOSE_TIMEOUT_S = 2.0  # where it is only to close some: it may do that later
 CUT_S = 60.0  # within which an evicted host reports no more
@@ -43,7 +43,7 @@ def connection(
     wrapped = store.read(partial(_wrapped_key, volume_id))
     key = None if wrapped is None else wrapping.unwrap(state_dir, wrapped)
     try:
-        exports, targets = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, TRIES)
+        exports, targets = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, retry.OPEN_EXPORTS)
     except MeshError as error:
         log.warning("%s can't reach volume %s: %s", host, volume_id, error.message)
         what = "is unreachable" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
@@ -119,23 +119,31 @@ def withdraw_of_evicted(store: Store, evicted: Mapping[str, tuple[str, float]]) 
 
 def _changed(volume_id: str) -> None:
     VolumeRow.update(generation=VolumeRow.generation + 1).where(VolumeRow.id == volume_id).execute()
-    VolumeExportDebtRow.insert(volume_id=volume_id).on_conflict_ignore().execute()
+    deferred_calls.enqueue_exports(volume_id)
 
 
-def owed(uuid: str | None = None) -> list[str]:
-    """Ids of the volumes whose hosts owe a change of exports: of one server, or all."""
+def pending(uuid: str | None = None) -> list[str]:
+    """Return the IDs of the volumes with a queued update of their exports: those of one server, or all."""
     if uuid is None:
-        return [row.volume_id for row in VolumeExportDebtRow.select()]
-    condition = "volume_id IN (SELECT volume_id FROM volume_attachment WHERE server_id = ?)"
-    return [row.volume_id for row in VolumeExportDebtRow.where(condition, uuid)]
+        calls = DeferredCallRow.where("method = ?", deferred_calls.SET_EXPORTS)
+    else:
+        calls = DeferredCallRow.where("subject IN (SELECT volume_id FROM volume_attachment WHERE server_id = ?)", uuid)
+    return [call.subject for call in calls]
 
 
-def pay(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) -> int:
-    """Tell those hosts that answer; the number of volumes for which it stays owed."""
+def deliver(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) -> int:
+    """Send the current exports of these volumes to their hosts, and return the number of updates that stay queued."""
     left, silent = 0, set[str]()
     for volume_id in volume_ids:
         try:
-            _tell(store, bus, lambda host: host in silent or is_down(host), volume_id, CLOSE_TIMEOUT_S, 2)
+            _tell(
+                store,
+                bus,
+                lambda host: host in silent or is_down(host),
+                volume_id,
+                CLOSE_TIMEOUT_S,
+                retry.CLOSE_EXPORTS,
+            )
         except MeshError as error:
             left += 1
             if isinstance(error, Unreachable | CallTimeout):
@@ -147,11 +155,12 @@ def pay(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) -> i
 
 
 def _tell(
-    store: Store, bus: Bus, is_down: IsDown, volume_id: str, timeout_s: float, tries: int
+    store: Store, bus: Bus, is_down: IsDown, volume_id: str, timeout_s: float, policy: retry.RetryPolicy
 ) -> tuple[tuple[Export, ...], Targets | None]:
     """The exports that the volume has now, and where. Raises MeshError."""
+    attempts = 0
     while True:
-        tries -= 1
+        attempts += 1
         row, exports = store.read(partial(_wanted, volume_id))
         target = None
         if row is not None and row.host:
@@ -160,17 +169,17 @@ def _tell(
             try:
                 target = bus.stub(VolumeAPI, row.host, timeout_s=timeout_s).set_exports(on_the_wire(row), exports)
             except (Stale, Busy, OutcomeUnknown, Unreachable) as error:
-                if tries <= 0:
+                if policy.is_exhausted(attempts=attempts):
                     raise
                 if isinstance(error, Stale):
                     store.write(partial(_catch_up, volume_id, newer(error, row.generation)))
                 else:
-                    gevent.sleep(PAUSE_S)
+                    gevent.sleep(policy.pause_s)
                 continue
             except VolumeNotFound:
                 if exports:
                     raise
-        store.write(partial(_paid, volume_id, row.generation if row else 0))
+        store.write(partial(_delivered, volume_id, row.generation if row else 0))
         return exports, target
 
 
@@ -182,11 +191,11 @@ def _wanted(volume_id: str) -> tuple[VolumeRow | None, tuple[Export, ...]]:
     )
 
 
-def _paid(volume_id: str, generation: int) -> None:
+def _delivered(volume_id: str, generation: int) -> None:
     """Unless something was ordered since."""
     row = VolumeRow.one("id", volume_id)
     if row is None or row.generation == generation:
-        VolumeExportDebtRow.delete().where(VolumeExportDebtRow.volume_id == volume_id).execute()
+        deferred_calls.discard(volume_id)
 
 
 def _catch_up(volume_id: str, known: int) -> None:
