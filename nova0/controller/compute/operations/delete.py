@@ -18,16 +18,17 @@ from nova0.controller.conductor.operation import (
     Commit,
     Done,
     HostSilent,
-    Operation,
     RetryAfter,
+    ServerOperation,
     finish_action,
     message_of,
     record_fault,
     set_instance,
 )
+from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
-from nova0.controller.hosts import migrations
+from nova0.controller.hosts import migrations, retry
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
@@ -37,7 +38,6 @@ from nova0.controller.volume.servers import exports, life
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import PowerState, TaskState, VmState
 
-LOOK_S = 3.0  # how often a silent host is looked for
 TIMEOUT_S = 8.0  # how long a user's delete waits for a host not known to be down
 
 DELETE = Task(
@@ -49,7 +49,11 @@ DELETE = Task(
 )
 
 
-class Delete(Operation):
+class DeleteState(State):
+    error: str = ""  # The latest error from the host.
+
+
+class Delete(ServerOperation[DeleteState]):
     kind = "delete"
     actions = (ServerAction(name="forceDelete", task=DELETE),)
     steps = ("supersede", "unhost", "release")
@@ -73,9 +77,9 @@ class Delete(Operation):
         outcome: Done | RetryAfter = Done()
         try:
             if row.host:
-                self.ask(row.host, "delete", self.uuid, row.generation, timeout_s=TIMEOUT_S)
+                self.compute(row.host, timeout_s=TIMEOUT_S).delete(self.uuid, row.generation)
         except HostSilent:
-            outcome = RetryAfter(seconds=LOOK_S, commit=self._hide, next="await_host")
+            outcome = RetryAfter(seconds=retry.DELETION.pause_s, commit=self._hide, next="await_host")
         if self.context.store.read(lambda: attachments.of_server(self.uuid)):  # before they are free for others
             self.write(lambda: exports.withdraw_of_server(self.uuid))
             close_exports(self)
@@ -87,13 +91,13 @@ class Delete(Operation):
         if self.context.store.read(lambda: _gone_for_good(host)):
             return Done(next="release")
         try:
-            self.ask(host, "delete", self.uuid, row.generation, timeout_s=0)
+            self.compute(host, timeout_s=0).delete(self.uuid, row.generation)
         except HostSilent:
-            return RetryAfter(seconds=LOOK_S)
+            return RetryAfter(seconds=retry.DELETION.pause_s)
         except MeshError as error:
             self.next_round()
-            self.data["error"] = error.message
-            return RetryAfter(seconds=LOOK_S * 10)
+            self.state.error = error.message
+            return RetryAfter(seconds=retry.DELETION.pause_s * 10)
         return Done(next="release")
 
     def release(self) -> Done:

@@ -10,11 +10,8 @@ from typing import Any
 
 import msgspec
 
-from nova0.config import CONF
-from nova0.controller.api import validation as v
-from nova0.controller.api.request import Request
 from nova0.controller.compute import create
-from nova0.controller.compute.operations.move import Move
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent, RetryAfter
@@ -22,7 +19,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.image import catalogue
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost
@@ -37,47 +34,30 @@ EVACUATE = Task(
 AUTOMATIC = replace(
     EVACUATE, allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED, VmState.ERROR, lock_blocks=False)
 )
-_FIELDS = {"host": v.NAME, "adminPass": v.TEXT}
-_BODY = {
-    "2.1": v.obj(_FIELDS | {"onSharedStorage": v.BOOLEAN}, ["onSharedStorage"]),
-    "2.14": v.obj(_FIELDS),
-    "2.29": v.obj(_FIELDS | {"force": v.BOOLEAN}),
-    "2.68": v.obj(_FIELDS),
-}
 
 
-def _normalised(request: Request) -> dict[str, Any]:
-    """Below 2.29 a host that is named is forced; from 2.95 on the server stays stopped."""
-    host = request.body.get("host")
-    return {"force": bool(host) and not request.at_least("2.29"), "stopped": request.at_least("2.95")} | request.body
+class EvacuateOptions(msgspec.Struct, frozen=True, kw_only=True):
+    host: str | None = None
+    force: bool = False  # Whether the scheduler's filters are skipped for `host`.
+    leave_stopped: bool = False
+    admin_password: str | None = None
+    on_shared_storage: bool | None = None  # If it is given, it must match where the disk is stored.
+    self_fenced: bool = False  # See EvacuateState.
 
 
-def _answer(request: Request, operation: OperationRow) -> dict[str, str] | None:
-    shown = CONF.enable_instance_password and not request.at_least("2.14") and "secret" in operation.data
-    return {"adminPass": operation.data["secret"]["password"]} if shown else None
+class EvacuateState(MoveState):
+    self_fenced: bool = False  # The source powered off this guest, but runs others. Only the controller sets this.
 
 
-class Evacuate(Move):
-    """In `data`: `self_fenced`, that its host has cut its power, and runs others on; only the controller says that."""
-
+class Evacuate(Move[EvacuateState]):
     kind = "evacuate"
     steps = ("begin", "schedule", "define", "power_off", "switch", "start", "finish")
     ejects = True
-    actions = (
-        ServerAction(
-            name="evacuate",
-            task=EVACUATE,
-            body=_BODY,
-            normalised=_normalised,
-            needs="admin",
-            success=200,
-            answer=_answer,
-        ),
-    )
+    actions = (ServerAction(name="evacuate", task=EVACUATE, needs="admin"),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        host, forced, image = body.get("host"), v.truth(body["force"]), row.spec.image
+    def accept(cls, row: InstanceRow, context: RequestContext, body: EvacuateOptions) -> dict[str, Any]:
+        host, forced, image = body.host, body.force, row.spec.image
         if host is not None and HostRow.one("host", host) is None:
             raise NotFound(f"Compute host {host} could not be found.")
         if forced and not host:
@@ -86,7 +66,7 @@ class Evacuate(Move):
             raise BadRequest("host: the target host can't be the same one.")
         links = bool(storage_of(row.spec.disk))
         keeps = links or bool(row.spec.root_volume)
-        if v.truth(body.get("onSharedStorage", links)) != links and not row.spec.root_volume:
+        if body.on_shared_storage not in (None, links) and not row.spec.root_volume:
             where = "on shared storage, and is kept" if links else f"not on shared storage: it is lost with {row.host}"
             raise BadRequest(f"onSharedStorage: the server's disk is {where}.")
         if keeps and row.spec.devices.tpm_version:
@@ -94,9 +74,9 @@ class Evacuate(Move):
                 f"The state of the server's TPM is only on {row.host}, and its disk may be unreadable without it. "
                 "Repair that host, or delete the server and create another one."
             )
-        if keeps and "adminPass" in body:
+        if keeps and body.admin_password is not None:
             raise BadRequest("adminPass cannot be set, because the server keeps its disk and its existing password.")
-        if not (body.get("self_fenced") or _is_fenced(str(row.host))):
+        if not (body.self_fenced or _is_fenced(str(row.host))):
             raise BadRequest(
                 f"Compute service of {row.host} is still in use and may be running the server. Power off that host, "
                 f"then run `nova0 fence {row.host}`."
@@ -106,7 +86,7 @@ class Evacuate(Move):
                 raise BadRequest(f"Image {part.id} is required to rebuild the server, but is no longer available.")
         new_password = {
             "columns": {"encrypted_password": None},
-            "secret": {"password": body.get("adminPass") or create.new_password()},
+            "secret": {"password": body.admin_password or create.new_password()},
         }
         data = cls.recorded(row, context, "evacuation", row.spec.flavor)
         if image and image.is_iso and not links:  # its disk is empty again
@@ -115,21 +95,21 @@ class Evacuate(Move):
             "host": host,
             "forced": forced,
             "avoid": [row.host],
-            "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body["stopped"],
+            "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body.leave_stopped,
             "links": links,
-            "self_fenced": bool(body.get("self_fenced")),
+            "self_fenced": body.self_fenced,
             **({} if keeps else new_password),
         }
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
-        migrations.set_status(row.data.get("migration", ""), "failed", was=migrations.MOVING)
+        migrations.set_status(cls.state_of(row).migration_id, "failed", was=migrations.MOVING)
 
     def schedule(self) -> Done | RetryAfter:
         """A disk that has outlived its host is never given up for want of a host that has it."""
-        if not self.data.get("links"):
+        if not self.state.shares_disk:
             return super().schedule()
-        self.data["avoid"] = [self.data["source"], *self.without_its_disk()]
+        self.state.avoid = [self.source, *self.without_its_disk()]
         try:
             return super().schedule()
         except NoValidHost as error:
@@ -138,45 +118,45 @@ class Evacuate(Move):
             ) from error
 
     def claimed(self) -> None:
-        migrations.set_target(self.data["migration"], "pre-migrating", self.target)
-        start_permission.give_ahead(self.uuid, self.target, after=self.data["source"])  # the old host may come back
+        migrations.set_target(self.state.migration_id, "pre-migrating", self.target)
+        start_permission.give_ahead(self.uuid, self.target, after=self.source)  # the old host may come back
 
     def power_off(self) -> Done:
         """A host that was fenced and answers all the same stops its guest first."""
-        if not self.context.liveness.is_down(self.data["source"]):
+        if not self.context.liveness.is_down(self.source):
             with suppress(HostSilent):
                 row = self.instance()
-                self.ask(self.data["source"], "hand_over", self.uuid, row.generation, 0.0, timeout_s=UNDO_TIMEOUT_S)
+                self.compute(self.source, timeout_s=UNDO_TIMEOUT_S).hand_over(self.uuid, row.generation, 0.0)
         return Done()
 
     def define(self) -> Done:
-        if self.data.get("links"):
+        if self.state.shares_disk:
             self.link()
             return super().define()
-        self.ask(self.target, "prepare", *self.planned(), on_progress=self.progress)
+        self.compute(self.target, on_progress=self.progress).prepare(*self.planned())
         return Done()
 
     def switched(self, old: InstanceRow) -> None:
-        source = self.data["source"]
-        if not (self.data.get("self_fenced") or _is_fenced(source)):
+        source = self.source
+        if not (self.state.self_fenced or _is_fenced(source)):
             raise Failed(f"{source} is not fenced any more, so the server stays there")
         super().switched(old)
         migrations.leave(self.uuid, source, self.context.scheduler, old.spec.disk)
-        migrations.set_status(self.data["migration"], "done")
-        if self.data.get("links"):
-            debts.owe(self.target, "unlink_disk", self.uuid, source, old.spec.disk)
+        migrations.set_status(self.state.migration_id, "done")
+        if self.state.shares_disk:
+            deferred_calls.enqueue(self.target).unlink_disk(self.uuid, source, old.spec.disk)
 
     def start(self) -> Done:
         """The old host loses its name for the disk first. Where that fails it stays owed."""
-        if self.data.get("links"):
-            old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.data["migration"]).old_disk)
+        if self.state.shares_disk:
+            old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.state.migration_id).old_disk)
             with suppress(MeshError):
-                self.ask(self.target, "unlink_disk", self.uuid, self.data["source"], old_disk)
+                self.compute(self.target).unlink_disk(self.uuid, self.source, old_disk)
         return super().start()
 
     def give_back(self, row: InstanceRow) -> None:
-        if self.data.get("self_fenced"):  # its host may have come back meanwhile, and was refused the start
-            self.data["restart"] = self.data.get("ran")
+        if self.state.self_fenced:  # its host may have come back meanwhile, and was refused the start
+            self.state.restart = self.state.was_running
         start_permission.take_back_ahead(self.uuid)
         super().give_back(row)
 

@@ -10,17 +10,12 @@ from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor import kinds
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
+from nova0.controller.conductor.state import State
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
-_BODY = {
-    "type": "object",
-    "properties": {"type": {"enum": ["HARD", "Hard", "hard", "SOFT", "Soft", "soft"]}},
-    "required": ["type"],
-    "additionalProperties": False,
-}
 SOFT = Task(
     name="reboot",
     allowed=Rule(vm_states=frozenset({VmState.ACTIVE}), must_have_host=True),
@@ -52,16 +47,20 @@ HARD = Task(
 )
 
 
-class Reboot(PowerOperation):
+class RebootState(State):
+    hard: bool = False
+
+
+class Reboot(PowerOperation[RebootState]):
     kind = "reboot"
     rests = (VmState.ACTIVE, PowerState.RUNNING)
     starts_guest = True
-    actions = (ServerAction(name="reboot", body=_BODY, chosen_by="type", task={"SOFT": SOFT, "HARD": HARD}),)
+    actions = (ServerAction(name="reboot", chosen_by="type", task={"SOFT": SOFT, "HARD": HARD}),)
 
     @classmethod
     def end_others(cls, row: OperationRow) -> list[str]:
         """Only a hard one does. What waits goes on waiting, and a change of its interfaces is waited for."""
-        spared = tuple(name for name, kind in kinds.known().items() if kind.survives_reboot)
+        spared = tuple(name for name, kind in kinds.server_kinds().items() if kind.survives_reboot)
         ended = supersede(row.subject, by=row.uuid, before=row.id, states=UNDER_WAY, spared=spared)
         if ended:
             raised = InstanceRow.update(generation=InstanceRow.generation + 1)
@@ -69,4 +68,4 @@ class Reboot(PowerOperation):
         return ended
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
-        return self.ask_to_start(host, "reboot", self.uuid, generation, bool(self.data.get("hard")))
+        return self.starting(host).reboot(self.uuid, generation, self.state.hard)

@@ -6,13 +6,13 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.compute import instances, server_actions
-from nova0.controller.compute.operations.staged import StagedOperation
+from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
 from nova0.controller.conductor.kinds import ANY, Rule, Task
 from nova0.controller.conductor.operation import Done, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.objects.states import PowerState, TaskState, VmState
 
 declare(
@@ -43,7 +43,7 @@ def delete(uuid: str, context: RequestContext) -> None:
     server_actions.begin("forceDelete", uuid, context)
 
 
-class SoftDelete(StagedOperation):
+class SoftDelete(StagedOperation[StagedState]):
     kind = "soft_delete"
     shown_as = "delete"
     steps = ("begin", "stop", "finish")
@@ -52,7 +52,7 @@ class SoftDelete(StagedOperation):
         def commit() -> None:
             row = InstanceRow.known("uuid", self.uuid)
             if row.host:
-                debts.owe(row.host, "stop", self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
+                deferred_calls.enqueue(row.host).stop(self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
 
         return Done(commit=commit, no_return=True)
 

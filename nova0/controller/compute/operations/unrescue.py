@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute.operations.replacement import Replacement
+from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.objects.states import TaskState, VmState
 
 UNRESCUE = Task(
@@ -13,11 +13,11 @@ UNRESCUE = Task(
 )
 
 
-class Unrescue(Replacement):
+class Unrescue(Replacement[ReplacementState]):
     kind = "unrescue"
     steps = ("begin", "power_off", "switch", "start", "finish")
     actions = (ServerAction(name="unrescue", task=UNRESCUE),)
 
     def switched(self, old: InstanceRow) -> None:
         if old.spec.rescue:
-            debts.owe(self.target, "drop_disk", self.uuid, old.generation, old.spec.rescue.disk)
+            deferred_calls.enqueue(self.target).drop_disk(self.uuid, old.generation, old.spec.rescue.disk)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
-from nova0.controller.compute.operations.move import Move
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import new_disk_id
-from nova0.controller.conductor.kinds import Awaited, Rule, ServerAction, Task
+from nova0.controller.conductor.kinds import Rule, ServerAction, Task
 from nova0.controller.conductor.operation import Done, Failed
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
@@ -25,27 +27,30 @@ UNSHELVE = Task(
     state=TaskState.UNSHELVING,
     data={"runs": True, "columns": {"shelved_image_id": None}},
 )
-_BODY = {
-    "2.1": v.or_null(v.obj({})),
-    "2.77": v.or_null(v.obj({"availability_zone": v.NAME}, ["availability_zone"])),
-    "2.91": v.or_null(v.obj({"availability_zone": v.or_null(v.NAME), "host": v.NAME})),
-}
 
 
-class Unshelve(Move):
+class UnshelveOptions(msgspec.Struct, frozen=True, kw_only=True):
+    host: str | None = None
+    zone: str | UnsetType | None = UNSET
+
+
+class UnshelveState(MoveState):
+    image_id: str = ""  # The image that contains the root disk, unless that is a volume.
+
+
+class Unshelve(Move[UnshelveState]):
     kind = "unshelve"
     steps = ("begin", "schedule", "transfer", "define", "switch", "start", "finish")
     ejects = True
-    actions = (ServerAction(name="unshelve", task=UNSHELVE, body=_BODY, awaited=Awaited(status=400, until="target")),)
+    actions = (ServerAction(name="unshelve", task=UNSHELVE),)
 
     @classmethod
-    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        body = body or {}
-        host, zone = body.get("host"), body.get("availability_zone", row.spec.zone)
+    def accept(cls, row: InstanceRow, context: RequestContext, body: UnshelveOptions) -> dict[str, Any]:
+        host, zone = body.host, row.spec.zone if body.zone is UNSET else body.zone
         if host and not context.is_admin:
             raise Forbidden("Policy doesn't allow os_compute_api:os-shelve:unshelve_to_host to be performed.")
         if row.host:
-            if body:
+            if body != UnshelveOptions():
                 raise Conflict(
                     f"Instance {row.uuid} is still on its host: offload it before you specify a zone or a host."
                 )
@@ -74,37 +79,37 @@ class Unshelve(Move):
         }
 
     def following(self, step: str) -> str | None:
-        return "define" if step == "begin" and self.data["source"] else super().following(step)
+        return "define" if step == "begin" and self.source else super().following(step)
 
     def offered(self, peer: str) -> FileOffer:
-        image = self.context.store.read(lambda: ImageRow.one("id", self.data["image_id"]))
+        image = self.context.store.read(lambda: ImageRow.one("id", self.state.image_id))
         try:
             file = cache.file_of(self.context.state_dir, image, self.raise_if_interrupted)
             return Files(self.context.bus).offer(file, peer=peer)
         except (ImageStoreFailed, storage.StorageFull) as error:
-            raise Failed(f"image {self.data['image_id']}: {error}") from error
+            raise Failed(f"image {self.state.image_id}: {error}") from error
         except OSError as error:
-            where = f"image {self.data['image_id']} on {self.context.bus.host}"
+            where = f"image {self.state.image_id} on {self.context.bus.host}"
             raise Failed(f"{where}: {error.strerror}: restore the image file from a backup") from error
 
     def define(self) -> Done:
         done = super().define()
         kept = self.context.store.read(lambda: ShelvedFirmwareRow.one("instance_uuid", self.uuid))
-        if kept and not self.data["source"]:
+        if kept and not self.source:
             self.write_firmware_state(kept.state)
         return done
 
     def switched(self, old: InstanceRow) -> None:
         ShelvedFirmwareRow.drop(self.uuid)
-        if not self.data["source"]:
+        if not self.source:
             super().switched(old)
-        ImageRow.change({"id": self.data["image_id"]}, protected=False)
+        ImageRow.change({"id": self.state.image_id}, protected=False)
 
     def finished(self) -> None:
         """Only now: where the guest did not start, the image stays as a snapshot."""
         super().finished()
-        catalogue.delete(self.data["image_id"])
+        catalogue.delete(self.state.image_id)
 
     def give_back(self, row: InstanceRow) -> None:
-        if "disk" in self.data:
+        if self.state.disk:
             super().give_back(row)

@@ -3,21 +3,39 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, ClassVar
+from dataclasses import replace
+from functools import partial
+from typing import Any, ClassVar, Concatenate, ParamSpec, TypeVar, Unpack
 
+from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.conductor import instance_actions
-from nova0.controller.conductor.operation import Commit, Done, Failed, HostSilent, Operation, RetryAfter, Wait
+from nova0.controller.conductor.base import (
+    CallOptions,
+    Commit,
+    Done,
+    Failed,
+    HostSilent,
+    Operation,
+    RetryAfter,
+    Wait,
+    call_context,
+    retry_step,
+)
+from nova0.controller.conductor.state import State
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.hosts import retry
+from nova0.controller.hosts.own_faults import is_own_fault
+from nova0.controller.hosts.stubs import intercept
 from nova0.controller.notifications import volumes as notifications
 from nova0.controller.volume import messages, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow
+from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
-from nova0.objects.volume import VolumeKey
+from nova0.objects.volume import Volume, VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
 
 declare(
@@ -33,13 +51,22 @@ declare(
     group="volume",
 )
 
-LOOK_S = 1.0  # how often a silent host is looked for
+P = ParamSpec("P")
+R = TypeVar("R")
 ASK_S = 8.0  # how long one that is not known to be down is asked in one go
 COPY_S = 86_400.0  # for a call that copies a whole volume, as long as its host says that it is at work
 COPIES = ("create", "revert", "reimage", "make_copy", "offer_copy", "take_copy")
 
 
-class VolumeOperation(Operation):
+class VolumeState(State):
+    caught_up: bool = False  # Whether the generation was raised above the host's, after a database restore.
+    unreachable_since: float | None = field(name="silent_since", default=None)  # In the current step.
+
+
+VolumeStateT = TypeVar("VolumeStateT", bound=VolumeState)
+
+
+class VolumeOperation(Operation[VolumeStateT]):
     """`order` raises the generation, so that no call of an earlier operation does anything from then on."""
 
     subject_kind = "volume"
@@ -52,8 +79,9 @@ class VolumeOperation(Operation):
     def order(self) -> Done:
         return Done(commit=self.raise_generation)
 
-    def progress(self, value: Any) -> None:
-        """A volume has no column for it."""
+    def _call_failed(self, host: str, method: str, error: MeshError) -> None:
+        if is_own_fault(method, error):
+            self.context.scheduler.failed(host)
 
     def raise_generation(self, above: int = 0) -> None:
         VolumeRow.change({"id": self.uuid}, generation=max(self.stored().generation, above) + 1)
@@ -78,7 +106,7 @@ class VolumeOperation(Operation):
         return wrapping.unwrap(self.context.state_dir, wrapped) if wrapped else None
 
     def host(self, name: str, method: str, on_progress: Callable[[Any], None] | None = None) -> Any:
-        about = instance_actions.about(self.row)
+        about = call_context(self.row)
         return self.context.bus.stub(
             VolumeAPI,
             name,
@@ -88,15 +116,20 @@ class VolumeOperation(Operation):
             on_progress=on_progress,
         )
 
-    def tell(self, method: str, *args: Any) -> Any:
+    def agent(self, host: str, **options: Unpack[CallOptions]) -> VolumeAPI:
+        """Return a typed stub for a host's volume agent. Its calls retry and fail like `ask`."""
+        return intercept(VolumeAPI, partial(self.ask, host, **options))
+
+    def tell(self, method: Callable[Concatenate[VolumeAPI, Volume, P], R], *args: P.args, **kwargs: P.kwargs) -> R:
         """Ask the volume's host, at the generation that the store has: an attach may raise it at any time. Raises what
         `ask` raises."""
         while True:
             row = self.volume()
             if not row.host:
                 raise Failed("the volume was never created in a pool: it can only be deleted")
+            agent = self.agent(row.host, timeout_s=ASK_S)
             try:
-                return self.ask(row.host, method, on_the_wire(row), *args, timeout_s=ASK_S)
+                return getattr(agent, method.__name__)(on_the_wire(row), *args, **kwargs)
             except Stale as error:
                 if self.volume().generation == row.generation:
                     self._catch_up(error, row.generation)
@@ -104,20 +137,26 @@ class VolumeOperation(Operation):
 
     def _catch_up(self, error: Stale, generation: int) -> None:
         known = newer(error, generation)
-        if not known or self.data.get("caught_up"):
+        if not known or self.state.caught_up:
             raise error
         if self.overwrites and self.step == "act":  # the step before has caught up: so this is a backup's operation
             raise Failed(
                 "The database was restored, and the volume has been used since this request, so it was not "
                 "overwritten again. Ask an administrator to reset its status."
             )
-        self.data["caught_up"] = True
+        self.state.caught_up = True
         self.write(lambda: self.raise_generation(known))
 
-    def call_step(self, commit: Commit, method: str, *args: Any) -> Done | RetryAfter:
+    def call_step(
+        self,
+        commit: Commit,
+        method: Callable[Concatenate[VolumeAPI, Volume, P], Any],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> Done | RetryAfter:
         """A step that is one call, and `commit` after it."""
         try:
-            self.tell(method, *args)
+            self.tell(method, *args, **kwargs)
         except HostSilent as error:
             return self.later(error)
         return Done(commit=commit)
@@ -126,15 +165,16 @@ class VolumeOperation(Operation):
         """Each step has all of `host_timeout`."""
         outcome = super().run_step()
         if isinstance(outcome, Done):
-            self.data.pop("silent_since", None)
+            del self.state.unreachable_since
         return outcome
 
     def later(self, error: Exception) -> RetryAfter:
         """The step runs again, and keeps its turn. Raises the error once `host_timeout` is over."""
         moment = self.context.store.clock.now()
-        if moment - self.data.setdefault("silent_since", moment) >= CONF.volume.host_timeout:
-            raise error
-        return RetryAfter(seconds=LOOK_S, at_work=True)
+        if self.state.unreachable_since is None:
+            self.state.unreachable_since = moment
+        policy = replace(retry.VOLUME_STEP, timeout_s=CONF.volume.host_timeout)
+        return retry_step(policy, error, elapsed_s=moment - self.state.unreachable_since)
 
     @classmethod
     def about(cls, operation: OperationRow) -> Stored | None:
