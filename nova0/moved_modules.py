@@ -13,6 +13,7 @@ from types import ModuleType
 # The entry of a package also covers the modules in it. Both names are relative to `nova0`.
 MOVED = {
     "atomic_file": "system.atomic_file",
+    "cli.cloud.free_range": "system.free_range",
     "clock": "system.clock",
     "controller.api.compute.long_poll": "controller.compute.long_poll",
     "controller.api.network.port_checks": "controller.network.service.port_checks",
@@ -20,6 +21,11 @@ MOVED = {
     "controller.api.identity.access": "controller.identity.access",
     "controller.api.identity.attributes": "controller.identity.attributes",
     "controller.api.identity.rows": "controller.identity.rows",
+    "controller.api.image.fields": "controller.image.fields",
+    "controller.api.keywords": "controller.formats.keywords",
+    "controller.api.network.limits": "controller.network.quotas",
+    "controller.api.times": "controller.formats.times",
+    "controller.api.validation": "controller.formats.validation",
     "controller.backup_plans": "controller.compute.backup_plans",
     "controller.consoles": "controller.compute.consoles",
     "controller.discovery": "system.plugins",
@@ -27,6 +33,8 @@ MOVED = {
     "controller.exposure.exposed_ports": "controller.network.exposure",
     "controller.flavors.extra_specs": "controller.compute.extra_specs",
     "controller.flavors.flavors": "controller.compute.flavors",
+    "controller.hosts.debts": "controller.hosts.deferred_calls",
+    "controller.network.making": "controller.network.allocation",
     "controller.operations": "controller.compute.operations",
     "controller.routing": "controller.network.routing",
     "controller.network.routing.own_ports": "controller.network.routing.router_ports",

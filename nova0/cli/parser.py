@@ -20,7 +20,8 @@ GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs fi
     "Cluster management": "token join client agents doctor down leave destroy enable evict guests store backup "
     "restore status upgrade-check",
     "Teaching": "class trace",
-    "Monitoring and configuration": "watch top ping net schedule metrics usage config manage version completion",
+    "Monitoring and configuration": "watch operation top ping net schedule metrics usage config manage "
+    "version completion",
     "RPC, agents and keys": "call cast agent mesh node operator tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
@@ -33,6 +34,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "mesh": "Inspect connections between nodes and rotate signing keys",
     "net": "Diagnose network connectivity",
     "node": "Manage this machine's key",
+    "operation": "Follow or cancel long operations, such as a drain",
     "operator": "Manage operator keys, which grant access to every host",
     "schedule": "Analyze scheduling decisions",
     "store": "Reconcile or copy the controller's database",

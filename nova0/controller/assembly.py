@@ -79,7 +79,7 @@ class Controller:
         self.auto_evacuation = AutoEvacuation(self.context)
         self.upkeep = Upkeep(store, state_dir)
         self.metrics = ServerMetrics(store, bus, self.liveness.alive)
-        self.services = Services(
+        self.services = self.context.services = Services(
             store=store,
             hosts=self.liveness,
             guests=Guests(self),

@@ -13,9 +13,9 @@ import jsonschema
 import pytest
 from hostile import routes
 
+from nova0.controller.api import resource
 from nova0.controller.api.microversion import MAXIMUM, MINIMUM, Version
-from nova0.controller.api.openapi.returned import returned
-from nova0.controller.api.request import Answer
+from nova0.controller.api.openapi.shapes import responses
 
 pytestmark = pytest.mark.once
 DOCUMENT, LOWEST = "/nova0/v1/openapi.json", "?compute=2.1&placement=1.0&volume=3.0"
@@ -119,34 +119,14 @@ def test_a_status_or_a_body_that_a_routes_function_names_is_described(paths, low
                 assert "requestBody" in described, (route.method, path)
 
 
-def _view(row) -> dict:
-    return {"id": row.id, "kind": "thing"}
-
-
-def _certain(request, rows) -> Answer:
-    def inner():
-        return 1
-
-    if not rows:
-        return Answer(status=404)
-    shown = {"things": [_view(row) for row in rows], "new": 1 if request.at_least("2.5") else "one"}
-    del shown["new"]
-    if inner():
-        return shown
-    return Answer({"things": [_view(row) for row in rows], "new": 1 if request.at_least("2.5") else "one"})
-
-
-def _replaced(_view, more) -> dict:
-    return {"a": 1, **more, "b": _view(1)} | {"c": None}
-
-
-def test_of_a_function_only_what_is_certain_is_described():
-    thing = {"type": "object", "required": ["id", "kind"], "properties": {"id": {}, "kind": {"type": "string"}}}
-    refused, kept, made = returned(_certain, Version(2, 4))
-    assert (refused, kept) == (({"type": "null"}, 404), ({}, None))
-    assert made.schema["properties"] == {"things": {"type": "array", "items": thing}, "new": {"type": "string"}}
-    assert returned(_certain, Version(2, 5))[2].schema["properties"]["new"] == {"type": "integer"}
-    assert returned(_replaced, Version(2, 1))[0].schema["properties"] == {"a": {}, "b": {}, "c": {"type": "null"}}
+def test_a_route_declares_its_responses_by_microversion_and_status():
+    shapes = {"2.1": {"things": [{"id": object, "size": (int, None)}]}, "2.5": {202: None}}
+    [route] = resource.route("POST", "/things", returns=shapes)(lambda request: None).routes
+    size = {"anyOf": [{"type": "integer"}, {"type": "null"}]}
+    thing = {"type": "object", "required": ["id", "size"], "properties": {"id": {}, "size": size}}
+    [(status, schema)] = responses(route, Version(2, 4))
+    assert (status, schema["properties"]) == (200, {"things": {"type": "array", "items": thing}})
+    assert responses(route, Version(2, 5)) == [(202, {"type": "null"})]
 
 
 def fuzzed(*words):

@@ -3,8 +3,8 @@
 import re2
 from hostile import routes, schemas
 
-from nova0.controller.api.keywords import ORDER, inner
-from nova0.controller.api.validation import MOST_REPEATED
+from nova0.controller.formats.keywords import ORDER, inner
+from nova0.controller.formats.validation import MOST_REPEATED
 
 PROGRAM_MOST = 3000  # steps of RE2's program for a pattern of ours
 

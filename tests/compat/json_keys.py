@@ -222,6 +222,7 @@ def _administration(cli: Scenario) -> None:
         class list os101
         class expire os101 60d
         class rm os101 --yes
+        operation list
         manage db version
         manage db purge --days 0 --dry-run
         manage db archive deleted.jsonl --days 0 --yes

@@ -393,6 +393,7 @@ def test_a_class_of_thirty_is_made_reset_and_expired(cloud, visit, tmp_path):
         tab.answer()
     rows = [line.split(",") for line in download.value.path().read_text().splitlines()[1:]]
     assert len({password for *_, password in rows}) == 30 and rows[6][0] == "os101-07"
+    expect(tab.page.locator(".toasts")).to_contain_text("Creating os101: done.", timeout=180_000)
     listed = subprocess.check_output(["nova0", "class", "list"], env=clouds_yaml(cloud, tmp_path), text=True)
     assert "os101" in listed and "2099-03-31" in listed
 

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from nova0.cli import near
+from nova0.cli.classes.class_list import Student
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.controller.compute.expiry import times
+from nova0.controller.identity.class_list import CLASS
 
-CLASS = "nova0:class"
 Named = dict[str, dict[str, Any]]
 
 
@@ -54,3 +55,15 @@ class Members:
         for kind, named in (("user", self.users), ("project", self.projects)):
             for one in named.values():
                 admin.ask("PATCH", "identity", f"/{kind}s/{one['id']}", json={kind: {times.EXPIRES_AT: when or None}})
+
+
+def check_names(name: str, students: list[Student], there: Members) -> None:
+    """Raises Failure where the list names a user or project that is not of this class: it would go with it."""
+    named = [("user", one.user, there.users) for one in students]
+    named += [("project", one.project, there.projects) for one in students]
+    taken = sorted({f"{kind} {one}" for kind, one, known in named if one in known and known[one].get(CLASS) != name})
+    if taken:
+        raise Failure(
+            f"these names already exist outside class {name}: {', '.join(taken)}. Nothing was created: choose other "
+            "names"
+        )

@@ -11,8 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from nova0.cli.cloud import free_range, ssh_key
+from nova0.cli.cloud import ssh_key
 from nova0.cli.cloud.cloud import Cloud
+from nova0.cli.failure import Failure
+from nova0.system import free_range
 
 IMAGE, NETWORK, KEY = "tiny", "private", "nova0"
 SEEDED = "nova0_seeded"  # property of images that `up` made
@@ -80,20 +82,25 @@ def upload(admin: Cloud, name: str, disk: str, container: str, data: bytes | Pat
     return image_id
 
 
-def network(demo: Cloud, project_id: str = "") -> str:
-    """The network of the caller's project, or of that one, with one DHCP subnet on a free range. Returns the range, ""
-    if it was there."""
-    whose = {"project_id": project_id} if project_id else {}
-    there = list(demo.pages("network", "/networks", "networks", name=NETWORK, **whose))
-    if there and (there[0]["subnets"] or not project_id):
+def choose_range(taken: list[free_range.Network]) -> free_range.Network:
+    if found := free_range.find(taken):
+        return found
+    raise Failure(
+        "all private IP ranges are already routed on this machine: create a network with `openstack --os-cloud nova0 "
+        "network create NAME`"
+    )
+
+
+def network(demo: Cloud) -> str:
+    """Create the project's network with a DHCP subnet. Return the range, or "" if the network already exists."""
+    if list(demo.pages("network", "/networks", "networks", name=NETWORK)):
         return ""
-    taken = free_range.routed_here()
-    subnets = demo.pages("network", "/subnets", "subnets", **whose)
-    taken += [free_range.Network(subnet["cidr"]) for subnet in subnets if subnet["ip_version"] == 4]
-    cidr = str(free_range.choose(taken))
-    made = there[0] if there else demo.post("network", "/networks", {"network": {"name": NETWORK} | whose})["network"]
+    subnets = demo.pages("network", "/subnets", "subnets")
+    taken = [free_range.Network(subnet["cidr"]) for subnet in subnets if subnet["ip_version"] == 4]
+    cidr = str(choose_range(free_range.routed_here() + taken))
+    made = demo.post("network", "/networks", {"network": {"name": NETWORK}})["network"]
     subnet = {"network_id": made["id"], "name": f"{NETWORK}-v4", "ip_version": 4, "cidr": cidr, "enable_dhcp": True}
-    demo.post("network", "/subnets", {"subnet": subnet | whose})
+    demo.post("network", "/subnets", {"subnet": subnet})
     return cidr
 
 
@@ -112,9 +119,9 @@ def keypair(demo: Cloud, public_key: str) -> bool:
     return True
 
 
-def rules(demo: Cloud, project_id: str = "") -> None:
-    """ssh and ping into the default group of the caller's project, or of that one: rules to be taken away like any."""
-    project_id = project_id or demo.project_id
+def rules(demo: Cloud) -> None:
+    """Allow SSH and ping in the project's default security group."""
+    project_id = demo.project_id
     groups = demo.get("network", "/security-groups", name="default", project_id=project_id)["security_groups"]
     group = groups[0]
     have = {

@@ -43,9 +43,10 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli import terminal
     from nova0.cli.asking import confirm
-    from nova0.cli.classes import class_list, making, members
+    from nova0.cli.classes import class_list, credentials, members
+    from nova0.cli.cloud import workflows
     from nova0.cli.failure import Failure
-    from nova0.cli.output import Passing, say, show_json, show_table
+    from nova0.cli.output import say, show_json, show_table
 
     listed, name = class_list.read(args.file, args.encoding), args.name or args.file.stem
     if not class_list.is_name(name):
@@ -56,8 +57,11 @@ def run(args: argparse.Namespace) -> int:
     for note in listed.notes:
         print(terminal.cell(f"nova0: {args.file}: {note}"), file=sys.stderr)
     admin = members.administrator(args)
+    for running in admin.get("nova0", "/operations", running="true")["operations"]:
+        if running["subject"] == name and not args.dry_run:  # Its users must not get new passwords below.
+            list(workflows.results(admin, running, quiet=args.json))
     there = members.Members.everybody(admin)
-    making.check_names(name, students, there)
+    members.check_names(name, students, there)
     rows = [{"new": one.user not in there.users} | vars(one) for one in students]
     is_interactive = sys.stdin.isatty() and sys.stdout.isatty() and not args.json
     if not args.json and (args.dry_run or is_interactive):
@@ -76,14 +80,12 @@ def run(args: argparse.Namespace) -> int:
         )
     if not args.dry_run:
         confirm(f"Create or update these {len(students)} accounts?", args.yes or not is_interactive)
-        line, again = Passing(args.json), "run the same command again to resume"
         try:
-            making.make(admin, name, students, there, folder, lambda one: line.draw(f"{one.user} ..."))
-        except (Failure, OSError, KeyboardInterrupt) as error:
-            code = 130 if isinstance(error, KeyboardInterrupt) else 1
-            raise Failure(f"{str(error).rstrip('.') or 'interrupted'}; {again}", code=code) from error
-        finally:
-            line.clear()
+            credentials.write(admin, students, there, folder)
+        except OSError as error:
+            raise Failure(f"cannot write the login files: {error}. Nothing was created") from error
+        body = {"name": name, "students": [vars(one) for one in students]}
+        workflows.wait(admin, workflows.start(admin, "create-class", body), quiet=args.json)
     if args.json:
         show_json([{key: value for key, value in row.items() if key != "password"} for row in rows])
     elif not args.dry_run:

@@ -20,28 +20,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.asking import confirm
-    from nova0.cli.classes import members, removing
-    from nova0.cli.failure import Failure
-    from nova0.cli.output import Progress, say, show_json
+    from nova0.cli.classes import inventory, members
+    from nova0.cli.cloud import workflows
+    from nova0.cli.output import say, show_json
 
     admin = members.administrator(args)
     found = members.Members.everybody(admin).of(args.name)
     counts = {"users": len(found.users), "projects": len(found.projects)}
-    counts |= {
-        kind: len(removing.owned(admin, found, kind))
-        for kind in ("servers", "volumes", "backups", "images", "networks")
-    }
+    counts |= {kind: len(inventory.owned(admin, found, kind)) for kind in inventory.KINDS}
     listed = ", ".join(f"{number} {kind}" for kind, number in counts.items())
     confirm(f"Permanently delete class {args.name}: {listed}?", args.yes)
-    progress = Progress(quiet=args.json)
-    try:
-        removing.remove(admin, found, progress.stage)
-    except Failure as error:
-        raise Failure(
-            f"{str(error).rstrip('.')}; the class is now expired. Run the same command again to resume"
-        ) from error
-    finally:
-        progress.end()
+    workflows.wait(admin, workflows.start(admin, "purge", {"class": args.name}), quiet=args.json)
     if args.json:
         show_json({"removed": counts})
     else:

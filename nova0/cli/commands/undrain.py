@@ -1,6 +1,6 @@
 """Enable a drained or disabled host for servers and volumes again.
 
-Servers and volumes that were moved away are not moved back.
+Servers and volumes that were moved away are not moved back. A drain that is still running stops.
 
 Example:
     $ nova0 undrain lab2
@@ -21,7 +21,7 @@ def run(args: argparse.Namespace) -> int:
     cloud = moving.administrator(args)
     service = moving.service_of(cloud, args.host)
     moving.set_service(cloud, args.host, "enable")
-    migrating.set_pools(cloud, args.host, enabled=True)
+    migrating.enable_pools(cloud, args.host)
     when = f" after `nova0 fence --undo {args.host}`" if service["forced_down"] else ""
     print(f"{args.host} accepts servers again{when or ('' if service['state'] == 'up' else ' once it is up')}")
     return 0

@@ -17,7 +17,6 @@ from nova0.cli.servers import servers
 from nova0.cli.servers.acting import Outcome, Server
 
 HOST = "OS-EXT-SRV-ATTR:host"
-DRAINED = "nova0 drain"  # the reason for which a host is disabled
 _NEWEST = {"OpenStack-API-Version": "compute 2.84"}
 
 

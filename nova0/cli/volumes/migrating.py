@@ -1,19 +1,15 @@
-"""Migrating volumes, and emptying a host of them. They ask as an administrator."""
+"""Migrates volumes and enables pools. Both need the admin role."""
 
 from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import Iterator
-from functools import partial
 from typing import Any
 
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.cli.operations import moving
 from nova0.cli.output import Progress
 from nova0.cli.servers import servers
-from nova0.cli.servers.acting import Outcome
 from nova0.cli.volumes.volumes import SERVICE, name_of
 
 POOL = "os-vol-host-attr:host"
@@ -62,45 +58,10 @@ def _follow(cloud: Cloud, args: argparse.Namespace, id: str) -> Volume:
         progress.end()
 
 
-def set_pools(cloud: Cloud, host: str, *, enabled: bool) -> None:
-    """All that the host has. One that is disabled keeps its reason."""
-    how, more = ("enable", {}) if enabled else ("disable-log-reason", {"disabled_reason": moving.DRAINED})
+def enable_pools(cloud: Cloud, host: str) -> None:
     for one in cloud.get(SERVICE, "/os-services", host=host, binary=_BINARY)["services"]:
-        if (one["status"] == "enabled") != enabled:
-            cloud.ask("PUT", SERVICE, f"/os-services/{how}", json={"host": one["host"], "binary": _BINARY, **more})
-
-
-def empty(cloud: Cloud, args: argparse.Namespace, host: str) -> Iterator[Outcome]:
-    """Once each volume that is there, until no other is found: a copy is made in its source's pool, disabled or not."""
-    seen: set[str] = set()
-    while found := [one for one in _listed(cloud, host=host) if one["id"] not in seen]:
-        volume = min(found, key=lambda one: bool(_target_of(one)))  # a migration under way takes its target with it
-        seen.add(volume["id"])
-        named = {"id": volume["id"], "name": f"volume {name_of(volume)}"}
-        yield moving.attempt(named, partial(_move, cloud, args, volume, host))
-
-
-def _move(cloud: Cloud, args: argparse.Namespace, volume: Volume, host: str) -> str:
-    if source := _target_of(volume):
-        if _listed(cloud, id=source):
-            _follow(cloud, args, source)
-        if left := _listed(cloud, id=volume["id"]):
-            raise Failure(
-                f"the volume is {left[0]['status']}. If the database was restored, it may be the only copy of volume "
-                f"{source}; otherwise run `{cloud.openstack} volume delete --force {volume['id']}`"
-            )
-        if _listed(cloud, id=source, host=host):
-            return f"has ended here, and {_move(cloud, args, _listed(cloud, id=source)[0], host)}"
-        return "has ended"
-    now = _follow(cloud, args, volume["id"])  # one that was begun before
-    if pool_of(now).partition("@")[0] == host:
-        now = migrate(cloud, args, now, None)
-    return f"is in {pool_of(now)}"
-
-
-def _target_of(volume: Volume) -> str:
-    kind, _, id = (volume["migration_status"] or "").partition(":")
-    return id if kind == "target" else ""
+        if one["status"] != "enabled":
+            cloud.ask("PUT", SERVICE, "/os-services/enable", json={"host": one["host"], "binary": _BINARY})
 
 
 def _listed(cloud: Cloud, **filters: str) -> list[Volume]:

@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Query, Request
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
 
 T = TypeVar("T")

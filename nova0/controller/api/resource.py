@@ -6,7 +6,7 @@ API. Example, `compute/keypairs.py`:
     """Key pairs: list, show, create, delete. A key pair belongs to a user, not to a project."""
 
     from nova0.controller import errors
-    from nova0.controller.api import validation as v
+    from nova0.controller.formats import validation as v
     from nova0.controller.api.request import Request
     from nova0.controller.api.resource import route
 
@@ -17,7 +17,7 @@ API. Example, `compute/keypairs.py`:
            body={"2.1": _CREATE, "2.2": _CREATE_2_2})
     def create(request: Request) -> dict:
         wanted = request.body["keypair"]                       # already checked; request.at_least("2.10")
-        row = request.store.write(lambda: keypairs.add(request.context, wanted))   # one transaction
+        row = service.create(request, wanted["name"], ...)     # the service checks the rules and writes
         return {"keypair": view(row)}                          # JSON with the success code; None: no body
 
     @route("GET", "/os-keypairs/<name>", needs="reader", query={"user_id": v.TEXT}, query_strict="2.75")
@@ -34,18 +34,20 @@ kept, unchecked).
 `raw=True`: the body is left to `request.stream()`; `content_types` then says whether there is one.
 For the OpenAPI document: `also` names the statuses that it gives beside `success` and the usual errors
 (`openapi/answers.py`), `gives` the content type of a success, `takes` the schema of a body that the function
-checks itself. A function that only refuses is annotated `NoReturn`.
+checks itself, and `returns` the shape of the response (`openapi/shapes.py`).
+A function that only refuses is annotated `NoReturn`.
 '''
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from types import ModuleType
 from typing import Any
 
 from nova0.controller.api.microversion import Version, parse
-from nova0.controller.api.validation import MOST_REPEATED
+from nova0.controller.formats.validation import MOST_REPEATED
 from nova0.system import plugins
 
 ByVersion = dict[Version, Any]
@@ -64,6 +66,7 @@ class Route:
     also: tuple[int, ...]
     gives: str
     takes: Takes | None
+    returns: ByVersion
     body: ByVersion
     query: ByVersion
     query_strict: Version | None
@@ -98,6 +101,7 @@ def route(
     also: tuple[int, ...] = (),
     gives: str = "application/json",
     takes: Takes | None = None,
+    returns: Any = ...,
     body: dict[str, Any] | None = None,
     query: dict[str, Any] | None = None,
     query_strict: str | None = None,
@@ -121,6 +125,7 @@ def route(
             also=also,
             gives=gives,
             takes=takes,
+            returns={} if returns is ... else _by_version(returns),
             body=_by_version(body) if body is not None else {},
             query=_query_schemas(query or {}),
             query_strict=parse(query_strict) if query_strict else None,
@@ -158,7 +163,7 @@ def _variables(route: Route) -> list[int]:
 
 
 def _by_version(given: Any) -> ByVersion:
-    if isinstance(given, dict) and given and all(key[:2] in ("1.", "2.", "3.") and key[2:].isdigit() for key in given):
+    if isinstance(given, dict) and given and all(re.fullmatch(r"[123]\.[0-9]+", str(key)) for key in given):
         return {parse(key): value for key, value in given.items()}
     return {Version(1, 0): given}
 

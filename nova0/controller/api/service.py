@@ -15,7 +15,7 @@ import bottle
 import msgspec
 
 from nova0 import log
-from nova0.controller.api import authentication, microversion, unimplemented, validation
+from nova0.controller.api import authentication, microversion, unimplemented
 from nova0.controller.api.error_bodies import SHAPES
 from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
@@ -25,6 +25,7 @@ from nova0.controller.caller import authorize
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import validation
 from nova0.controller.identity.attempts import TooMany
 from nova0.controller.identity.policy import call_name
 from nova0.controller.identity.tokens import Tokens

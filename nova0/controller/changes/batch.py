@@ -6,7 +6,19 @@ from collections.abc import Collection, Iterable
 from typing import TypeVar
 
 K = TypeVar("K")
-KINDS = ("servers", "images", "networks", "volumes", "keypairs", "flavors", "quotas", "identity", "hosts", "metrics")
+KINDS = (
+    "servers",
+    "images",
+    "networks",
+    "volumes",
+    "keypairs",
+    "flavors",
+    "quotas",
+    "identity",
+    "hosts",
+    "metrics",
+    "operations",
+)
 EVERYONE, ADMINS = "*", "!"  # audiences, beside the id of a project or user
 MOST_IDS = 100
 MOST_ENTRIES = 256  # of a batch; past them everyone reads that kind again

@@ -25,9 +25,11 @@ from nova0.controller.db.store import Store
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.hosts.retry import RetryPolicy
 from nova0.controller.scheduler.scheduler import Scheduler
+from nova0.controller.services import Services
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments, Busy, CallTimeout, Cancelled, MeshError, OutcomeUnknown, Unreachable
 from nova0.mesh.surface import Surface
+from nova0.system import fair_share
 from nova0.trace import propagation
 
 log = logging.getLogger(__name__)
@@ -54,6 +56,7 @@ class OperationContext:
     cluster_id: str
     state_dir: Path
     networks_changed: Callable[[list[str]], None]
+    services: Services | None = None  # Workflows use it to call services.
     asked: Counter[str] = field(default_factory=Counter)  # host -> operations that wait for its answer
     instead_of_step: Callable[[Operation], RetryAfter | None] = lambda operation: None  # faults on demand
 
@@ -334,7 +337,7 @@ class Operation(BaseKind, ABC, Generic[StateT]):
     @contextlib.contextmanager
     def _asking(self, host: str) -> Iterator[None]:
         asked = self.context.asked
-        if asked[host] >= AT_ONCE - asked.total():
+        if not fair_share.admits(AT_ONCE, used=asked.total(), own=asked[host]):
             raise HostHasEnough(host)
         asked[host] += 1
         try:

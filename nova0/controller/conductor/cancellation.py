@@ -90,4 +90,4 @@ def cancel_children(uuid: str, reason: str) -> list[str]:
 
 def _can_turn_back(row: OperationRow) -> bool:
     kind = kinds.known().get(row.kind)
-    return kind is not None and bool(kind.undo) and not row.past_return
+    return kind is not None and bool(kind.undo or kind.cancellable) and not row.past_return

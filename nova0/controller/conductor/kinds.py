@@ -96,6 +96,7 @@ class BaseKind:
     kind: ClassVar[str] = ""  # its name in the store
     subject_kind: ClassVar[str] = ""  # The type of resource that it works on, such as "server" or "volume".
     undo: ClassVar[dict[str, str]] = {}  # step -> the method that is its way back; without any it can't be cancelled
+    cancellable: ClassVar[bool] = False  # Whether it can be cancelled even without `undo`, by stopping where it is.
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
@@ -136,7 +137,7 @@ class Kind(BaseKind):
         return "InstanceActionPayload", "1.8", {}
 
 
-PACKAGES = ("nova0.controller.compute.operations", "nova0.controller.volume.operations")
+PACKAGES = ("nova0.controller.compute.operations", "nova0.controller.volume.operations", "nova0.controller.workflows")
 FALLBACKS: dict[str, type[BaseKind]] = {}  # By subject kind: the hooks for operations that this version does not know.
 
 

@@ -69,7 +69,6 @@ class DeferredCallRow(Table):
 DeferredCallRow.add_index(
     DeferredCallRow.subject, unique=True, where=DeferredCallRow.method == "set_exports", name="debt_exports"
 )
-DebtRow = DeferredCallRow  # The former name.
 
 
 class OutboxRow(Table):

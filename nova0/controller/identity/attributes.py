@@ -9,7 +9,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
-from nova0.controller.api.times import iso_micro_z, seconds_of
+from nova0.controller.formats.times import iso_micro_z, seconds_of
 
 T = TypeVar("T")
 MAX_EXTRA_ATTRIBUTES = 128

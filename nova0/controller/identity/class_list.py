@@ -14,6 +14,7 @@ from nova0.system.user_text import Text
 
 MAX_ROWS, MAX_ERRORS = 2000, 10
 MIN_USEFUL_RAM_MB = 64
+CLASS = "nova0:class"  # The attribute that assigns a user or a project to a class.
 ROLES = ("reader", "member", "manager")
 QUOTAS = {  # column -> the service, and its name there
     "instances": ("compute", "instances"),
@@ -171,6 +172,25 @@ def _student(cells: dict[str, str], ram_unit: int) -> Student:
     )
     if one.quotas.get("ram", 0) > 0:
         one.quotas["ram"] *= ram_unit
+    _check_student(one)
+    return one
+
+
+def check(name: str, students: list[Student]) -> None:
+    """Raise ValueError unless a class that a client sent is as valid as one from `parse`."""
+    if not is_name(name):
+        raise ValueError(f"name: a class name must be {NAME_RULE}")
+    if not 0 < len({one.user for one in students}) == len(students) <= MAX_ROWS:
+        raise ValueError(f"students: a class must have 1 to {MAX_ROWS} users with different names")
+    for one in students:
+        _check_student(one)
+        if one.expires and times.of({times.EXPIRES_AT: one.expires}) is None:
+            raise ValueError(f"expires of {one.user}: use a time in UTC, such as 2027-03-31T18:00:00Z")
+        if not all(column in QUOTAS and -1 <= limit < 2**31 for column, limit in one.quotas.items()):
+            raise ValueError(f"quotas of {one.user}: each must be one of {', '.join(QUOTAS)}, and -1 to {2**31 - 1}")
+
+
+def _check_student(one: Student) -> None:
     for column, name in (("user", one.user), ("project", one.project)):
         if re.fullmatch(r"[0-9]([.,][0-9]+)?[Ee]\+[0-9]+", name):
             raise ValueError(f"{column} {name[:80]!r}: a spreadsheet shortened this number: format the column as text")
@@ -180,7 +200,6 @@ def _student(cells: dict[str, str], ram_unit: int) -> Student:
         raise ValueError(f"role {one.role[:80]!r}: the role must be one of {', '.join(ROLES)}")
     if len(one.email) > 255 or len(one.password) > 255 or not (one.email + one.password).isprintable():
         raise ValueError("email and password must each be one line of up to 255 characters")
-    return one
 
 
 def _iso_date(text: str) -> str:

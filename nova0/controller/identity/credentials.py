@@ -43,6 +43,10 @@ class Vault:
             atomic_file.create(self._path, Fernet.generate_key())
         return self._fernet().encrypt(blob.encode()).decode()
 
+    def opened(self, sealed: str) -> str | None:
+        """Decrypt one value, or return None if its key is lost."""
+        return _opened(self._fernet(), sealed) if self._path.exists() else None
+
     def blobs(self, rows: list[CredentialRow]) -> list[str | None]:
         """None for each that was sealed with a key that is lost."""
         if not rows or not self._path.exists():

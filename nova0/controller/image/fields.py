@@ -9,10 +9,10 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.caller import Caller
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.formats import validation as v
 from nova0.controller.image.formats import CONTAINER_FORMATS, DISK_FORMATS
 
 MAX_PROPERTIES_PER_CALL = 1000  # This applies even if the project's quota is higher.

@@ -8,12 +8,12 @@ from __future__ import annotations
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, allocation
 
 
 def holder(network_id: str, address: str | None) -> PortRow | None:
     """Return the port that has this address on the network."""
-    for subnet in making.subnets_of(network_id) if address else ():
+    for subnet in allocation.subnets_of(network_id) if address else ():
         if addresses.holds(subnet.cidr, address or ""):
             for held in FixedAddressRow.where("subnet_id = ? AND ip_address = ?", subnet.id, address):
                 return PortRow.known("id", held.port_id)
@@ -22,7 +22,7 @@ def holder(network_id: str, address: str | None) -> PortRow | None:
 
 def is_guest(port: PortRow | None) -> bool:
     """Return whether the port exists and belongs to no router, floating IP or VPN of the cloud."""
-    return port is not None and not port.device_owner.startswith(making.CLOUDS_OWN)
+    return port is not None and not port.device_owner.startswith(allocation.CLOUDS_OWN)
 
 
 def check_allowed(network: NetworkRow, address: str, context: RequestContext) -> None:
@@ -30,6 +30,6 @@ def check_allowed(network: NetworkRow, address: str, context: RequestContext) ->
     if not address or context.can_see(network.project_id):
         return
     address = addresses.canonical("fixed_ips", address)
-    if any(address == one.gateway_ip for one in making.subnets_of(network.id)) and not holder(network.id, address):
+    if any(address == one.gateway_ip for one in allocation.subnets_of(network.id)) and not holder(network.id, address):
         message = f"Only the owner of network {network.id} may use its gateway address {address}."
         raise errors.Forbidden(message, "PolicyNotAuthorized")

@@ -7,7 +7,7 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
-from nova0.controller.network import addresses, gateway_ports, making, sharing
+from nova0.controller.network import addresses, allocation, gateway_ports, sharing
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.physical import segments
 from nova0.controller.network.routing import external
@@ -51,7 +51,7 @@ def usable(project_id: str) -> list[NetworkRow]:
     Not what is shared with it alone: any stranger could do that, and have its servers on their network."""
     table = NetworkRow
     rows = table.select().where((table.project_id == project_id) | table.shared, ~table.external)
-    return [row for row in rows.order_by(table.created_at) if making.subnets_of(row.id)]
+    return [row for row in rows.order_by(table.created_at) if allocation.subnets_of(row.id)]
 
 
 def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted | str:
@@ -74,7 +74,7 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
     if row is None or not (sharing.may_use(row, context) or external.is_open(row, context)):
         raise errors.BadRequest(f"Network {entry['uuid']} could not be found.")
     sharing.check_plugs_into(row, context)
-    subnets = making.subnets_of(row.id)
+    subnets = allocation.subnets_of(row.id)
     if not subnets:
         raise errors.BadRequest(f"Network {row.id} requires a subnet in order to boot instances on.")
     wanted = entry.get("fixed_ip")
@@ -86,11 +86,11 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
         segments.check_named(row, wanted, context)
         gateway_ports.check_allowed(row, wanted, context)
         if ipv6.is_automatic(subnet):
-            making.check_automatic(subnet, wanted, None)
+            allocation.check_automatic(subnet, wanted, None)
         if addresses.is_taken(subnet, wanted):
             raise errors.BadRequest(f"Fixed IP address {wanted} is already in use.")
         return
-    for family in making.families([subnet for subnet in subnets if not ipv6.is_automatic(subnet)]):
+    for family in allocation.families([subnet for subnet in subnets if not ipv6.is_automatic(subnet)]):
         if sum(map(addresses.free_count, family)) < count:
             raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} requested.")
 

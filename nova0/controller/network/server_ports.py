@@ -9,7 +9,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow, SecurityGroupRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, allocation
 from nova0.controller.network.groups import ids_of
 from nova0.controller.network.requested import usable
 from nova0.controller.network.revision import networks_naming, ports_changed
@@ -89,9 +89,9 @@ def _make(
     network = NetworkRow.one("id", id)
     if network is None:
         raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was requested.")
-    if not making.subnets_of(id):
+    if not allocation.subnets_of(id):
         raise errors.BadRequest(f"Network {id} requires a subnet in order to boot instances on.")
-    return making.port(
+    return allocation.port(
         network,
         fixed=[{"ip_address": entry.get("fixed_ip")}],
         known=known,

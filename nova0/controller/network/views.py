@@ -14,7 +14,7 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import fitting, host_records
-from nova0.controller.network import addresses, fixed_ips, gateway_ports, making
+from nova0.controller.network import addresses, allocation, fixed_ips, gateway_ports
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
 from nova0.controller.network.physical import segments
@@ -114,7 +114,7 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     read = _rows(_READ.format(host="NULL") + of_servers + order, instance_uuids)
     rows = [row for row in read if row.addresses]
     known: dict[str, tuple[NetworkRow, list[SubnetRow]]] = {
-        network_id: (NetworkRow.known("id", network_id), making.subnets_of(network_id))
+        network_id: (NetworkRow.known("id", network_id), allocation.subnets_of(network_id))
         for network_id in {row.network_id for row in rows}
     }
     ports = _Ports(rows, [network for network, _ in known.values()], Compiler if rules else None)
@@ -185,7 +185,7 @@ def _rows(statement: str, values: list[Any]) -> list[_Row]:
 
 def _view(network: NetworkRow, host: str, active: list[_Row], span: tuple[str, str], shared: Shared) -> NetworkView:
     """With the ports whose ids are above the first of `span` and up to the second; `active` are those of all hosts."""
-    subnets = shared.of(network, "subnets", partial(making.subnets_of, network.id))
+    subnets = shared.of(network, "subnets", partial(allocation.subnets_of, network.id))
     here = [row for row in _rows(_HERE, [network.id, host, *span]) if row.addresses and subnets]
     ports = _Ports(here, [network], lambda groups: shared.of(network, groups, partial(Compiler, groups)))
     common = shared.of(network, span, lambda: fitting.fitting_view(_common(network, subnets, active)))

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
-from nova0.controller.hosts import debts, migrations
+from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
@@ -41,7 +41,9 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
         return _new_server(uuid, newer) if newer else None
     if all(_replacements(one.guest.generation) <= _replacements(row.generation) for one in copies.values()):
         migration = migrations.unconfirmed(uuid)
-        expected = {debt.host for debt in debts.of_server(uuid)} | {migration.source_compute if migration else ""}
+        expected = {debt.host for debt in deferred_calls.of_server(uuid)} | {
+            migration.source_compute if migration else ""
+        }
         copies = {at: one for at, one in copies.items() if at == row.host or at not in expected}
     names = {at: f"{uuid}@{at}" for at in sorted(copies)}
 

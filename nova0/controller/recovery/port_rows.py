@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SecurityGroupRow
 from nova0.controller.errors import ApiError, Conflict
-from nova0.controller.network import addresses, groups, making, server_ports, sharing
+from nova0.controller.network import addresses, allocation, groups, server_ports, sharing
 from nova0.controller.network.revision import ports_changed
 from nova0.controller.network.routing import floating
 from nova0.controller.network.routing.tables import FloatingIpRow
@@ -16,7 +16,7 @@ from nova0.objects.network.topology import Port
 def refuse_taken_addresses(instance: Instance) -> None:
     """Raise Conflict if the store has given one of a guest's addresses to another port."""
     for port in instance.ports:
-        for subnet in making.subnets_of(port.network_id):
+        for subnet in allocation.subnets_of(port.network_id):
             for address in port.addresses:
                 held = FixedAddressRow.get_or_none(subnet_id=subnet.id, ip_address=address.ip)
                 if held is not None and held.port_id != port.id:
@@ -50,7 +50,7 @@ def rewrite(saved: SavedServer) -> list[str]:
 
 def _create(saved: SavedServer, port: Port, notes: list[str]) -> PortRow | None:
     project_id, network = saved.instance.project_id, NetworkRow.one("id", port.network_id)
-    subnets = making.subnets_of(port.network_id)
+    subnets = allocation.subnets_of(port.network_id)
     usable = NetworkRow.select().where((NetworkRow.project_id == project_id) | sharing.with_project(project_id))
     is_allowed = port.id in saved.port_groups or usable.where(NetworkRow.id == port.network_id).exists()
     if network is None or not subnets or not is_allowed:
@@ -59,7 +59,7 @@ def _create(saved: SavedServer, port: Port, notes: list[str]) -> PortRow | None:
     if PortRow.get_or_none(network_id=network.id, mac_address=port.mac):
         notes.append(f"its port with the MAC address {port.mac} is left out, because another port has that address")
         return None
-    fixed: list[making.Fixed] = []
+    fixed: list[allocation.Fixed] = []
     for address in port.addresses:
         subnet = next((one for one in subnets if addresses.holds(one.cidr, address.ip)), None)
         if subnet is not None and not addresses.is_taken(subnet, address.ip):
@@ -77,7 +77,7 @@ def _create(saved: SavedServer, port: Port, notes: list[str]) -> PortRow | None:
         allowed_address_pairs=[{"ip_address": one.address, "mac_address": one.mac} for one in port.pairs],
         made_by_us=True,
     )
-    making.give_addresses(row, fixed or ([{}] if port.addresses else []))
+    allocation.give_addresses(row, fixed or ([{}] if port.addresses else []))
     return row
 
 

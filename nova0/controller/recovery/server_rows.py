@@ -16,11 +16,10 @@ from nova0.controller.db.compute_tables import (
     StartPermissionRow,
     spec_columns,
 )
-from nova0.controller.db.operation_tables import DebtRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import migrations, zones
+from nova0.controller.hosts import deferred_calls, migrations, zones
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import kept_copies, port_rows, volume_rows
 from nova0.controller.scheduler.hosts import claims
@@ -128,7 +127,7 @@ def unplace(row: InstanceRow) -> None:
     if migration := migrations.unconfirmed(uuid):
         migrations.set_status(migration.uuid, "error")
     claims.free(uuid)
-    DebtRow.delete().where(DebtRow.subject == uuid).execute()
+    deferred_calls.discard(uuid)
     StartPermissionRow.delete().where(StartPermissionRow.instance_uuid == uuid).execute()
     ShelvedFirmwareRow.drop(uuid)
     set_instance(uuid, host=None, node=None, task_state=None, shelved_image_id=None, power_state=PowerState.NOSTATE)

@@ -1,5 +1,5 @@
 // One stream of events keeps every screen true: it says what kind of thing has changed, and that is read again.
-import { compute, may, readRoles, send, session, unlessGone } from "./api.js";
+import { compute, may, nova0, readRoles, send, session, unlessGone } from "./api.js";
 import { Shared, useEffect, useState } from "./view.js";
 
 const SILENT_MS = 40_000; // the controller writes every 15 s
@@ -66,21 +66,23 @@ export function useData(kinds, load, keys = []) {
   return state;
 }
 
-/** Resolves with the server once `done(server)` holds, or with undefined once it is gone. */
-export function serverWhen(id, done) {
+/** Resolves with an operation once it has ended. It keeps waiting while the controller is unreachable. */
+export function operationEnded(id) {
   return new Promise((resolve, reject) => {
-    const look = coalesced(async () => {
+    const check = coalesced(async () => {
+      if (!session.value) return stop();
       try {
-        const server = (await compute.get(`/servers/${id}`).catch(unlessGone))?.server;
-        if (server && !done(server)) return;
-        resolve(server);
+        const { operation } = await nova0.get(`/operations/${id}`);
+        if (operation.status === "running") return;
+        resolve(operation);
       } catch (error) {
+        if (!error.status || error.status >= 500) return;
         reject(error);
       }
       stop();
     });
-    const stop = changes.listen(({ kind = "servers", ids }) => kind === "servers" && (!ids || ids.includes(id)) && look());
-    look();
+    const stop = changes.listen(({ kind = "operations", ids }) => kind === "operations" && (!ids || ids.includes(id)) && check());
+    check();
   });
 }
 
@@ -254,7 +256,7 @@ function restart() {
   connection.set("connecting");
   events.set([]);
   servers.set({});
-  if (!session.value) return changes.set({}); // who waits for a server gives up
+  if (!session.value) return changes.set({}); // This ends the waits for operations.
   followServers(following.signal);
   follow(following.signal);
 }

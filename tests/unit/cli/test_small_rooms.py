@@ -10,13 +10,14 @@ import subprocess
 import pytest
 
 from nova0.cli import output
-from nova0.cli.cloud import free_range, ssh_key
+from nova0.cli.cloud import seed, ssh_key
 from nova0.cli.commands import token
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, role
 from nova0.cli.machine.person import Person, caller
 from nova0.cli.main import main
 from nova0.controller import tls
+from nova0.system import free_range
 
 pytestmark = pytest.mark.quick
 
@@ -31,7 +32,7 @@ def test_the_first_network_avoids_what_the_machine_reaches(tmp_path):
     (tmp_path / "route").write_text(ROUTES)  # 10.80.0.0/13 is taken
     (tmp_path / "resolv.conf").write_text("nameserver 10.88.0.53\n")
     taken = free_range.routed_here(tmp_path / "route", tmp_path / "resolv.conf")
-    assert str(free_range.choose(taken)) == "10.89.0.0/24"
+    assert str(seed.choose_range(taken)) == "10.89.0.0/24"
 
 
 def test_no_range_left_is_said():
@@ -41,7 +42,7 @@ def test_no_range_left_is_said():
         free_range.Network("192.168.0.0/16"),
     ]
     with pytest.raises(Failure, match="openstack --os-cloud nova0 network create"):
-        free_range.choose(everything)
+        seed.choose_range(everything)
 
 
 def test_the_key_is_made_once_and_ssh_reads_it(tmp_path):

@@ -9,7 +9,7 @@ from nova0.controller.conductor import instance_view, reports
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, SecurityGroupRow, SecurityGroupRuleRow, SubnetRow
-from nova0.controller.network import facade, making, views
+from nova0.controller.network import allocation, facade, views
 from nova0.host.guests.networks import fetch_views
 from nova0.objects.host import GuestInfo
 from nova0.objects.server_spec import ServerSpec
@@ -34,7 +34,7 @@ def host(cloud):
         )
         made = []
         for number in range(2):
-            made.append(making.network(name=f"net{number}", project_id="p").id)
+            made.append(allocation.network(name=f"net{number}", project_id="p").id)
             SubnetRow.create(
                 network_id=made[-1], project_id="p", cidr=f"10.{number}.0.0/24", gateway_ip=f"10.{number}.0.1",
                 allocation_pools=[{"start": f"10.{number}.0.2", "end": f"10.{number}.0.99"}],
@@ -49,7 +49,7 @@ def host(cloud):
             uuid=uuid, name=f"s{number}", hostname=f"s{number}", project_id="p", user_id="u", vm_state="active",
             power_state=PowerState.RUNNING, host="lab1", reservation_id="r", spec=ServerSpec(flavor=TINY),
         )  # fmt: skip
-        making.port(
+        allocation.port(
             NetworkRow.known("id", made[number % 2]), project_id="p", device_id=uuid, device_owner="compute:nova",
             security_groups=[group],
         )  # fmt: skip

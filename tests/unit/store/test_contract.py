@@ -26,7 +26,7 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.joined import JoinedField
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.db.store import Topic, after_commit, notify
-from nova0.controller.network import making
+from nova0.controller.network import allocation
 from nova0.controller.quota import limits
 from tests import stores
 from tests.waiting import wait_until
@@ -167,14 +167,14 @@ def test_a_quota_holds_between_processes(store, other):
 
 
 def test_no_vni_mac_or_address_is_given_twice(store, other, monkeypatch):
-    assert sorted(race(lambda: making.network(project_id="p").vni, store, other)) == list(range(1001, 1021))
+    assert sorted(race(lambda: allocation.network(project_id="p").vni, store, other)) == list(range(1001, 1021))
     network, pools = store.read(NetworkRow.get), [{"start": "10.0.0.2", "end": "10.0.0.99"}]
     store.write(
         lambda: SubnetRow.create(network_id=network.id, project_id="p", cidr="10.0.0.0/24", allocation_pools=pools)
     )
     drawn = itertools.count()
-    monkeypatch.setattr(making, "os", SimpleNamespace(urandom=lambda size: (next(drawn) // 2).to_bytes(size)))
-    assert len(set(race(lambda: making.port(network, project_id="p").mac_address, store, other))) == 20
+    monkeypatch.setattr(allocation, "os", SimpleNamespace(urandom=lambda size: (next(drawn) // 2).to_bytes(size)))
+    assert len(set(race(lambda: allocation.port(network, project_id="p").mac_address, store, other))) == 20
     assert store.read(lambda: FixedAddressRow.select().count()) == 20
 
 

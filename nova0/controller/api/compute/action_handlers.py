@@ -9,7 +9,6 @@ from typing import Any
 from msgspec import UNSET
 
 from nova0.config import CONF
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server_actions as schemas
 from nova0.controller.api.compute.schemas.server import REBUILD
 from nova0.controller.api.compute.views import server as views
@@ -22,6 +21,7 @@ from nova0.controller.compute.service import server_actions
 from nova0.controller.conductor.kinds import Awaited, ServerAction
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.formats import validation as v
 from nova0.objects.states import TaskState
 
 _SCHEDULED = Awaited(status=400, until="target")

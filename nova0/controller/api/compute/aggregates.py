@@ -6,7 +6,6 @@ from typing import Any, NoReturn
 
 from msgspec import UNSET
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas.server import KEY
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
@@ -14,6 +13,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute.service import aggregates as service
 from nova0.controller.db.compute_tables import AggregateRow
 from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import zones
 
 PATH = "/os-aggregates/<aggregate_id>"
@@ -24,13 +24,19 @@ _VALUES = v.mapping({**v.TEXT, "type": ["string", "null"]}, KEY) | {"properties"
 _METADATA = v.obj({"metadata": _VALUES}, ["metadata"])
 
 
-@route("GET", "/os-aggregates", needs="admin")
+@route("GET", "/os-aggregates", needs="admin", returns={"aggregates": [dict]})
 def listed(request: Request) -> dict[str, Any]:
     rows = service.list_all(request)
     return {"aggregates": [_view(request, row) for row in rows]}
 
 
-@route("POST", "/os-aggregates", needs="admin", body=v.wrapped("aggregate", _FIELDS, ["name"]))
+@route(
+    "POST",
+    "/os-aggregates",
+    needs="admin",
+    body=v.wrapped("aggregate", _FIELDS, ["name"]),
+    returns={"aggregate": object},
+)
 def create(request: Request) -> dict[str, Any]:
     body = request.body["aggregate"]
     row = service.create(request, _bare(body, "name"), _bare(body, "availability_zone"))
@@ -39,12 +45,12 @@ def create(request: Request) -> dict[str, Any]:
     return {"aggregate": view}
 
 
-@route("GET", PATH, needs="admin")
+@route("GET", PATH, needs="admin", returns={"aggregate": dict})
 def show(request: Request, aggregate_id: str) -> dict[str, Any]:
     return {"aggregate": _view(request, service.get(request, aggregate_id))}
 
 
-@route("PUT", PATH, needs="admin", body=v.wrapped("aggregate", _FIELDS))
+@route("PUT", PATH, needs="admin", body=v.wrapped("aggregate", _FIELDS), returns={"aggregate": dict})
 def update(request: Request, aggregate_id: str) -> dict[str, Any]:
     body = request.body["aggregate"]
     if not body:
@@ -58,17 +64,17 @@ def delete(request: Request, aggregate_id: str) -> None:
     service.delete(request, aggregate_id)
 
 
-@route("POST", PATH + "/action", action="add_host", needs="admin", body=_HOST)
+@route("POST", PATH + "/action", action="add_host", needs="admin", body=_HOST, returns={"aggregate": dict})
 def add_host(request: Request, aggregate_id: str) -> dict[str, Any]:
     return {"aggregate": _view(request, service.add_host(request, aggregate_id, request.body["host"]))}
 
 
-@route("POST", PATH + "/action", action="remove_host", needs="admin", body=_HOST)
+@route("POST", PATH + "/action", action="remove_host", needs="admin", body=_HOST, returns={"aggregate": dict})
 def remove_host(request: Request, aggregate_id: str) -> dict[str, Any]:
     return {"aggregate": _view(request, service.remove_host(request, aggregate_id, request.body["host"]))}
 
 
-@route("POST", PATH + "/action", action="set_metadata", needs="admin", body=_METADATA)
+@route("POST", PATH + "/action", action="set_metadata", needs="admin", body=_METADATA, returns={"aggregate": dict})
 def set_metadata(request: Request, aggregate_id: str) -> dict[str, Any]:
     return {"aggregate": _view(request, service.set_metadata(request, aggregate_id, request.body["metadata"]))}
 

@@ -10,15 +10,17 @@ from nova0.controller.api.resource import route
 from nova0.controller.hosts import compute_services, zones
 from nova0.controller.hosts.compute_services import COMPUTE, Service
 
+_LISTED_RESPONSE = {"availabilityZoneInfo": [{"zoneName": object, "zoneState": {"available": object}, "hosts": object}]}
 
-@route("GET", "/os-availability-zone", needs="any")
+
+@route("GET", "/os-availability-zone", needs="any", returns=_LISTED_RESPONSE)
 def listed(request: Request) -> dict[str, Any]:
     by_zone = _by_zone(_services(request))
     by_zone.pop(zones.INTERNAL, None)
     return {"availabilityZoneInfo": [_zone(name, several, None) for name, several in by_zone.items()]}
 
 
-@route("GET", "/os-availability-zone/detail", needs="admin")
+@route("GET", "/os-availability-zone/detail", needs="admin", returns={"availabilityZoneInfo": object})
 def detailed(request: Request) -> dict[str, Any]:
     by_zone = _by_zone(_services(request))
     shown = [_zone(name, several, _hosts(several)) for name, several in by_zone.items()]

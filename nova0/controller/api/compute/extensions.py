@@ -55,14 +55,22 @@ _ALIASES = {
     "os-used-limits": "UsedLimits",
     "os-user-data": "UserData",
 }
+_EXTENSIONS_RESPONSE = {
+    "extensions": [
+        {"alias": object, "name": object, "description": str, "namespace": str, "updated": str, "links": list}
+    ]
+}
+_EXTENSION_RESPONSE = {
+    "extension": {"alias": object, "name": object, "description": str, "namespace": str, "updated": str, "links": list}
+}
 
 
-@route("GET", "/extensions", needs="any")
+@route("GET", "/extensions", needs="any", returns=_EXTENSIONS_RESPONSE)
 def listed(request: Request) -> dict[str, Any]:
     return {"extensions": [_view(alias) for alias in sorted(_ALIASES)]}
 
 
-@route("GET", "/extensions/<alias>", needs="any")
+@route("GET", "/extensions/<alias>", needs="any", returns=_EXTENSION_RESPONSE)
 def show(request: Request, alias: str) -> dict[str, Any]:
     if alias not in _ALIASES:
         raise NotFound(f"There is no extension {alias}.")

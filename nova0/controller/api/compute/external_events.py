@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.service import external_events as service
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import validation as v
 
 _SINCE = {
     "network-changed": 1, "network-vif-plugged": 1, "network-vif-unplugged": 1, "network-vif-deleted": 1,
@@ -33,6 +33,7 @@ def _body(version: int) -> dict[str, Any]:
     needs="service",
     also=(207,),
     body={f"2.{n}": _body(n) for n in _SINCE.values()},
+    returns={"events": object},
 )
 def create(request: Request) -> Answer:
     """Each has its own code; 207 where one of them is not 200. A service speaks of the servers of all projects."""

@@ -4,27 +4,30 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas.server import KEY
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.service import flavors as service
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 
 SPECS = "/flavors/<flavor_id>/os-extra_specs"
 _VALUE = {"type": ["string", "number"], "maxLength": 255, "minimum": -(2**53), "maximum": 2**53}
 _SPECS = v.mapping(_VALUE, KEY)
 _ONE = {**_SPECS, "minProperties": 1, "maxProperties": 1}
 _ACCESS = v.obj({"tenant": v.NAME}, ["tenant"])
+_FLAVOR_ACCESS_RESPONSE = {"flavor_access": [{"flavor_id": object, "tenant_id": object}]}
 
 
-@route("GET", SPECS, needs="reader")
+@route("GET", SPECS, needs="reader", returns={"extra_specs": object})
 def specs(request: Request, flavor_id: str) -> dict[str, Any]:
     return {"extra_specs": service.get(request, flavor_id).extra_specs}
 
 
-@route("POST", SPECS, needs="admin", body=v.obj({"extra_specs": _SPECS}, ["extra_specs"]))
+@route(
+    "POST", SPECS, needs="admin", body=v.obj({"extra_specs": _SPECS}, ["extra_specs"]), returns={"extra_specs": dict}
+)
 def set_specs(request: Request, flavor_id: str) -> dict[str, Any]:
     return {"extra_specs": _set(request, flavor_id, request.body["extra_specs"])}
 
@@ -49,7 +52,7 @@ def delete_spec(request: Request, flavor_id: str, key: str) -> None:
     service.delete_extra_spec(request, flavor_id, key)
 
 
-@route("GET", "/flavors/<flavor_id>/os-flavor-access", needs="admin")
+@route("GET", "/flavors/<flavor_id>/os-flavor-access", needs="admin", returns=_FLAVOR_ACCESS_RESPONSE)
 def access(request: Request, flavor_id: str) -> dict[str, Any]:
     row = service.get(request, flavor_id)
     if row.is_public:
@@ -57,12 +60,26 @@ def access(request: Request, flavor_id: str) -> dict[str, Any]:
     return _access(row)
 
 
-@route("POST", "/flavors/<flavor_id>/action", action="addTenantAccess", needs="admin", body=_ACCESS)
+@route(
+    "POST",
+    "/flavors/<flavor_id>/action",
+    action="addTenantAccess",
+    needs="admin",
+    body=_ACCESS,
+    returns=_FLAVOR_ACCESS_RESPONSE,
+)
 def grant(request: Request, flavor_id: str) -> dict[str, Any]:
     return _access(service.grant(request, flavor_id, request.body["tenant"], private_only=request.at_least("2.7")))
 
 
-@route("POST", "/flavors/<flavor_id>/action", action="removeTenantAccess", needs="admin", body=_ACCESS)
+@route(
+    "POST",
+    "/flavors/<flavor_id>/action",
+    action="removeTenantAccess",
+    needs="admin",
+    body=_ACCESS,
+    returns=_FLAVOR_ACCESS_RESPONSE,
+)
 def revoke(request: Request, flavor_id: str) -> dict[str, Any]:
     return _access(service.revoke(request, flavor_id, request.body["tenant"]))
 

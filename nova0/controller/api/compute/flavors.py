@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import flavor as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -15,6 +14,7 @@ from nova0.controller.compute.service import flavors as service
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import signed
 
 _FILTERS = paging.SORTED_QUERY | {"minRam": v.TEXT, "minDisk": v.TEXT, "is_public": v.TEXT}
@@ -54,22 +54,22 @@ _CREATE = {
 }
 
 
-@route("GET", "/flavors", needs="any", query=_QUERY, query_strict="2.75")
+@route("GET", "/flavors", needs="any", query=_QUERY, query_strict="2.75", returns={"flavors": object})
 def brief_list(request: Request) -> dict[str, Any]:
     return _list(request, views.brief)
 
 
-@route("GET", "/flavors/detail", needs="any", query=_QUERY, query_strict="2.75")
+@route("GET", "/flavors/detail", needs="any", query=_QUERY, query_strict="2.75", returns={"flavors": object})
 def full_list(request: Request) -> dict[str, Any]:
     return _list(request, views.full)
 
 
-@route("GET", "/flavors/<flavor_id>", needs="any")
+@route("GET", "/flavors/<flavor_id>", needs="any", returns={"flavor": dict})
 def show(request: Request, flavor_id: str) -> dict[str, Any]:
     return {"flavor": views.full(request, service.get(request, flavor_id))}
 
 
-@route("POST", "/flavors", needs="admin", body=_CREATE)
+@route("POST", "/flavors", needs="admin", body=_CREATE, returns={"flavor": dict})
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["flavor"]
     flavor_id = wanted.get("id")
@@ -90,8 +90,14 @@ def create(request: Request) -> dict[str, Any]:
     return {"flavor": views.full(request, row)}
 
 
-@route("PUT", "/flavors/<flavor_id>", needs="admin", since="2.55",
-       body=v.wrapped("flavor", {"description": _DESCRIPTION}, ["description"]))  # fmt: skip
+@route(
+    "PUT",
+    "/flavors/<flavor_id>",
+    needs="admin",
+    since="2.55",
+    body=v.wrapped("flavor", {"description": _DESCRIPTION}, ["description"]),
+    returns={"flavor": dict},
+)
 def describe(request: Request, flavor_id: str) -> dict[str, Any]:
     return {"flavor": views.full(request, service.describe(request, flavor_id, request.body["flavor"]["description"]))}
 

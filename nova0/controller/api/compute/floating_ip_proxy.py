@@ -6,7 +6,6 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.network_errors import compute_statuses
 from nova0.controller.api.compute.server_actions import PATH
 from nova0.controller.api.network import if_match
@@ -14,6 +13,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.network_tables import NetworkRow, PortRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network.routing import external
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.network.service import access, floating_ips
@@ -39,23 +39,23 @@ def _pools(request: Request) -> list[NetworkRow]:
     return request.store.read(lambda: list(external.open_to(request.context)))
 
 
-@route("GET", "/os-floating-ip-pools", until=_LAST)
+@route("GET", "/os-floating-ip-pools", until=_LAST, returns={"floating_ip_pools": [{"name": object}]})
 def pools(request: Request) -> dict[str, Any]:
     return {"floating_ip_pools": [{"name": row.name or row.id} for row in _pools(request)]}
 
 
-@route("GET", _IPS, until=_LAST)
+@route("GET", _IPS, until=_LAST, returns={"floating_ips": object})
 def index(request: Request) -> dict[str, Any]:
     own = "project_id = ? ORDER BY created_at, id", request.context.project_id
     return {"floating_ips": request.store.read(lambda: [_view(row) for row in FloatingIpRow.where(*own)])}
 
 
-@route("GET", f"{_IPS}/<id>", until=_LAST)
+@route("GET", f"{_IPS}/<id>", until=_LAST, returns={"floating_ip": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"floating_ip": request.store.read(lambda: _view(floating_ips.find(request, id)))}
 
 
-@route("POST", _IPS, needs="member", until=_LAST, body=_CREATE)
+@route("POST", _IPS, needs="member", until=_LAST, body=_CREATE, returns={"floating_ip": object})
 def create(request: Request) -> dict[str, Any]:
     """Without a pool: from the default external network, else the oldest."""
     pool = (request.body or {}).get("pool")

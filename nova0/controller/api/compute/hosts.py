@@ -4,20 +4,21 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.errors import NotFound, Unimplemented
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import compute_services
 
 _QUERY = {"service": v.TEXT, "zone": v.TEXT}
 _WORD = {"type": "string", "enum": ["enable", "disable", "Enable", "Disable", "ENABLE", "DISABLE"]}
 _SWITCH = {**v.obj({"status": _WORD, "maintenance_mode": _WORD}), "minProperties": 1}
 _NAMES = {"nova-compute": "compute", "nova-conductor": "conductor", "nova-scheduler": "scheduler"}
+_HOSTS_RESPONSE = {"hosts": [{"host_name": object, "service": object, "zone": object}]}
 
 
-@route("GET", "/os-hosts", needs="admin", until="2.42", query=_QUERY)
+@route("GET", "/os-hosts", needs="admin", until="2.42", query=_QUERY, returns=_HOSTS_RESPONSE)
 def listed(request: Request) -> dict[str, Any]:
     services = request.store.read(lambda: compute_services.listed(request.services.hosts))
     service, zone = request.query.get("service"), request.query.get("zone")
@@ -30,7 +31,7 @@ def listed(request: Request) -> dict[str, Any]:
     }
 
 
-@route("GET", "/os-hosts/<name>", needs="admin", until="2.42")
+@route("GET", "/os-hosts/<name>", needs="admin", until="2.42", returns={"host": object})
 def show(request: Request, name: str) -> dict[str, Any]:
     """Totals, what is used now, and what each project's servers take."""
 

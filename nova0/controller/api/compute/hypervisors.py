@@ -10,32 +10,45 @@ from peewee import fn
 
 from nova0.controller import numbers
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.sql.pages import TRUE, Order
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts.compute_services import OF_CONTROLLER
 from nova0.controller.numbers import whole
 
 _PATTERN = {"hypervisor_hostname_pattern": v.TEXT, "with_servers": v.TEXT}
 _QUERY = {"2.1": {}, "2.33": paging.QUERY, "2.53": paging.QUERY | _PATTERN}
 _ONE_QUERY = {"2.1": {}, "2.53": {"with_servers": v.TEXT}}
+_HYPERVISOR_RESPONSE = {
+    "hypervisor": {"id": object, "hypervisor_hostname": object, "state": object, "status": object, "uptime": object}
+}
+_HYPERVISORS_RESPONSE = {"hypervisors": [{"id": object, "hypervisor_hostname": object, "state": str, "status": str}]}
+_SERVERS_RESPONSE = {"hypervisors": [{"id": object, "hypervisor_hostname": object, "state": object, "status": object}]}
 
 
-@route("GET", "/os-hypervisors", needs="admin", query=_QUERY, query_strict="2.75")
+@route("GET", "/os-hypervisors", needs="admin", query=_QUERY, query_strict="2.75", returns={"hypervisors": object})
 def brief_list(request: Request) -> dict[str, Any]:
     return _list(request, _brief)
 
 
-@route("GET", "/os-hypervisors/detail", needs="admin", query=_QUERY, query_strict="2.75")
+@route(
+    "GET", "/os-hypervisors/detail", needs="admin", query=_QUERY, query_strict="2.75", returns={"hypervisors": object}
+)
 def full_list(request: Request) -> dict[str, Any]:
     return _list(request, _full)
 
 
-@route("GET", "/os-hypervisors/statistics", needs="admin", until="2.87")
+@route(
+    "GET",
+    "/os-hypervisors/statistics",
+    needs="admin",
+    until="2.87",
+    returns={"hypervisor_statistics": {"count": object}},
+)
 def statistics(request: Request) -> dict[str, Any]:
     rows = [row for row in request.store.read(lambda: list(HostRow.select())) if not row.disabled]
     totals = [_usage(row) for row in rows]
@@ -44,13 +57,20 @@ def statistics(request: Request) -> dict[str, Any]:
     return {"hypervisor_statistics": {"count": len(rows)} | {name: sum(one[name] for one in totals) for name in names}}
 
 
-@route("GET", "/os-hypervisors/<hypervisor_id>", needs="admin", query=_ONE_QUERY, query_strict="2.75")
+@route(
+    "GET",
+    "/os-hypervisors/<hypervisor_id>",
+    needs="admin",
+    query=_ONE_QUERY,
+    query_strict="2.75",
+    returns={"hypervisor": object},
+)
 def show(request: Request, hypervisor_id: str) -> dict[str, Any]:
     row = _row(request, hypervisor_id)
     return {"hypervisor": _full(request, row) | _servers(request, [row]).get(row.host, {})}
 
 
-@route("GET", "/os-hypervisors/<hypervisor_id>/uptime", needs="admin", until="2.87")
+@route("GET", "/os-hypervisors/<hypervisor_id>/uptime", needs="admin", until="2.87", returns=_HYPERVISOR_RESPONSE)
 def uptime(request: Request, hypervisor_id: str) -> dict[str, Any]:
     row = _row(request, hypervisor_id)
     if not request.services.hosts.status_of(row.host).alive:
@@ -58,12 +78,12 @@ def uptime(request: Request, hypervisor_id: str) -> dict[str, Any]:
     return {"hypervisor": _brief(request, row) | {"uptime": _uptime(row) or ""}}
 
 
-@route("GET", "/os-hypervisors/<pattern>/search", needs="admin", until="2.52")
+@route("GET", "/os-hypervisors/<pattern>/search", needs="admin", until="2.52", returns=_HYPERVISORS_RESPONSE)
 def search(request: Request, pattern: str) -> dict[str, Any]:
     return {"hypervisors": [_brief(request, row) for row in _matching(request, pattern)]}
 
 
-@route("GET", "/os-hypervisors/<pattern>/servers", needs="admin", until="2.52")
+@route("GET", "/os-hypervisors/<pattern>/servers", needs="admin", until="2.52", returns=_SERVERS_RESPONSE)
 def servers(request: Request, pattern: str) -> dict[str, Any]:
     rows = _matching(request, pattern)
     named = _servers(request, rows, always=True)

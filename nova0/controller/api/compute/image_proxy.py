@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.server_metadata import ALL, ONE
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.links import pair
@@ -15,6 +14,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import boot_image
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.image.service import images
 from nova0.controller.image.service import metadata as service
 from nova0.controller.numbers import whole
@@ -26,27 +26,27 @@ _STATUS = {"active": ("ACTIVE", 100), "queued": ("SAVING", 0), "saving": ("SAVIN
            "uploading": ("SAVING", 50), "deleted": ("DELETED", 0), "killed": ("ERROR", 0)}  # fmt: skip
 
 
-@route("GET", "/images", needs="reader", until="2.35", query=_QUERY)
+@route("GET", "/images", needs="reader", until="2.35", query=_QUERY, returns={"images": object})
 def brief_list(request: Request) -> dict[str, Any]:
     return _list(request, _brief)
 
 
-@route("GET", "/images/detail", needs="reader", until="2.35", query=_QUERY)
+@route("GET", "/images/detail", needs="reader", until="2.35", query=_QUERY, returns={"images": object})
 def full_list(request: Request) -> dict[str, Any]:
     return _list(request, _full)
 
 
-@route("GET", "/images/<image_id>", needs="reader", until="2.35")
+@route("GET", "/images/<image_id>", needs="reader", until="2.35", returns={"image": dict})
 def show(request: Request, image_id: str) -> dict[str, Any]:
     return {"image": _full(request, service.get_image(request, image_id))}
 
 
-@route("GET", "/images/<image_id>/metadata", needs="reader", until="2.38")
+@route("GET", "/images/<image_id>/metadata", needs="reader", until="2.38", returns={"metadata": dict})
 def metadata(request: Request, image_id: str) -> dict[str, Any]:
     return {"metadata": _texts(service.get_image(request, image_id))}
 
 
-@route("GET", "/images/<image_id>/metadata/<key>", needs="reader", until="2.38")
+@route("GET", "/images/<image_id>/metadata/<key>", needs="reader", until="2.38", returns={"meta": dict})
 def metadata_item(request: Request, image_id: str, key: str) -> dict[str, Any]:
     texts = _texts(service.get_image(request, image_id))
     if key not in texts:
@@ -60,17 +60,17 @@ def delete(request: Request, image_id: str) -> None:
     images.delete(request, image_id)
 
 
-@route("POST", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL)
+@route("POST", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL, returns={"metadata": dict})
 def merge(request: Request, image_id: str) -> dict[str, Any]:
     return {"metadata": _texts(service.merge(request, image_id, request.body["metadata"]))}
 
 
-@route("PUT", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL)
+@route("PUT", "/images/<image_id>/metadata", needs="member", until="2.38", body=ALL, returns={"metadata": dict})
 def replace(request: Request, image_id: str) -> dict[str, Any]:
     return {"metadata": _texts(service.replace(request, image_id, request.body["metadata"]))}
 
 
-@route("PUT", "/images/<image_id>/metadata/<key>", needs="member", until="2.38", body=ONE)
+@route("PUT", "/images/<image_id>/metadata/<key>", needs="member", until="2.38", body=ONE, returns={"meta": object})
 def put(request: Request, image_id: str, key: str) -> dict[str, Any]:
     meta = request.body["meta"]
     if key not in meta:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import keypairs
 from nova0.controller.compute.service import keypairs as service
 from nova0.controller.db.compute_tables import KeypairRow
+from nova0.controller.formats import validation as v
 
 _NAME = {**v.TITLE, "pattern": r"[a-zA-Z0-9 _-]*"}
 _NAME_2_92 = {**v.TITLE, "pattern": r"[a-zA-Z0-9 @._-]*"}
@@ -30,7 +30,7 @@ _QUERY = {"2.1": {}, "2.10": _USER, "2.35": _USER | paging.QUERY}
 _QUERY_ONE = {"2.1": {}, "2.10": _USER}
 
 
-@route("GET", "/os-keypairs", needs="any", query=_QUERY, query_strict="2.75")
+@route("GET", "/os-keypairs", needs="any", query=_QUERY, query_strict="2.75", returns={"keypairs": [{"keypair": dict}]})
 def listed(request: Request) -> dict[str, Any]:
     user_id = service.owner(request, request.query.get("user_id"))
     if not request.at_least("2.35"):
@@ -44,7 +44,7 @@ def listed(request: Request) -> dict[str, Any]:
     )
 
 
-@route("POST", "/os-keypairs", needs="any", success={"2.1": 200, "2.2": 201}, body=_CREATE)
+@route("POST", "/os-keypairs", needs="any", success={"2.1": 200, "2.2": 201}, body=_CREATE, returns={"keypair": object})
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["keypair"]
     row, private = service.create(
@@ -60,7 +60,7 @@ def create(request: Request) -> dict[str, Any]:
     return {"keypair": view}
 
 
-@route("GET", "/os-keypairs/<name>", needs="any", query=_QUERY_ONE, query_strict="2.75")
+@route("GET", "/os-keypairs/<name>", needs="any", query=_QUERY_ONE, query_strict="2.75", returns={"keypair": object})
 def show(request: Request, name: str) -> dict[str, Any]:
     row = service.get(request, name, request.query.get("user_id"))
     view = _brief(request, row) | {

@@ -4,19 +4,26 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
-from nova0.controller.api.network import floating_ips
-from nova0.controller.api.network import limits as network_limits
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import Forbidden
+from nova0.controller.formats import validation as v
+from nova0.controller.network import quotas as network_quotas
+from nova0.controller.network import resources
 from nova0.controller.quota import limits
 from nova0.controller.quota.limits import Used
 
 _QUERY = {"reserved": v.TEXT, "tenant_id": v.TEXT}
 
 
-@route("GET", "/limits", needs="any", query=_QUERY, query_strict="2.75")
+@route(
+    "GET",
+    "/limits",
+    needs="any",
+    query=_QUERY,
+    query_strict="2.75",
+    returns={"limits": {"rate": list, "absolute": object}},
+)
 def show(request: Request) -> dict[str, Any]:
     """`tenant_id` of another project is for admins."""
     project = request.query.get("tenant_id") or request.context.project_id
@@ -31,8 +38,8 @@ def show(request: Request) -> dict[str, Any]:
 
 def _floating(project_id: str) -> dict[str, int]:
     return {
-        "maxTotalFloatingIps": network_limits.of_project(project_id)[floating_ips.RESOURCE.name],
-        "totalFloatingIpsUsed": network_limits.used(project_id, floating_ips.RESOURCE),
+        "maxTotalFloatingIps": network_quotas.of_project(project_id)[resources.FLOATING_IP.name],
+        "totalFloatingIpsUsed": network_quotas.used(project_id, resources.FLOATING_IP),
     }
 
 

@@ -6,12 +6,12 @@ import operator
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import links, times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import MigrationRow
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import migrations
 
 _QUERY: dict[str, Any] = {
@@ -23,7 +23,7 @@ _QUERIES = {"2.1": _QUERY, "2.59": _QUERY_59, "2.66": _QUERY_66,
             "2.80": _QUERY_66 | {"user_id": v.TEXT, "project_id": v.TEXT}}  # fmt: skip
 
 
-@route("GET", "/os-migrations", needs="manager", query=_QUERIES, query_strict="2.59")
+@route("GET", "/os-migrations", needs="manager", query=_QUERIES, query_strict="2.59", returns={"migrations": object})
 def listed(request: Request) -> dict[str, Any]:
     query, table, limit = request.query, MigrationRow, paging.limit_of(request.query)
     mine = table.select() if request.context.is_admin else table.select().where(table.project_id == request.project_id)

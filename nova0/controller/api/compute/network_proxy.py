@@ -42,24 +42,37 @@ _ABSENT = [
     "enable_dhcp",
     "share_address",
 ]
+_NETWORKS_RESPONSE = {"networks": [{"id": object, "label": object, "cidr": object}]}
 
 
-@route("GET", "/os-networks", needs="reader", until="2.35")
+@route("GET", "/os-networks", needs="reader", until="2.35", returns={"networks": [{"id": object, "label": object}]})
 def listed(request: Request) -> dict[str, Any]:
     return {"networks": [_full(row) for row, _ in _visible(request)]}
 
 
-@route("GET", "/os-networks/<network_id>", needs="reader", until="2.35")
+@route(
+    "GET",
+    "/os-networks/<network_id>",
+    needs="reader",
+    until="2.35",
+    returns={"network": {"id": object, "label": object}},
+)
 def show(request: Request, network_id: str) -> dict[str, Any]:
     return {"network": _full(_one(request, network_id)[0])}
 
 
-@route("GET", "/os-tenant-networks", needs="reader", until="2.35")
+@route("GET", "/os-tenant-networks", needs="reader", until="2.35", returns=_NETWORKS_RESPONSE)
 def project_list(request: Request) -> dict[str, Any]:
     return {"networks": [_short(row, cidr) for row, cidr in _visible(request)]}
 
 
-@route("GET", "/os-tenant-networks/<network_id>", needs="reader", until="2.35")
+@route(
+    "GET",
+    "/os-tenant-networks/<network_id>",
+    needs="reader",
+    until="2.35",
+    returns={"network": {"id": object, "label": object, "cidr": object}},
+)
 def project_show(request: Request, network_id: str) -> dict[str, Any]:
     return {"network": _short(*_one(request, network_id))}
 

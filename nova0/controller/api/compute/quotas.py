@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.service import quotas as service
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.quota import limits
 
 _FILES = ("injected_files", "injected_file_content_bytes", "injected_file_path_bytes")
@@ -40,7 +40,14 @@ _CLASS = {"2.1": _body("quota_class_set", True, True), "2.50": _body("quota_clas
           "2.57": _body("quota_class_set", False, False)}  # fmt: skip
 
 
-@route("GET", "/os-quota-sets/<project_id>", needs="reader", query=_QUERY, query_strict="2.75")
+@route(
+    "GET",
+    "/os-quota-sets/<project_id>",
+    needs="reader",
+    query=_QUERY,
+    query_strict="2.75",
+    returns={"quota_set": {"id": object}},
+)
 def show(request: Request, project_id: str) -> dict[str, Any]:
     return {
         "quota_set": {"id": project_id}
@@ -48,7 +55,14 @@ def show(request: Request, project_id: str) -> dict[str, Any]:
     }
 
 
-@route("GET", "/os-quota-sets/<project_id>/detail", needs="reader", query=_QUERY, query_strict="2.75")
+@route(
+    "GET",
+    "/os-quota-sets/<project_id>/detail",
+    needs="reader",
+    query=_QUERY,
+    query_strict="2.75",
+    returns={"quota_set": {"id": object}},
+)
 def detail(request: Request, project_id: str) -> dict[str, Any]:
     quota = _shown(request, service.get(request, project_id, request.query.get("user_id")))
     used = request.store.read(lambda: limits.used_by(project_id, request.query.get("user_id")))
@@ -59,12 +73,20 @@ def detail(request: Request, project_id: str) -> dict[str, Any]:
     }
 
 
-@route("GET", "/os-quota-sets/<project_id>/defaults", needs="any")
+@route("GET", "/os-quota-sets/<project_id>/defaults", needs="any", returns={"quota_set": {"id": object}})
 def defaults(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota_set": {"id": project_id} | _shown(request, service.defaults(request, project_id))}
 
 
-@route("PUT", "/os-quota-sets/<project_id>", needs="admin", body=_SET, query=_QUERY, query_strict="2.75")
+@route(
+    "PUT",
+    "/os-quota-sets/<project_id>",
+    needs="admin",
+    body=_SET,
+    query=_QUERY,
+    query_strict="2.75",
+    returns={"quota_set": dict},
+)
 def update(request: Request, project_id: str) -> dict[str, Any]:
     """A limit below what is used needs `force`; -1 is no limit."""
     body, user_id = request.body["quota_set"], request.query.get("user_id")
@@ -77,7 +99,7 @@ def delete(request: Request, project_id: str) -> None:
     service.reset(request, project_id, request.query.get("user_id"))
 
 
-@route("GET", "/os-quota-class-sets/<name>", needs="admin")
+@route("GET", "/os-quota-class-sets/<name>", needs="admin", returns={"quota_class_set": {"id": object}})
 def show_class(request: Request, name: str) -> dict[str, Any]:
     """Only the class "default" has any effect, in Nova too."""
     return {
@@ -85,7 +107,7 @@ def show_class(request: Request, name: str) -> dict[str, Any]:
     }
 
 
-@route("PUT", "/os-quota-class-sets/<name>", needs="admin", body=_CLASS)
+@route("PUT", "/os-quota-class-sets/<name>", needs="admin", body=_CLASS, returns={"quota_class_set": dict})
 def update_class(request: Request, name: str) -> dict[str, Any]:
     wanted = _wanted(request.body["quota_class_set"])
     return {"quota_class_set": _shown_class(request, service.update_class(request, name, wanted))}

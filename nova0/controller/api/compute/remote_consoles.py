@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.consoles import access, tokens
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 
 ACTION = "/servers/<server_id>/action"
 ALSO = (429, 501)
+_REMOTE_CONSOLE_RESPONSE = {"remote_console": {"protocol": object, "type": object, "url": object}}
+_CONSOLE_RESPONSE = {"console": {"type": object, "url": object}}
 
 
 def _remote(protocols: list[str], types: list[str]) -> dict[str, Any]:
@@ -32,7 +34,7 @@ def _of_type(*types: str) -> dict[str, Any]:
         "2.6": _remote([], []),
         "2.8": _remote(["mks"], ["webmks"]),
         "2.99": _remote(["mks"], ["webmks", "spice-direct"]),
-    },
+    }, returns=_REMOTE_CONSOLE_RESPONSE,
 )  # fmt: skip
 def create(request: Request, server_id: str) -> dict[str, Any]:
     """novnc and serial; the other types are 400, as where Nova has them switched off."""
@@ -41,18 +43,43 @@ def create(request: Request, server_id: str) -> dict[str, Any]:
     return {"remote_console": {"protocol": protocol, "type": wanted, "url": url}}
 
 
-@route("POST", ACTION, action="os-getVNCConsole", needs="member", until="2.5", also=ALSO,
-       body=_of_type("novnc", "xvpvnc"))  # fmt: skip
+@route(
+    "POST",
+    ACTION,
+    action="os-getVNCConsole",
+    needs="member",
+    until="2.5",
+    also=ALSO,
+    body=_of_type("novnc", "xvpvnc"),
+    returns=_CONSOLE_RESPONSE,
+)
 def vnc(request: Request, server_id: str) -> dict[str, Any]:
     return _console(request, server_id, "vnc")
 
 
-@route("POST", ACTION, action="os-getSerialConsole", needs="member", until="2.5", also=ALSO, body=_of_type("serial"))
+@route(
+    "POST",
+    ACTION,
+    action="os-getSerialConsole",
+    needs="member",
+    until="2.5",
+    also=ALSO,
+    body=_of_type("serial"),
+    returns=_CONSOLE_RESPONSE,
+)
 def serial(request: Request, server_id: str) -> dict[str, Any]:
     return _console(request, server_id, "serial")
 
 
-@route("POST", ACTION, action="os-getSPICEConsole", needs="member", until="2.5", body=_of_type("spice-html5"))
+@route(
+    "POST",
+    ACTION,
+    action="os-getSPICEConsole",
+    needs="member",
+    until="2.5",
+    body=_of_type("spice-html5"),
+    returns=_CONSOLE_RESPONSE,
+)
 def spice(request: Request, server_id: str) -> dict[str, Any]:
     return _console(request, server_id, "spice")
 
@@ -62,7 +89,7 @@ def _console(request: Request, server_id: str, protocol: str) -> dict[str, Any]:
     return {"console": {"type": request.body["type"], "url": url}}
 
 
-@route("GET", "/os-console-auth-tokens/<console_token>", needs="admin")
+@route("GET", "/os-console-auth-tokens/<console_token>", needs="admin", returns={"console": object})
 def show_token(request: Request, console_token: str) -> dict[str, Any]:
     """Its port is 0: no console is on one."""
     found = request.store.read(lambda: tokens.find(console_token))

@@ -6,13 +6,13 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.network_errors import compute_statuses
 from nova0.controller.api.compute.views.security_group import rule_view, views
 from nova0.controller.api.network import if_match
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import SecurityGroupRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import security_group_rules as rules
 from nova0.controller.network.service import security_groups
 from nova0.controller.numbers import signed
@@ -30,13 +30,30 @@ _RULE = {
     "cidr": {"anyOf": [v.CIDR, {"enum": ["", None]}]},
     "group_id": v.or_null(v.TEXT),
 }
+_SECURITY_GROUP_RULE_RESPONSE = {
+    "security_group_rule": {
+        "id": object,
+        "parent_group_id": object,
+        "ip_protocol": object,
+        "from_port": object,
+        "to_port": object,
+        "ip_range": (dict, {"cidr": object}),
+        "group": ({"name": object, "tenant_id": object}, dict),
+    }
+}
 
 
 def _shown(request: Request, id: str) -> dict[str, Any]:
     return {"security_group": request.store.read(lambda: views([security_groups.find(request, id)]))[0]}
 
 
-@route("GET", _GROUPS, until=_LAST, query={"all_tenants": v.TEXT, "limit": _NUMBER, "offset": _NUMBER})
+@route(
+    "GET",
+    _GROUPS,
+    until=_LAST,
+    query={"all_tenants": v.TEXT, "limit": _NUMBER, "offset": _NUMBER},
+    returns={"security_groups": object},
+)
 def index(request: Request) -> dict[str, Any]:
     security_groups.ensure_defaults(request, *request.query.all("project_id"), *request.query.all("tenant_id"))
     table, limit, offset = SecurityGroupRow, paging.limit_of(request.query), int(request.query.get("offset") or 0)
@@ -46,19 +63,33 @@ def index(request: Request) -> dict[str, Any]:
     return {"security_groups": request.store.read(lambda: views(list(selected.clone())))}
 
 
-@route("GET", f"{_GROUPS}/<id>", until=_LAST)
+@route("GET", f"{_GROUPS}/<id>", until=_LAST, returns={"security_group": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return _shown(request, id)
 
 
-@route("POST", _GROUPS, needs="member", until=_LAST, body=v.wrapped("security_group", _GROUP, ["name"]))
+@route(
+    "POST",
+    _GROUPS,
+    needs="member",
+    until=_LAST,
+    body=v.wrapped("security_group", _GROUP, ["name"]),
+    returns={"security_group": object},
+)
 def create(request: Request) -> dict[str, Any]:
     with compute_statuses():
         [group] = security_groups.create(request, security_groups.SecurityGroupSpec(**request.body["security_group"]))
     return _shown(request, group.row.id)
 
 
-@route("PUT", f"{_GROUPS}/<id>", needs="member", until=_LAST, body=v.wrapped("security_group", _GROUP))
+@route(
+    "PUT",
+    f"{_GROUPS}/<id>",
+    needs="member",
+    until=_LAST,
+    body=v.wrapped("security_group", _GROUP),
+    returns={"security_group": object},
+)
 def update(request: Request, id: str) -> dict[str, Any]:
     changes = security_groups.SecurityGroupChanges(**request.body["security_group"])
     with compute_statuses():
@@ -72,7 +103,14 @@ def delete(request: Request, id: str) -> None:
         security_groups.delete(request, id, precondition=if_match.of(request))
 
 
-@route("POST", _RULES, needs="member", until=_LAST, body=v.wrapped("security_group_rule", _RULE, ["parent_group_id"]))
+@route(
+    "POST",
+    _RULES,
+    needs="member",
+    until=_LAST,
+    body=v.wrapped("security_group_rule", _RULE, ["parent_group_id"]),
+    returns=_SECURITY_GROUP_RULE_RESPONSE,
+)
 def create_rule(request: Request) -> dict[str, Any]:
     """A port of -1 is any."""
     wanted = request.body["security_group_rule"]

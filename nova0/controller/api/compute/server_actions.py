@@ -7,7 +7,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.action_handlers import handler_for
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Request
@@ -18,6 +17,7 @@ from nova0.controller.conductor.kinds import Awaited, ServerAction
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import validation as v
 from nova0.objects.states import VmState
 
 PATH = "/servers/<server_id>/action"
@@ -43,7 +43,7 @@ def _of_operation(action: ServerAction) -> Callable[[Request, str], Any]:
 
     @route(
         "POST", PATH, action=action.name, needs=action.needs, success=handler.success, body=handler.body,
-        since=handler.since, until=handler.until,
+        since=handler.since, until=handler.until, returns=(None, object),
     )  # fmt: skip
     def act(request: Request, server_id: str) -> Any:
         begun = handler.begin(request, server_id)
@@ -91,7 +91,7 @@ def reset_state(request: Request, server_id: str) -> None:
 
 @route(
     "POST", PATH, action="os-getConsoleOutput", needs="member", also=(501,),
-    body=v.obj({"length": _LINES}),
+    body=v.obj({"length": _LINES}), returns={"output": str},
 )  # fmt: skip
 def console_output(request: Request, server_id: str) -> dict[str, Any]:
     length = request.body.get("length")

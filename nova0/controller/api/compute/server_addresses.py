@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.server_actions import wait_for
 from nova0.controller.api.compute.views import security_group
@@ -17,10 +16,11 @@ from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.errors import NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import server_interfaces as service
 
 
-@route("GET", "/servers/<server_id>/ips", needs="reader")
+@route("GET", "/servers/<server_id>/ips", needs="reader", returns={"addresses": dict})
 def addresses(request: Request, server_id: str) -> dict[str, Any]:
     return {"addresses": addresses_by_network(_addresses(request, server_id))}
 
@@ -33,12 +33,12 @@ def addresses_of_network(request: Request, server_id: str, label: str) -> dict[s
     return {label: found[label]}
 
 
-@route("GET", "/servers/<server_id>/os-interface", needs="reader")
+@route("GET", "/servers/<server_id>/os-interface", needs="reader", returns={"interfaceAttachments": list})
 def interfaces(request: Request, server_id: str) -> dict[str, Any]:
     return {"interfaceAttachments": _interfaces(request, server_id)}
 
 
-@route("GET", "/servers/<server_id>/os-interface/<port_id>", needs="reader")
+@route("GET", "/servers/<server_id>/os-interface/<port_id>", needs="reader", returns={"interfaceAttachment": object})
 def interface(request: Request, server_id: str, port_id: str) -> dict[str, Any]:
     for view in _interfaces(request, server_id):
         if view["port_id"] == port_id:
@@ -57,7 +57,9 @@ _ATTACH = {
 }
 
 
-@route("POST", "/servers/<server_id>/os-interface", needs="member", body=_ATTACH)
+@route(
+    "POST", "/servers/<server_id>/os-interface", needs="member", body=_ATTACH, returns={"interfaceAttachment": object}
+)
 def attach(request: Request, server_id: str) -> dict[str, Any]:
     """Answered when the guest has it."""
     wanted = request.body.get("interfaceAttachment", {})
@@ -79,7 +81,7 @@ def detach(request: Request, server_id: str, port_id: str) -> None:
     service.detach(request, server_id, port_id)
 
 
-@route("GET", "/servers/<server_id>/os-security-groups", needs="reader")
+@route("GET", "/servers/<server_id>/os-security-groups", needs="reader", returns={"security_groups": object})
 def groups(request: Request, server_id: str) -> dict[str, Any]:
     def closure() -> list[dict[str, Any]]:
         return security_group.views(security_groups.of_server(instances.get(server_id, request.context)))

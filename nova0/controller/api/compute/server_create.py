@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.config import CONF
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views.links import pair
 from nova0.controller.api.request import Answer, Request
@@ -14,10 +13,24 @@ from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
 from nova0.controller.compute.service import servers as service
 from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.formats import validation as v
+
+_CREATE_SERVERS_RESPONSE = ({"reservation_id": object}, {"server": object})
 
 
-@route("POST", "/servers", needs="member", success=202, body=schemas.CREATE, also=(501,))
-@route("POST", "/os-volumes_boot", needs="member", until="2.102", success=202, body=schemas.CREATE, also=(501,))
+@route(
+    "POST", "/servers", needs="member", success=202, body=schemas.CREATE, also=(501,), returns=_CREATE_SERVERS_RESPONSE
+)
+@route(
+    "POST",
+    "/os-volumes_boot",
+    needs="member",
+    until="2.102",
+    success=202,
+    body=schemas.CREATE,
+    also=(501,),
+    returns=_CREATE_SERVERS_RESPONSE,
+)
 def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
     wanted = _wanted(request)

@@ -13,7 +13,7 @@ from nova0.objects import numa
 from nova0.objects.metadata import MOST_VCPUS
 
 
-@route("GET", "/servers/<server_id>/os-server-password", needs="reader")
+@route("GET", "/servers/<server_id>/os-server-password", needs="reader", returns={"password": object})
 def password(request: Request, server_id: str) -> dict[str, Any]:
     """What its guest left, or changePassword set: encrypted for its key pair."""
     return {"password": service.get(request, server_id).encrypted_password or ""}
@@ -24,7 +24,13 @@ def clear_password(request: Request, server_id: str) -> None:
     service.clear_password(request, server_id)
 
 
-@route("GET", "/servers/<server_id>/topology", needs="reader", since="2.78")
+@route(
+    "GET",
+    "/servers/<server_id>/topology",
+    needs="reader",
+    since="2.78",
+    returns={"nodes": object, "pagesize_kb": object},
+)
 def topology(request: Request, server_id: str) -> dict[str, Any]:
     """The guest's cells. Which of the machine's they are on only its host knows."""
     spec = service.get(request, server_id).shown_spec
@@ -37,7 +43,7 @@ def topology(request: Request, server_id: str) -> dict[str, Any]:
     return {"nodes": nodes, "pagesize_kb": wanted.page_kib or None}
 
 
-@route("GET", "/servers/<server_id>/shares", needs="reader", since="2.97")
+@route("GET", "/servers/<server_id>/shares", needs="reader", since="2.97", returns={"shares": list})
 def shares(request: Request, server_id: str) -> dict[str, Any]:
     service.get(request, server_id)
     return {"shares": []}

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.server_actions import PATH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import server_interfaces as service
 
 _ADD, _REMOVE = v.obj({"networkId": v.UUID}, ["networkId"]), v.obj({"address": v.IP}, ["address"])

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import server_groups
@@ -13,6 +12,7 @@ from nova0.controller.compute.server_groups import POLICIES, SOFT_POLICIES
 from nova0.controller.compute.service import server_groups as service
 from nova0.controller.db.compute_tables import ServerGroupRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
 
 _ALL = [*POLICIES, *SOFT_POLICIES]
@@ -34,7 +34,7 @@ _CREATE = {
 _QUERY = {"all_projects": v.TEXT, "limit": v.TEXT, "offset": v.TEXT}
 
 
-@route("GET", "/os-server-groups", needs="reader", query=_QUERY, query_strict="2.75")
+@route("GET", "/os-server-groups", needs="reader", query=_QUERY, query_strict="2.75", returns={"server_groups": object})
 def listed(request: Request) -> dict[str, Any]:
     text = request.query.get("offset") or "0"
     offset = whole(text)
@@ -50,7 +50,7 @@ def listed(request: Request) -> dict[str, Any]:
     return {"server_groups": request.store.read(closure)}
 
 
-@route("POST", "/os-server-groups", needs="member", body=_CREATE)
+@route("POST", "/os-server-groups", needs="member", body=_CREATE, returns={"server_group": object})
 def create(request: Request) -> dict[str, Any]:
     body = request.body["server_group"]
     policy = body["policy"] if request.at_least("2.64") else body["policies"][0]
@@ -59,7 +59,7 @@ def create(request: Request) -> dict[str, Any]:
     return {"server_group": request.store.read(lambda: _view(request, row))}
 
 
-@route("GET", "/os-server-groups/<group_id>", needs="reader")
+@route("GET", "/os-server-groups/<group_id>", needs="reader", returns={"server_group": object})
 def show(request: Request, group_id: str) -> dict[str, Any]:
     closure = lambda: _view(request, server_groups.get(group_id, request.context))  # noqa: E731
     return {"server_group": request.store.read(closure)}

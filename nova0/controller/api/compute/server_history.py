@@ -8,7 +8,6 @@ from typing import Any
 from peewee import fn
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.server import host_id
 from nova0.controller.api.request import Request
@@ -16,6 +15,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, InstanceRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import privacy
 
 PATH = "/servers/<server_id>/os-instance-actions"
@@ -51,7 +51,7 @@ def listed(request: Request, server_id: str) -> dict[str, Any]:
     return answer
 
 
-@route("GET", PATH + "/<request_id>", needs="reader")
+@route("GET", PATH + "/<request_id>", needs="reader", returns={"instanceAction": object})
 def show(request: Request, server_id: str, request_id: str) -> dict[str, Any]:
     def closure() -> tuple[ActionRow, list[ActionEventRow], InstanceRow]:
         server = instances.get(server_id, request.context, deleted=request.at_least("2.21"))

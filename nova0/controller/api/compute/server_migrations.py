@@ -13,14 +13,16 @@ from nova0.controller.hosts import migrations
 
 PATH = "/servers/<server_id>/migrations"
 _BYTES = [f"{what}_{part}" for what in ("memory", "disk") for part in ("total", "processed", "remaining")]
+_MIGRATIONS_RESPONSE = {"migrations": [{"server_uuid": object, "created_at": object, "updated_at": object}]}
+_MIGRATION_RESPONSE = {"migration": {"server_uuid": object, "created_at": object, "updated_at": object}}
 
 
-@route("GET", PATH, needs="manager", since="2.23")
+@route("GET", PATH, needs="manager", since="2.23", returns=_MIGRATIONS_RESPONSE)
 def listed(request: Request, server_id: str) -> dict[str, Any]:
     return {"migrations": [_view(request, row) for row in service.in_progress(request, server_id)]}
 
 
-@route("GET", f"{PATH}/<migration_id>", needs="admin", since="2.23")
+@route("GET", f"{PATH}/<migration_id>", needs="admin", since="2.23", returns=_MIGRATION_RESPONSE)
 def show(request: Request, server_id: str, migration_id: str) -> dict[str, Any]:
     row = service.get(request, server_id, migration_id)
     return {"migration": _view(request, row)}

@@ -9,13 +9,13 @@ import msgspec
 from peewee import fn
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.compute.server_filters import ADMIN_SORT_COLUMNS, LIVING, SORT_COLUMNS, Asked
 from nova0.controller.db.compute_tables import InstanceRow as I
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import signed
 from nova0.objects.states import AT_ITS_HOST, STATUS_OF_TASK, TaskState, VmState
 

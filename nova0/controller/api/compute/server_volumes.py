@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.compute.service import server_volumes as service
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
@@ -22,6 +22,7 @@ _DEVICE = {"type": ["string", "null"], "maxLength": 255, "pattern": r"/dev/x?[a-
 _NEW = {"volumeId": v.UUID, "device": _DEVICE}
 _GOES_WITH_IT = {"delete_on_termination": v.BOOLEAN}
 _SHOWN = _NEW | _GOES_WITH_IT | {"tag": v.or_null(schemas.TAG), "serverId": v.UUID, "id": v.UUID}
+_ATTACH_RESPONSE = {"2.1": {200: {"volumeAttachment": dict}}, "2.101": {202: None}}
 
 
 def _body(fields: dict[str, Any]) -> dict[str, Any]:
@@ -36,20 +37,20 @@ _ATTACH = {
 _UPDATE = {"2.1": _body({"volumeId": v.UUID}), "2.85": _body(_SHOWN)}
 
 
-@route("GET", PATH, needs="reader", query=_PAGE, query_strict="2.75")
+@route("GET", PATH, needs="reader", query=_PAGE, query_strict="2.75", returns={"volumeAttachments": [dict]})
 def index(request: Request, server_id: str) -> dict[str, Any]:
     rows = request.store.read(lambda: attachments.of_server(instances.get(server_id, request.context).uuid))
     offset, limit = (int(request.query.get(name) or 0) for name in ("offset", "limit"))
     return {"volumeAttachments": [_listed(request, row) for row in rows[offset:][: limit or None]]}
 
 
-@route("GET", PATH + "/<volume_id>", needs="reader")
+@route("GET", PATH + "/<volume_id>", needs="reader", returns={"volumeAttachment": dict})
 def show(request: Request, server_id: str, volume_id: str) -> dict[str, Any]:
     row = request.store.read(lambda: mappings.get(instances.get(server_id, request.context).uuid, volume_id))
     return {"volumeAttachment": _listed(request, row)}
 
 
-@route("POST", PATH, needs="member", body=_ATTACH, also=(202,))
+@route("POST", PATH, needs="member", body=_ATTACH, also=(202,), returns=_ATTACH_RESPONSE)
 def attach(request: Request, server_id: str) -> Answer:
     """Answered at once: the volume is in-use when the guest has it. A device is named in order, whatever is asked."""
     given = request.body["volumeAttachment"]

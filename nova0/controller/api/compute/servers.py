@@ -24,19 +24,19 @@ from nova0.system import cooperative
 PIECE = 250  # servers read from the store and shown at once
 
 
-@route("GET", "/servers", needs="reader", query=schemas.QUERY, query_strict="2.75")
+@route("GET", "/servers", needs="reader", query=schemas.QUERY, query_strict="2.75", returns={"servers": list})
 def brief_list(request: Request) -> dict[str, Any]:
     """Id, name and links."""
     return _page(request, lambda rows: None, lambda row, known: views.brief_text(request, row), brief=True)
 
 
-@route("GET", "/servers/detail", needs="reader", query=schemas.QUERY, query_strict="2.75")
+@route("GET", "/servers/detail", needs="reader", query=schemas.QUERY, query_strict="2.75", returns={"servers": list})
 def full_list(request: Request) -> dict[str, Any]:
     """Everything."""
     return _page(request, lambda rows: views.gather(request, rows), partial(views.full_text, request))
 
 
-@route("GET", "/servers/<server_id>", needs="reader")
+@route("GET", "/servers/<server_id>", needs="reader", returns={"server": object})
 def show(request: Request, server_id: str) -> dict[str, Any]:
     """What is about to be done is waited for, unless the request says `Prefer: wait=0`."""
 
@@ -50,7 +50,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
     return {"server": views.full_text(request, row, known, one=True)}
 
 
-@route("PUT", "/servers/<server_id>", needs="member", body=schemas.UPDATE)
+@route("PUT", "/servers/<server_id>", needs="member", body=schemas.UPDATE, returns={"server": dict})
 def update(request: Request, server_id: str) -> dict[str, Any]:
     """Name, description, access addresses, disk config, host name, and the zone that it is pinned to."""
     wanted = request.body["server"]

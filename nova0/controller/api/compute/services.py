@@ -4,21 +4,22 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.service import hosts as service
 from nova0.controller.errors import ApiError, BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts.compute_services import Service
 from nova0.controller.numbers import whole
 
 _QUERY = {"host": v.TEXT, "binary": v.TEXT}
 _REASON = v.NAME
 _NAMED = {"host": v.NAME, "binary": v.NAME}
+_SERVICE_RESPONSE = {"service": {"host": object, "binary": object}}
 
 
-@route("GET", "/os-services", needs="admin", query=_QUERY, query_strict="2.75")
+@route("GET", "/os-services", needs="admin", query=_QUERY, query_strict="2.75", returns={"services": [dict]})
 def listed(request: Request) -> dict[str, Any]:
     services = service.list_all(request)
     host, binary = request.query.get("host"), request.query.get("binary")
@@ -26,33 +27,65 @@ def listed(request: Request) -> dict[str, Any]:
     return {"services": [_view(request, one) for one in services]}
 
 
-@route("PUT", "/os-services/enable", needs="admin", until="2.52", body=v.obj(_NAMED, ["host", "binary"]))
+@route(
+    "PUT",
+    "/os-services/enable",
+    needs="admin",
+    until="2.52",
+    body=v.obj(_NAMED, ["host", "binary"]),
+    returns=_SERVICE_RESPONSE,
+)
 def enable(request: Request) -> dict[str, Any]:
     return _by_name(request, {"status": "enabled"}, disabled=False)
 
 
-@route("PUT", "/os-services/disable", needs="admin", until="2.52", body=v.obj(_NAMED, ["host", "binary"]))
+@route(
+    "PUT",
+    "/os-services/disable",
+    needs="admin",
+    until="2.52",
+    body=v.obj(_NAMED, ["host", "binary"]),
+    returns=_SERVICE_RESPONSE,
+)
 def disable(request: Request) -> dict[str, Any]:
     return _by_name(request, {"status": "disabled"}, disabled=True)
 
 
-@route("PUT", "/os-services/disable-log-reason", needs="admin", until="2.52",
-       body=v.obj(_NAMED | {"disabled_reason": _REASON}, ["host", "binary", "disabled_reason"]))  # fmt: skip
+@route(
+    "PUT",
+    "/os-services/disable-log-reason",
+    needs="admin",
+    until="2.52",
+    body=v.obj(_NAMED | {"disabled_reason": _REASON}, ["host", "binary", "disabled_reason"]),
+    returns=_SERVICE_RESPONSE,
+)
 def disable_with_reason(request: Request) -> dict[str, Any]:
     reason = request.body["disabled_reason"]
     return _by_name(request, {"status": "disabled", "disabled_reason": reason}, disabled=True, reason=reason)
 
 
-@route("PUT", "/os-services/force-down", needs="admin", since="2.11", until="2.52",
-       body=v.obj(_NAMED | {"forced_down": v.BOOLEAN}, ["host", "binary"]))  # fmt: skip
+@route(
+    "PUT",
+    "/os-services/force-down",
+    needs="admin",
+    since="2.11",
+    until="2.52",
+    body=v.obj(_NAMED | {"forced_down": v.BOOLEAN}, ["host", "binary"]),
+    returns=_SERVICE_RESPONSE,
+)
 def force_down(request: Request) -> dict[str, Any]:
     forced = v.truth(request.body.get("forced_down", False))
     return _by_name(request, {"forced_down": forced}, forced_down=forced)
 
 
-@route("PUT", "/os-services/<service_id>", needs="admin", since="2.53",
-       body=v.obj({"status": {"enum": ["enabled", "disabled"]}, "disabled_reason": _REASON,
-                   "forced_down": v.BOOLEAN}))  # fmt: skip
+@route(
+    "PUT",
+    "/os-services/<service_id>",
+    needs="admin",
+    since="2.53",
+    body=v.obj({"status": {"enum": ["enabled", "disabled"]}, "disabled_reason": _REASON, "forced_down": v.BOOLEAN}),
+    returns={"service": dict},
+)
 def update(request: Request, service_id: str) -> dict[str, Any]:
     body = request.body
     if not body:

@@ -8,13 +8,13 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import usage
 from nova0.controller.compute.usage import Span
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.formats import validation as v
 from nova0.objects import states
 from nova0.system import cooperative
 
@@ -23,7 +23,9 @@ _LIST = {"2.1": _SPAN | {"detailed": v.TEXT}, "2.40": _SPAN | {"detailed": v.TEX
 _ONE = {"2.1": _SPAN, "2.40": _SPAN | paging.QUERY}
 
 
-@route("GET", "/os-simple-tenant-usage", needs="admin", query=_LIST, query_strict="2.75")
+@route(
+    "GET", "/os-simple-tenant-usage", needs="admin", query=_LIST, query_strict="2.75", returns={"tenant_usages": object}
+)
 def everyone(request: Request) -> dict[str, Any]:
     start, stop = _span(request)
     spans, links = _page(request, start, stop, None, "tenant_usages")
@@ -35,7 +37,14 @@ def everyone(request: Request) -> dict[str, Any]:
     return {"tenant_usages": views} | links
 
 
-@route("GET", "/os-simple-tenant-usage/<project_id>", needs="reader", query=_ONE, query_strict="2.75")
+@route(
+    "GET",
+    "/os-simple-tenant-usage/<project_id>",
+    needs="reader",
+    query=_ONE,
+    query_strict="2.75",
+    returns={"tenant_usage": object},
+)
 def one_project(request: Request, project_id: str) -> dict[str, Any]:
     if not request.context.can_see(project_id):
         raise Forbidden("Policy doesn't allow os_compute_api:os-simple-tenant-usage:show to be performed.")

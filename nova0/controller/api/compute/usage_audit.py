@@ -14,13 +14,44 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import usage
 
+_INSTANCE_USAGE_AUDIT_LOGS_RESPONSE = {
+    "instance_usage_audit_logs": {
+        "period_beginning": object,
+        "period_ending": object,
+        "num_hosts": object,
+        "num_hosts_done": object,
+        "num_hosts_running": object,
+        "num_hosts_not_run": object,
+        "hosts_not_run": object,
+        "total_instances": object,
+        "total_errors": int,
+        "overall_status": str,
+        "log": dict,
+    }
+}
+_INSTANCE_USAGE_AUDIT_LOG_RESPONSE = {
+    "instance_usage_audit_log": {
+        "period_beginning": object,
+        "period_ending": object,
+        "num_hosts": object,
+        "num_hosts_done": object,
+        "num_hosts_running": object,
+        "num_hosts_not_run": object,
+        "hosts_not_run": object,
+        "total_instances": object,
+        "total_errors": int,
+        "overall_status": str,
+        "log": dict,
+    }
+}
 
-@route("GET", "/os-instance_usage_audit_log", needs="admin")
+
+@route("GET", "/os-instance_usage_audit_log", needs="admin", returns=_INSTANCE_USAGE_AUDIT_LOGS_RESPONSE)
 def now_log(request: Request) -> dict[str, Any]:
     return {"instance_usage_audit_logs": _log(request, usage.last_period(now()))}
 
 
-@route("GET", "/os-instance_usage_audit_log/<before>", needs="admin")
+@route("GET", "/os-instance_usage_audit_log/<before>", needs="admin", returns=_INSTANCE_USAGE_AUDIT_LOG_RESPONSE)
 def log_before(request: Request, before: str) -> dict[str, Any]:
     try:
         period = usage.last_period(times.parse(before))

@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views.times import micro
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.api.volume import values
 from nova0.controller.errors import BadRequest, Forbidden, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import zones
 from nova0.controller.numbers import whole
 from nova0.controller.volume import attachments, quotas, snapshots, types, volumes
@@ -34,20 +34,21 @@ _ASSISTED = v.wrapped(
     ["volume_id", "create_info"],
 )
 _PAGE = {"limit": v.TEXT, "offset": v.TEXT}
+_SNAPSHOT_RESPONSE = {"snapshot": {"displayName": object, "displayDescription": object, "volumeId": object}}
 
 
-@route("GET", "/os-volumes", until=LAST, query=_PAGE)
-@route("GET", "/os-volumes/detail", until=LAST, query=_PAGE)
+@route("GET", "/os-volumes", until=LAST, query=_PAGE, returns={"volumes": object})
+@route("GET", "/os-volumes/detail", until=LAST, query=_PAGE, returns={"volumes": object})
 def list_volumes(request: Request) -> dict[str, Any]:
     return {"volumes": request.store.read(lambda: [_volume(row) for row in _page(request, VolumeRow)])}
 
 
-@route("GET", "/os-volumes/<volume_id>", until=LAST)
+@route("GET", "/os-volumes/<volume_id>", until=LAST, returns={"volume": object})
 def show_volume(request: Request, volume_id: str) -> dict[str, Any]:
     return {"volume": request.store.read(lambda: _volume(volumes.get(volume_id, request.context)))}
 
 
-@route("POST", "/os-volumes", needs="member", until=LAST, body=_VOLUME)
+@route("POST", "/os-volumes", needs="member", until=LAST, body=_VOLUME, returns={"volume": dict})
 def create_volume(request: Request) -> dict[str, Any]:
     body = request.body["volume"]
     with _compute_quota_errors():
@@ -68,18 +69,18 @@ def delete_volume(request: Request, volume_id: str) -> None:
     volume_service.delete(request, volume_id)
 
 
-@route("GET", "/os-snapshots", until=LAST, query=_PAGE)
-@route("GET", "/os-snapshots/detail", until=LAST, query=_PAGE)
+@route("GET", "/os-snapshots", until=LAST, query=_PAGE, returns={"snapshots": object})
+@route("GET", "/os-snapshots/detail", until=LAST, query=_PAGE, returns={"snapshots": object})
 def list_snapshots(request: Request) -> dict[str, Any]:
     return {"snapshots": request.store.read(lambda: [_snapshot(row) for row in _page(request, VolumeSnapshotRow)])}
 
 
-@route("GET", "/os-snapshots/<snapshot_id>", until=LAST)
+@route("GET", "/os-snapshots/<snapshot_id>", until=LAST, returns=_SNAPSHOT_RESPONSE)
 def show_snapshot(request: Request, snapshot_id: str) -> dict[str, Any]:
     return {"snapshot": _snapshot(request.store.read(lambda: snapshots.get(snapshot_id, request.context)))}
 
 
-@route("POST", "/os-snapshots", needs="member", until=LAST, body=_SNAPSHOT)
+@route("POST", "/os-snapshots", needs="member", until=LAST, body=_SNAPSHOT, returns={"snapshot": dict})
 def create_snapshot(request: Request) -> dict[str, Any]:
     body = request.body["snapshot"]
     with _compute_quota_errors():

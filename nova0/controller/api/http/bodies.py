@@ -42,12 +42,15 @@ def is_chunked(environ: Mapping[str, Any]) -> bool:
 
 
 def read_json(
-    environ: dict[str, Any], content_types: tuple[str, ...] = ("application/json",), most: int = JSON_MOST_BYTES
+    environ: dict[str, Any],
+    content_types: tuple[str, ...] = ("application/json",),
+    most: int = JSON_MOST_BYTES,
+    max_values: int = JSON_MOST_VALUES,
 ) -> Any:
     """The body as plain values, or None where there is none.
 
     ApiError: 413 over `most` bytes (declared, or received when chunked), 415 not one of `content_types`,
-    400 malformed, cut short, nested deeper than JSON_MOST_DEPTH or with more than JSON_MOST_VALUES values, 408 not
+    400 malformed, cut short, nested deeper than JSON_MOST_DEPTH or with more than `max_values` values, 408 not
     whole within JSON_WITHIN_S, 503 no room for so many bodies at once.
     """
     length = declared_length(environ)
@@ -65,12 +68,12 @@ def read_json(
     raw = _whole(environ, length, most)
     if not raw:
         return None
-    _check_tokens(raw)
+    _check_tokens(raw, max_values)
     try:
         value = msgspec.json.decode(raw)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise ApiError(400, f"The body is not valid JSON: {error}") from None
-    check_size(value)
+    check_size(value, max_values)
     if b"\\u0000" in raw:
         _refuse_nul(value, "body")
     return value
@@ -86,17 +89,17 @@ def _refuse_nul(value: Any, name: str) -> None:
             _refuse_nul(value[one], one)
 
 
-def _check_tokens(raw: bytes) -> None:
+def _check_tokens(raw: bytes, max_values: int) -> None:
     """ApiError 400 for a body that surely holds too much, before it is made into objects, which costs more."""
-    if sum(raw.count(sign) for sign in (b",", b"[", b"{")) <= JSON_MOST_VALUES:
+    if sum(raw.count(sign) for sign in (b",", b"[", b"{")) <= max_values:
         return  # those in texts are counted too: else they are looked at one by one
-    most = 3 * JSON_MOST_VALUES  # a value may have a name, and a sign before it
+    most = 3 * max_values  # a value may have a name, and a sign before it
     for count, _ in enumerate(_TOKEN.finditer(raw)):
         if count > most:
-            raise ApiError(400, f"The JSON body contains more than {JSON_MOST_VALUES} values.")
+            raise ApiError(400, f"The JSON body contains more than {max_values} values.")
 
 
-def check_size(value: Any) -> None:
+def check_size(value: Any, max_values: int = JSON_MOST_VALUES) -> None:
     """ApiError 400 where a decoded value holds too much. Looks no further than the bounds."""
     level, values = [value], 0
     for _ in range(JSON_MOST_DEPTH):
@@ -107,8 +110,8 @@ def check_size(value: Any) -> None:
             elif isinstance(one, list):
                 below += one
         values += len(below)
-        if values > JSON_MOST_VALUES:
-            raise ApiError(400, f"The JSON body contains more than {JSON_MOST_VALUES} values.")
+        if values > max_values:
+            raise ApiError(400, f"The JSON body contains more than {max_values} values.")
         if not below:
             return
         level = below

@@ -7,13 +7,13 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api import authentication
-from nova0.controller.api import validation as v
 from nova0.controller.api.http.bodies import JSON_MOST_BYTES
 from nova0.controller.api.identity import domains, projects
 from nova0.controller.api.identity.listing import collection
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.api.times import iso_micro_z
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import iso_micro_z
 from nova0.controller.identity import passwords
 from nova0.controller.identity.attributes import format_expiry
 from nova0.controller.identity.login import METHODS, RECEIPT_S, TRUST, MoreProofNeeded
@@ -71,6 +71,9 @@ _AUTH = v.obj(
     extra=True,
 )
 _NOCATALOG = {"nocatalog": v.TEXT}
+_ISSUE_RESPONSE = {201: {"token": dict}, 401: {"receipt": dict, "required_auth_methods": list}}
+_SHOW_CATALOG_RESPONSE = {"catalog": object, "links": {"self": str, "previous": None, "next": None}}
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
 
 
 def view(request: Request, identity: Identity, *, with_catalog: bool = True) -> dict[str, Any]:
@@ -149,7 +152,16 @@ def _shaped(value: dict[str, Any], shape: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-@route("POST", "/auth/tokens", needs="public", success=201, body=_AUTH, query=_NOCATALOG, also=(501,))
+@route(
+    "POST",
+    "/auth/tokens",
+    needs="public",
+    success=201,
+    body=_AUTH,
+    query=_NOCATALOG,
+    also=(501,),
+    returns=_ISSUE_RESPONSE,
+)
 def issue(request: Request) -> Answer:
     auth = _essential(request.body["auth"])
     request.body.clear()  # the log-in may have to wait, and shall hold little
@@ -209,22 +221,22 @@ def revoke(request: Request) -> None:
     service.revoke(request, _subject(request))
 
 
-@route("GET", "/auth/catalog", needs="any")
+@route("GET", "/auth/catalog", needs="any", returns=_SHOW_CATALOG_RESPONSE)
 def show_catalog(request: Request) -> dict[str, Any]:
     found = service.get_catalog(request)
     return {"catalog": found, "links": {"self": f"{request.prefix}/auth/catalog", "previous": None, "next": None}}
 
 
-@route("GET", "/auth/projects", needs="any")
+@route("GET", "/auth/projects", needs="any", returns=_LINKS_RESPONSE)
 def my_projects(request: Request) -> dict[str, Any]:
     return collection(request, "projects", [projects.view(request, row) for row in service.available_projects(request)])
 
 
-@route("GET", "/auth/domains", needs="any")
+@route("GET", "/auth/domains", needs="any", returns=_LINKS_RESPONSE)
 def my_domains(request: Request) -> dict[str, Any]:
     return collection(request, "domains", [domains.view(request, row) for row in service.available_domains(request)])
 
 
-@route("GET", "/auth/system", needs="any")
+@route("GET", "/auth/system", needs="any", returns=_LINKS_RESPONSE)
 def my_system(request: Request) -> dict[str, Any]:
     return collection(request, "system", [{"all": True}] if service.has_system_role(request) else [])

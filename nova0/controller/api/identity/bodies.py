@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, TypeVar
 
-from nova0.controller.api import validation as v
+from nova0.controller.formats import validation as v
 from nova0.controller.identity.attributes import Attributes
 
 A = TypeVar("A", bound=Attributes)

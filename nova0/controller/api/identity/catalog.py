@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import quote
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.identity.bodies import parse
 from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.api.versions.identity import document
+from nova0.controller.formats import validation as v
 from nova0.controller.identity import catalog as service_catalog
 from nova0.controller.identity.service import catalog as service
 
@@ -32,13 +32,15 @@ _FIELDS: dict[str, dict[str, Any]] = {
         "parent_region_id": REFERENCE,
     },
 }
+_VERSION_RESPONSE = {"version": {"id": str, "status": str, "updated": str, "links": list, "media-types": list}}
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
 
 
 def _body(kind: str, *required: str) -> dict[str, Any]:
     return v.wrapped(kind, _FIELDS[kind], list(required), extra=True)
 
 
-@route("GET", "/", needs="public")
+@route("GET", "/", needs="public", returns=_VERSION_RESPONSE)
 def version(request: Request) -> dict[str, Any]:
     return {"version": document(request)}
 
@@ -51,7 +53,7 @@ def _list(request: Request, kind: str, entries: list[service.Entry]) -> dict[str
     return collection(request, f"{kind}s", matching(request, [_view(request, kind, entry) for entry in entries]))
 
 
-@route("GET", "/services", needs="reader", query=filters("name", "type"))
+@route("GET", "/services", needs="reader", query=filters("name", "type"), returns=_LINKS_RESPONSE)
 def list_services(request: Request) -> dict[str, Any]:
     return _list(request, "service", service.list_services(request))
 
@@ -79,7 +81,13 @@ def delete_service(request: Request, id: str) -> None:
     service.delete_service(request, id)
 
 
-@route("GET", "/endpoints", needs="reader", query=filters("interface", "service_id", "region_id", "region"))
+@route(
+    "GET",
+    "/endpoints",
+    needs="reader",
+    query=filters("interface", "service_id", "region_id", "region"),
+    returns=_LINKS_RESPONSE,
+)
 def list_endpoints(request: Request) -> dict[str, Any]:
     return _list(request, "endpoint", service.list_endpoints(request))
 
@@ -106,7 +114,7 @@ def delete_endpoint(request: Request, id: str) -> None:
     service.delete_endpoint(request, id)
 
 
-@route("GET", "/regions", needs="any", query=filters("parent_region_id"))
+@route("GET", "/regions", needs="any", query=filters("parent_region_id"), returns=_LINKS_RESPONSE)
 def list_regions(request: Request) -> dict[str, Any]:
     return _list(request, "region", service.list_regions(request))
 

@@ -6,13 +6,13 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.identity import auth
 from nova0.controller.api.identity.bodies import parse
 from nova0.controller.api.identity.listing import REFERENCE, collection, filters, matching
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import CredentialRow
+from nova0.controller.formats import validation as v
 from nova0.controller.identity import credentials, signatures
 from nova0.controller.identity.service import credentials as service
 from nova0.system import cooperative
@@ -37,6 +37,11 @@ _REQUEST = {
 }
 _EC2_TOKEN = v.wrapped("credentials", _SIGNED | _REQUEST, list(_SIGNED), extra=True)
 _S3_TOKEN = v.wrapped("credentials", _SIGNED | {"token": v.LONG_TEXT}, [*_SIGNED, "token"], extra=True)
+_CREDENTIAL_RESPONSE = {"credential": {"blob": object, "links": {"self": str}}}
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
+_CREATE_EC2_RESPONSE = {
+    "credential": {"user_id": object, "tenant_id": object, "trust_id": None, "links": {"self": object}}
+}
 
 
 def _view(request: Request, row: CredentialRow) -> dict[str, Any]:
@@ -48,25 +53,25 @@ def _view(request: Request, row: CredentialRow) -> dict[str, Any]:
     )
 
 
-@route("POST", "/credentials", needs="any", success=201, body=_CREATE)
+@route("POST", "/credentials", needs="any", success=201, body=_CREATE, returns=_CREDENTIAL_RESPONSE)
 def create(request: Request) -> dict[str, Any]:
     wanted = parse(service.NewCredential, request.body["credential"])
     return {"credential": _view(request, service.create(request, wanted))}
 
 
-@route("GET", "/credentials", needs="any", query=filters("user_id", "type"))
+@route("GET", "/credentials", needs="any", query=filters("user_id", "type"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     rows = service.search(request, user_id=request.query.get("user_id"), type=request.query.get("type"))
     views = cooperative.each(lambda row: _view(request, row), rows)
     return collection(request, "credentials", matching(request, views))
 
 
-@route("GET", "/credentials/<id>", needs="any")
+@route("GET", "/credentials/<id>", needs="any", returns=_CREDENTIAL_RESPONSE)
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"credential": _view(request, service.get(request, id))}
 
 
-@route("PATCH", "/credentials/<id>", needs="any", body=_UPDATE)
+@route("PATCH", "/credentials/<id>", needs="any", body=_UPDATE, returns=_CREDENTIAL_RESPONSE)
 def update(request: Request, id: str) -> dict[str, Any]:
     """Its blob and attributes. An EC2 key is found by the access id that it was made with, as in Keystone."""
     wanted = parse(service.CredentialChanges, request.body["credential"])
@@ -91,17 +96,18 @@ def _ec2_view(request: Request, row: CredentialRow) -> dict[str, Any]:
     needs="any",
     success=201,
     body=v.obj({"tenant_id": v.NAME}, ["tenant_id"], extra=True),
+    returns=_CREATE_EC2_RESPONSE,
 )
 def create_ec2(request: Request, user_id: str) -> dict[str, Any]:
     return {"credential": _ec2_view(request, service.create_ec2(request, user_id, request.body["tenant_id"]))}
 
 
-@route("GET", "/users/<user_id>/credentials/OS-EC2", needs="any")
+@route("GET", "/users/<user_id>/credentials/OS-EC2", needs="any", returns=_LINKS_RESPONSE)
 def list_ec2(request: Request, user_id: str) -> dict[str, Any]:
     return collection(request, "credentials", [_ec2_view(request, row) for row in service.list_ec2(request, user_id)])
 
 
-@route("GET", "/users/<user_id>/credentials/OS-EC2/<id>", needs="any")
+@route("GET", "/users/<user_id>/credentials/OS-EC2/<id>", needs="any", returns=_CREATE_EC2_RESPONSE)
 def show_ec2(request: Request, user_id: str, id: str) -> dict[str, Any]:
     return {"credential": _ec2_view(request, service.get_ec2(request, user_id, id))}
 

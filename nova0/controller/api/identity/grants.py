@@ -11,6 +11,8 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.identity.service import grants as service
 
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
+
 
 def _routes(method: str, role_id: str, **how: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """One for each kind of actor and of target."""
@@ -42,7 +44,7 @@ def _parse(request: Request, ids: dict[str, str]) -> service.Grant:
     )
 
 
-@_routes("GET", "", needs="reader")
+@_routes("GET", "", needs="reader", returns=_LINKS_RESPONSE)
 def index(request: Request, **ids: str) -> dict[str, Any]:
     rows = service.list_roles(request, _parse(request, ids))
     return collection(request, "roles", [roles.view(request, row) for row in rows])

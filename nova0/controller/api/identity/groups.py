@@ -4,18 +4,22 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.identity import users
 from nova0.controller.api.identity.bodies import parse
 from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching, narrowed
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import GroupRow
+from nova0.controller.formats import validation as v
 from nova0.controller.identity.service import groups as service
 
 _FIELDS = {"name": v.NAME | {"maxLength": 64, "pattern": v.VISIBLE}, "description": DESCRIPTION, "domain_id": REFERENCE}
 _CREATE = v.wrapped("group", _FIELDS, ["name"], extra=True)
 _UPDATE = v.wrapped("group", _FIELDS, extra=True)
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
+_GROUP_RESPONSE = {
+    "group": {"id": object, "name": object, "domain_id": object, "description": object, "links": {"self": str}}
+}
 
 
 def view(request: Request, row: GroupRow) -> dict[str, Any]:
@@ -29,24 +33,24 @@ def view(request: Request, row: GroupRow) -> dict[str, Any]:
     }
 
 
-@route("GET", "/groups", needs="reader", query=filters("name", "domain_id"))
+@route("GET", "/groups", needs="reader", query=filters("name", "domain_id"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     rows = narrowed(request, service.visible(request))
     return collection(request, "groups", matching(request, [view(request, row) for row in rows]))
 
 
-@route("GET", "/groups/<group_id>", needs="reader")
+@route("GET", "/groups/<group_id>", needs="reader", returns=_GROUP_RESPONSE)
 def show(request: Request, group_id: str) -> dict[str, Any]:
     return {"group": view(request, service.get(request, group_id))}
 
 
-@route("POST", "/groups", needs="manager", success=201, body=_CREATE)
+@route("POST", "/groups", needs="manager", success=201, body=_CREATE, returns=_GROUP_RESPONSE)
 def create(request: Request) -> dict[str, Any]:
     wanted = parse(service.GroupAttributes, request.body["group"])
     return {"group": view(request, service.create(request, wanted))}
 
 
-@route("PATCH", "/groups/<group_id>", needs="manager", body=_UPDATE)
+@route("PATCH", "/groups/<group_id>", needs="manager", body=_UPDATE, returns=_GROUP_RESPONSE)
 def update(request: Request, group_id: str) -> dict[str, Any]:
     wanted = parse(service.GroupAttributes, request.body["group"])
     return {"group": view(request, service.update(request, group_id, wanted))}
@@ -57,13 +61,13 @@ def delete(request: Request, group_id: str) -> None:
     service.delete(request, group_id)
 
 
-@route("GET", "/groups/<group_id>/users", needs="reader", query=filters(*users.FILTERS))
+@route("GET", "/groups/<group_id>/users", needs="reader", query=filters(*users.FILTERS), returns=_LINKS_RESPONSE)
 def list_members(request: Request, group_id: str) -> dict[str, Any]:
     rows = narrowed(request, service.visible_members(request, group_id))
     return collection(request, "users", matching(request, [users.view(request, row) for row in rows]))
 
 
-@route("GET", "/users/<user_id>/groups", needs="any", query=filters("name", "domain_id"))
+@route("GET", "/users/<user_id>/groups", needs="any", query=filters("name", "domain_id"), returns=_LINKS_RESPONSE)
 def list_of_user(request: Request, user_id: str) -> dict[str, Any]:
     rows = narrowed(request, service.visible_of_user(request, user_id))
     return collection(request, "groups", matching(request, [view(request, row) for row in rows]))

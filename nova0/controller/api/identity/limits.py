@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import LimitRow
+from nova0.controller.formats import validation as v
 from nova0.controller.identity.service import limits as service
 
 _VALUE = {"type": "integer", "minimum": -1, "maximum": 0x7FFFFFFF}
@@ -18,6 +18,8 @@ _CHANGED = {"resource_limit": _VALUE, "description": DESCRIPTION}
 _OWN = _WHAT | _CHANGED | {"project_id": REFERENCE, "domain_id": REFERENCE}
 _VALUES = {"registered_limit": "default_limit", "limit": "resource_limit"}  # by kind
 _MODEL = {"name": "flat", "description": "Each project's limits are independent of the project hierarchy."}
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
+_REGISTERED_LIMIT_RESPONSE = {"registered_limit": {"region_id": object, "links": {"self": str}}}
 
 
 def _several(kind: str, fields: dict[str, Any]) -> dict[str, Any]:
@@ -40,29 +42,42 @@ def _view(request: Request, row: LimitRow) -> dict[str, Any]:
     }
 
 
-@route("GET", "/limits/model", needs="any")
+@route("GET", "/limits/model", needs="any", returns={"model": object})
 def model(request: Request) -> dict[str, Any]:
     return {"model": _MODEL}
 
 
-@route("GET", "/registered_limits", needs="any", query=filters(*_WHAT))
+@route("GET", "/registered_limits", needs="any", query=filters(*_WHAT), returns=_LINKS_RESPONSE)
 def list_registered(request: Request) -> dict[str, Any]:
     rows = service.list_registered(request)
     return collection(request, "registered_limits", matching(request, [_view(request, row) for row in rows]))
 
 
-@route("GET", "/registered_limits/<id>", needs="any")
+@route("GET", "/registered_limits/<id>", needs="any", returns=_REGISTERED_LIMIT_RESPONSE)
 def show_registered(request: Request, id: str) -> dict[str, Any]:
     return {"registered_limit": _view(request, service.get_registered(request, id))}
 
 
-@route("POST", "/registered_limits", needs="admin", success=201, body=_several("registered_limit", _REGISTERED))
+@route(
+    "POST",
+    "/registered_limits",
+    needs="admin",
+    success=201,
+    body=_several("registered_limit", _REGISTERED),
+    returns={"registered_limits": object},
+)
 def create_registered(request: Request) -> dict[str, Any]:
     rows = service.create_registered(request, [_parse(one) for one in request.body["registered_limits"]])
     return {"registered_limits": [_view(request, row) for row in rows]}
 
 
-@route("PATCH", "/registered_limits/<id>", needs="admin", body=v.wrapped("registered_limit", _REGISTERED))
+@route(
+    "PATCH",
+    "/registered_limits/<id>",
+    needs="admin",
+    body=v.wrapped("registered_limit", _REGISTERED),
+    returns={"registered_limit": object},
+)
 def update_registered(request: Request, id: str) -> dict[str, Any]:
     row = service.update_registered(request, id, _parse(request.body["registered_limit"]))
     return {"registered_limit": _view(request, row)}
@@ -73,24 +88,24 @@ def delete_registered(request: Request, id: str) -> None:
     service.delete_registered(request, id)
 
 
-@route("GET", "/limits", needs="any", query=filters(*_WHAT, "project_id", "domain_id"))
+@route("GET", "/limits", needs="any", query=filters(*_WHAT, "project_id", "domain_id"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     rows = service.search(request, request.query.get("project_id"))
     return collection(request, "limits", matching(request, [_view(request, row) for row in rows]))
 
 
-@route("GET", "/limits/<id>", needs="any")
+@route("GET", "/limits/<id>", needs="any", returns={"limit": {"region_id": object, "links": {"self": str}}})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"limit": _view(request, service.get(request, id))}
 
 
-@route("POST", "/limits", needs="admin", success=201, body=_several("limit", _OWN))
+@route("POST", "/limits", needs="admin", success=201, body=_several("limit", _OWN), returns={"limits": object})
 def create(request: Request) -> dict[str, Any]:
     rows = service.create(request, [_parse(one) for one in request.body["limits"]])
     return {"limits": [_view(request, row) for row in rows]}
 
 
-@route("PATCH", "/limits/<id>", needs="admin", body=v.wrapped("limit", _CHANGED))
+@route("PATCH", "/limits/<id>", needs="admin", body=v.wrapped("limit", _CHANGED), returns={"limit": object})
 def update(request: Request, id: str) -> dict[str, Any]:
     row = service.update(request, id, _parse(request.body["limit"]))
     return {"limit": _view(request, row)}

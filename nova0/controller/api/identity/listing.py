@@ -8,11 +8,11 @@ from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import seconds_of
 from nova0.controller.db.sql.pages import all_of
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import seconds_of
 
 TEXT = v.LONG_TEXT
 DESCRIPTION = {**v.LONG_TEXT, "type": ["string", "null"]}

@@ -6,7 +6,6 @@ from typing import Any
 from urllib.parse import quote
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.http import connections
 from nova0.controller.api.identity import domains
 from nova0.controller.api.identity.bodies import IMMUTABLE, parse
@@ -24,6 +23,7 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.db.sql.joined import TAG_FILTERS
+from nova0.controller.formats import validation as v
 from nova0.controller.identity.service import projects as service
 
 _FIELDS = {
@@ -38,6 +38,21 @@ _FIELDS = {
 }
 _CREATE = v.wrapped("project", _FIELDS, ["name"], extra=True)
 _UPDATE = v.wrapped("project", _FIELDS, extra=True)
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
+_PROJECT_RESPONSE = {
+    "project": {
+        "id": object,
+        "name": object,
+        "domain_id": object,
+        "parent_id": object,
+        "is_domain": object,
+        "description": object,
+        "enabled": object,
+        "tags": object,
+        "options": object,
+        "links": {"self": str},
+    }
+}
 
 
 def view(request: Request, row: ProjectRow | DomainRow) -> dict[str, Any]:
@@ -59,6 +74,7 @@ def view(request: Request, row: ProjectRow | DomainRow) -> dict[str, Any]:
     "/projects",
     needs="reader",
     query=filters("name", "domain_id", "enabled", "parent_id", "is_domain") | {name: TEXT for name in TAG_FILTERS},
+    returns=_LINKS_RESPONSE,
 )
 def index(request: Request) -> dict[str, Any]:
     visible = service.visible(request)
@@ -73,7 +89,9 @@ def index(request: Request) -> dict[str, Any]:
 _FAMILY = ("parents_as_ids", "parents_as_list", "subtree_as_ids", "subtree_as_list")
 
 
-@route("GET", "/projects/<project_id>", needs="any", query={name: TEXT for name in _FAMILY})
+@route(
+    "GET", "/projects/<project_id>", needs="any", query={name: TEXT for name in _FAMILY}, returns={"project": object}
+)
 def show(request: Request, project_id: str) -> dict[str, Any]:
     """The lists have only those on which the caller has a role, as Keystone's."""
     parents, subtree = _detail(request, "parents"), _detail(request, "subtree")
@@ -110,13 +128,13 @@ def _nested(top: str, parents: dict[str, str | None]) -> dict[str, Any] | None:
     return inside(top)
 
 
-@route("POST", "/projects", needs="manager", success=201, body=_CREATE)
+@route("POST", "/projects", needs="manager", success=201, body=_CREATE, returns=_PROJECT_RESPONSE)
 def create(request: Request) -> dict[str, Any]:
     wanted = parse(service.ProjectAttributes, request.body["project"])
     return {"project": view(request, service.create(request, wanted))}
 
 
-@route("PATCH", "/projects/<project_id>", needs="manager", body=_UPDATE)
+@route("PATCH", "/projects/<project_id>", needs="manager", body=_UPDATE, returns=_PROJECT_RESPONSE)
 def update(request: Request, project_id: str) -> dict[str, Any]:
     wanted = parse(service.ProjectAttributes, request.body["project"])
     return {"project": view(request, service.update(request, project_id, wanted))}
@@ -134,12 +152,18 @@ def delete(request: Request, project_id: str) -> None:
     service.delete(request, project_id, sleep=sleep)
 
 
-@route("GET", "/projects/<project_id>/tags", needs="any")
+@route("GET", "/projects/<project_id>/tags", needs="any", returns={"tags": object})
 def list_tags(request: Request, project_id: str) -> dict[str, Any]:
     return {"tags": service.list_tags(request, project_id)}
 
 
-@route("PUT", "/projects/<project_id>/tags", needs="manager", body=v.obj({"tags": service.TAGS}, ["tags"]))
+@route(
+    "PUT",
+    "/projects/<project_id>/tags",
+    needs="manager",
+    body=v.obj({"tags": service.TAGS}, ["tags"]),
+    returns={"tags": list},
+)
 def replace_tags(request: Request, project_id: str) -> dict[str, Any]:
     return {"tags": service.replace_tags(request, project_id, request.body["tags"])}
 
@@ -154,7 +178,7 @@ def has_tag(request: Request, project_id: str, tag: str) -> None:
     service.check_tag(request, project_id, tag)
 
 
-@route("PUT", "/projects/<project_id>/tags/<tag>", needs="manager", success=201)
+@route("PUT", "/projects/<project_id>/tags/<tag>", needs="manager", success=201, returns=None)
 def add_tag(request: Request, project_id: str, tag: str) -> Answer:
     service.add_tag(request, project_id, tag)
     return Answer(None, headers={"Location": f"{request.prefix}/projects/{project_id}/tags/{quote(tag)}"})

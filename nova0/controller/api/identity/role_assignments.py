@@ -15,9 +15,16 @@ from nova0.system import cooperative
 _INHERITED = "OS-INHERIT:inherited_to"
 _FILTERS = ("user.id", "group.id", "role.id", "scope.project.id", "scope.domain.id", "scope.system")
 _WORDS = ("effective", "include_names", "include_subtree", f"scope.{_INHERITED}")
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
 
 
-@route("GET", "/role_assignments", needs="reader", query={name: TEXT for name in _FILTERS + _WORDS})
+@route(
+    "GET",
+    "/role_assignments",
+    needs="reader",
+    query={name: TEXT for name in _FILTERS + _WORDS},
+    returns=_LINKS_RESPONSE,
+)
 def index(request: Request) -> dict[str, Any]:
     query, effective = request.query, flag(request, "effective")
     if query.get("group.id") and (query.get("user.id") or effective):

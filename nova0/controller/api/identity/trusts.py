@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.identity import roles
 from nova0.controller.api.identity.bodies import parse
 from nova0.controller.api.identity.listing import REFERENCE, ROLES, collection, filters
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.api.times import iso_micro_z
 from nova0.controller.db.identity_tables import RoleRow, TrustRow
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import iso_micro_z
 from nova0.controller.identity.service import trusts as service
 
 _PARTIES = ("trustor_user_id", "trustee_user_id")
@@ -27,6 +27,7 @@ _FIELDS = {
     "redelegated_trust_id": v.missing("trust redelegation"),
 }
 _CREATE = v.wrapped("trust", _FIELDS, [*_PARTIES, "impersonation"], extra=True)
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
 
 
 def _view(request: Request, row: TrustRow, delegated: list[RoleRow]) -> dict[str, Any]:
@@ -43,7 +44,7 @@ def _view(request: Request, row: TrustRow, delegated: list[RoleRow]) -> dict[str
     }
 
 
-@route("POST", "/OS-TRUST/trusts", needs="any", success=201, body=_CREATE)
+@route("POST", "/OS-TRUST/trusts", needs="any", success=201, body=_CREATE, returns={"trust": object})
 def create(request: Request) -> dict[str, Any]:
     wanted = parse(
         service.TrustAttributes,
@@ -55,24 +56,24 @@ def create(request: Request) -> dict[str, Any]:
     return {"trust": _view(request, *service.create(request, wanted))}
 
 
-@route("GET", "/OS-TRUST/trusts", needs="any", query=filters(*_PARTIES))
+@route("GET", "/OS-TRUST/trusts", needs="any", query=filters(*_PARTIES), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     """Those that are used up or over, too, so that they can be deleted."""
     found = service.search(request, **{key: request.query.get(key) for key in _PARTIES})
     return collection(request, "trusts", [_view(request, *trust) for trust in found])
 
 
-@route("GET", "/OS-TRUST/trusts/<trust_id>", needs="any")
+@route("GET", "/OS-TRUST/trusts/<trust_id>", needs="any", returns={"trust": dict})
 def show(request: Request, trust_id: str) -> dict[str, Any]:
     return {"trust": _view(request, *service.get(request, trust_id))}
 
 
-@route("GET", "/OS-TRUST/trusts/<trust_id>/roles", needs="any")
+@route("GET", "/OS-TRUST/trusts/<trust_id>/roles", needs="any", returns=_LINKS_RESPONSE)
 def list_roles(request: Request, trust_id: str) -> dict[str, Any]:
     return collection(request, "roles", [roles.view(request, row) for row in service.list_roles(request, trust_id)])
 
 
-@route("GET", "/OS-TRUST/trusts/<trust_id>/roles/<role_id>", needs="any")
+@route("GET", "/OS-TRUST/trusts/<trust_id>/roles/<role_id>", needs="any", returns={"role": object})
 def show_role(request: Request, trust_id: str, role_id: str) -> dict[str, Any]:
     return {"role": roles.view(request, service.get_role(request, trust_id, role_id))}
 

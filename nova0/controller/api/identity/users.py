@@ -6,7 +6,6 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.api import authentication
-from nova0.controller.api import validation as v
 from nova0.controller.api.identity import projects
 from nova0.controller.api.identity.bodies import parse
 from nova0.controller.api.identity.listing import (
@@ -20,6 +19,7 @@ from nova0.controller.api.identity.listing import (
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import UserRow
+from nova0.controller.formats import validation as v
 from nova0.controller.identity import passwords
 from nova0.controller.identity.attributes import format_expiry
 from nova0.controller.identity.service import users as service
@@ -55,6 +55,7 @@ _FIELDS = {
 _CREATE = v.wrapped("user", _FIELDS, ["name"], extra=True)
 _UPDATE = v.wrapped("user", _FIELDS, extra=True)
 _CHANGE = v.wrapped("user", {"password": _PASSWORD, "original_password": _PASSWORD}, ["password", "original_password"])
+_LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
 
 
 def view(request: Request, row: UserRow) -> dict[str, Any]:
@@ -74,25 +75,31 @@ def view(request: Request, row: UserRow) -> dict[str, Any]:
     return shown
 
 
-@route("GET", "/users", needs="reader", query=filters(*FILTERS, "default_project_id", *_FEDERATION_FILTERS))
+@route(
+    "GET",
+    "/users",
+    needs="reader",
+    query=filters(*FILTERS, "default_project_id", *_FEDERATION_FILTERS),
+    returns=_LINKS_RESPONSE,
+)
 def index(request: Request) -> dict[str, Any]:
     """A project's manager finds one of its domain whose name it knows."""
     rows = narrowed(request, service.visible(request, request.query.get("name")))
     return collection(request, "users", matching(request, [view(request, row) for row in rows]))
 
 
-@route("GET", "/users/<user_id>", needs="any")
+@route("GET", "/users/<user_id>", needs="any", returns={"user": dict})
 def show(request: Request, user_id: str) -> dict[str, Any]:
     return {"user": view(request, service.get(request, user_id))}
 
 
-@route("POST", "/users", needs="manager", success=201, body=_CREATE)
+@route("POST", "/users", needs="manager", success=201, body=_CREATE, returns={"user": dict})
 def create(request: Request) -> dict[str, Any]:
     wanted = parse(service.UserAttributes, request.body["user"], "federated")
     return {"user": view(request, service.create(request, wanted))}
 
 
-@route("PATCH", "/users/<user_id>", needs="manager", body=_UPDATE)
+@route("PATCH", "/users/<user_id>", needs="manager", body=_UPDATE, returns={"user": dict})
 def update(request: Request, user_id: str) -> dict[str, Any]:
     wanted = parse(service.UserAttributes, request.body["user"], "federated")
     return {"user": view(request, service.update(request, user_id, wanted))}
@@ -111,7 +118,13 @@ def change_password(request: Request, user_id: str) -> None:
     service.change_password(request, user_id, old=old, new=new, judge=partial(authentication.judged, request))
 
 
-@route("GET", "/users/<user_id>/projects", needs="any", query=filters("name", "domain_id", "enabled"))
+@route(
+    "GET",
+    "/users/<user_id>/projects",
+    needs="any",
+    query=filters("name", "domain_id", "enabled"),
+    returns=_LINKS_RESPONSE,
+)
 def list_projects(request: Request, user_id: str) -> dict[str, Any]:
     rows = service.list_projects(request, user_id)
     return collection(request, "projects", matching(request, [projects.view(request, row) for row in rows]))

@@ -67,7 +67,14 @@ def _blocks(request: Request, length: int | None) -> Iterator[bytes]:
         raise mismatch
 
 
-@route("GET", "/images/<image_id>/file", needs="reader", also=(204, 206, 416, 507), gives=_BYTES)
+@route(
+    "GET",
+    "/images/<image_id>/file",
+    needs="reader",
+    also=(204, 206, 416, 507),
+    gives=_BYTES,
+    returns={200: object, 206: object, 204: None},
+)
 def download(request: Request, image_id: str) -> Answer:
     row = service.get_downloadable(request, image_id)
     if row is None:

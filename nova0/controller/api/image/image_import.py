@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.image import download
 from nova0.controller.image.service import imports as service
 from nova0.controller.image.service.stores import STORE_FIELD
@@ -26,7 +26,7 @@ _IMPORT = v.obj(
 )
 
 
-@route("POST", "/images/<image_id>/import", needs="member", success=202, body=_IMPORT)
+@route("POST", "/images/<image_id>/import", needs="member", success=202, body=_IMPORT, returns=None)
 def start(request: Request, image_id: str) -> Answer:
     body = request.body
     service.start(

@@ -30,7 +30,7 @@ def create(request: Request) -> Answer:
     return Answer(views.view(row), headers=headers)
 
 
-@route("GET", "/images", needs="reader", query_open=True)
+@route("GET", "/images", needs="reader", query_open=True, returns={"images": object})
 def index(request: Request) -> dict[str, Any]:
     return search.page(request)
 

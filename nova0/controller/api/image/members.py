@@ -5,15 +5,29 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageMemberRow
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import iso_z
 from nova0.controller.image.service import members as service
 
 _ADD = v.obj({"member": v.NAME}, ["member"])
 _DECIDE = v.obj({"status": {"enum": ["pending", "accepted", "rejected"]}, "member": v.NAME}, ["status"])
+_MEMBERS_RESPONSE = {
+    "members": [
+        {"image_id": object, "member_id": object, "status": object, "created_at": str, "updated_at": str, "schema": str}
+    ],
+    "schema": str,
+}
+_SHOW_RESPONSE = {
+    "image_id": object,
+    "member_id": object,
+    "status": object,
+    "created_at": str,
+    "updated_at": str,
+    "schema": str,
+}
 
 
 def view(row: ImageMemberRow) -> dict[str, Any]:
@@ -27,22 +41,22 @@ def view(row: ImageMemberRow) -> dict[str, Any]:
     }
 
 
-@route("GET", "/images/<image_id>/members", needs="reader")
+@route("GET", "/images/<image_id>/members", needs="reader", returns=_MEMBERS_RESPONSE)
 def index(request: Request, image_id: str) -> dict[str, Any]:
     return {"members": [view(row) for row in service.of_image(request, image_id)], "schema": "/v2/schemas/members"}
 
 
-@route("GET", "/images/<image_id>/members/<member_id>", needs="reader")
+@route("GET", "/images/<image_id>/members/<member_id>", needs="reader", returns=_SHOW_RESPONSE)
 def show(request: Request, image_id: str, member_id: str) -> dict[str, Any]:
     return view(service.get(request, image_id, member_id))
 
 
-@route("POST", "/images/<image_id>/members", needs="member", body=_ADD)
+@route("POST", "/images/<image_id>/members", needs="member", body=_ADD, returns=_SHOW_RESPONSE)
 def add(request: Request, image_id: str) -> dict[str, Any]:
     return view(service.add(request, image_id, request.body["member"]))
 
 
-@route("PUT", "/images/<image_id>/members/<member_id>", needs="member", body=_DECIDE)
+@route("PUT", "/images/<image_id>/members/<member_id>", needs="member", body=_DECIDE, returns=_SHOW_RESPONSE)
 def decide(request: Request, image_id: str, member_id: str) -> dict[str, Any]:
     """The member's word, not the owner's. Clients send its id in the body, too."""
     if request.body.get("member", member_id) != member_id:

@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.image import metadef_schemas as schemas
 from nova0.controller.api.image import metadef_views as views
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.api.times import iso_z
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import iso_z
 from nova0.controller.image.service import namespaces as service
 from nova0.controller.image.standard_namespaces import RESOURCE_TYPES
 from nova0.system import cooperative
@@ -20,6 +20,8 @@ from nova0.system import cooperative
 ALL = "/metadefs/namespaces"
 ONE = f"{ALL}/<namespace>"
 _QUERY = paging.SORTED_QUERY | {"visibility": schemas.VISIBILITY, "resource_types": v.LONG_TEXT}
+_SHOW_RESPONSE = {"created_at": object, "updated_at": object, "self": object, "schema": object}
+_RESOURCE_TYPES_RESPONSE = {"resource_types": [{"name": object, "created_at": object, "updated_at": object}]}
 
 
 @route("GET", ALL, query=_QUERY)
@@ -33,7 +35,7 @@ def index(request: Request) -> dict[str, Any]:
     return views.page(request, "namespaces", "namespace", cooperative.each(views.brief, rows))
 
 
-@route("GET", ONE, query={"resource_type": v.TEXT})
+@route("GET", ONE, query={"resource_type": v.TEXT}, returns=_SHOW_RESPONSE)
 def show(request: Request, namespace: str) -> dict[str, Any]:
     row = service.get(request, namespace)
     return views.full(row, views.prefix_of(request, row))
@@ -49,7 +51,7 @@ def create(request: Request) -> Answer:
     return Answer(shown, headers={"Location": request.prefix + shown["self"].removeprefix("/v2")})
 
 
-@route("PUT", ONE, needs="admin", body=schemas.NAMESPACE)
+@route("PUT", ONE, needs="admin", body=schemas.NAMESPACE, returns=_SHOW_RESPONSE)
 def update(request: Request, namespace: str) -> dict[str, Any]:
     """Its own attributes are replaced; its parts stay, for they have their own calls."""
     return views.full(service.update(request, namespace, _parse(request.body)))
@@ -64,7 +66,7 @@ def delete(request: Request, namespace: str) -> None:
     service.delete(request, namespace)
 
 
-@route("GET", "/metadefs/resource_types")
+@route("GET", "/metadefs/resource_types", returns=_RESOURCE_TYPES_RESPONSE)
 def resource_types(request: Request) -> dict[str, Any]:
     """The usual ones, and every other that a namespace is associated with."""
     since = dict.fromkeys(RESOURCE_TYPES, iso_z(0))

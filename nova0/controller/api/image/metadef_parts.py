@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.image import metadef_schemas as schemas
 from nova0.controller.api.image import metadef_views as views
 from nova0.controller.api.image.metadef_namespaces import ONE
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.image.service import namespaces as service
 
 
@@ -24,7 +24,7 @@ def _add(request: Request, namespace: str, sent: dict[str, Any]) -> dict[str, An
     return views.part(service.add_parts(request, namespace, kind, [views.parse_part(sent)]), kind, sent["name"])
 
 
-@route("GET", f"{ONE}/properties")
+@route("GET", f"{ONE}/properties", returns={"properties": dict, "schema": str})
 def properties(request: Request, namespace: str) -> dict[str, Any]:
     shown = views.parts(service.get(request, namespace), "properties")
     return {"properties": {one["name"]: one for one in shown}, "schema": "/v2/schemas/metadefs/properties"}
@@ -64,7 +64,7 @@ def create_tag(request: Request, namespace: str, name: str) -> dict[str, Any]:
     return _add(request, namespace, {"name": name})
 
 
-@route("POST", f"{ONE}/tags", needs="admin", success=201, body=schemas.TAGS)
+@route("POST", f"{ONE}/tags", needs="admin", success=201, body=schemas.TAGS, returns={"tags": list})
 def create_tags(request: Request, namespace: str) -> dict[str, Any]:
     """In place of those that are there, unless a header asks to append."""
     tags = [views.parse_part(one) for one in request.body["tags"]]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.image.schemas import listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.image.metadefs import PARTS
 
 NAME = {"type": "string", "minLength": 1, "maxLength": 80, "pattern": r"[^\x00-\x1f\x7f/]*"}  # a part of a path
@@ -84,7 +84,7 @@ _SERVED = {
 }
 
 
-@route("GET", "/schemas/metadefs/<name>", needs="any")
+@route("GET", "/schemas/metadefs/<name>", needs="any", returns={"name": object})
 def show(request: Request, name: str) -> dict[str, Any]:
     if name not in _SERVED:
         raise errors.NotFound.of("Schema", name)

@@ -9,8 +9,8 @@ from nova0.controller.api import paging
 from nova0.controller.api.image import views
 from nova0.controller.api.image.metadef_schemas import READ_ONLY
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import NamespaceRow
+from nova0.controller.formats.times import iso_z
 from nova0.controller.image import metadefs
 from nova0.controller.image.service.namespaces import ASSOCIATIONS, Part
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.image import views
-from nova0.controller.api.keywords import shown
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.keywords import shown
 from nova0.controller.image import fields
 from nova0.controller.image.service import images as service
 

@@ -17,6 +17,9 @@ _TYPES: dict[str, dict[str, Any]] = {
     "size": {"type": ["null", "integer"], "readOnly": True},
     "virtual_size": {"type": ["null", "integer"], "readOnly": True},
 }
+_IMAGE_RESPONSE = {"name": str, "properties": object, "additionalProperties": {"type": str}, "links": list}
+_IMAGES_RESPONSE = {"name": object, "properties": dict, "links": list}
+_MEMBERS_RESPONSE = {"name": str, "properties": {"members": {"type": str, "items": object}, "schema": {"type": str}}}
 
 
 def _image() -> dict[str, Any]:
@@ -66,12 +69,12 @@ def listing(name: str, item: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-@route("GET", "/schemas/image", needs="any")
+@route("GET", "/schemas/image", needs="any", returns=_IMAGE_RESPONSE)
 def image(request: Request) -> dict[str, Any]:
     return _image()
 
 
-@route("GET", "/schemas/images", needs="any")
+@route("GET", "/schemas/images", needs="any", returns=_IMAGES_RESPONSE)
 def images(request: Request) -> dict[str, Any]:
     return listing("images", _image())
 
@@ -81,7 +84,7 @@ def task(request: Request) -> dict[str, Any]:
     return _TASK
 
 
-@route("GET", "/schemas/tasks", needs="any")
+@route("GET", "/schemas/tasks", needs="any", returns=_IMAGES_RESPONSE)
 def task_list(request: Request) -> dict[str, Any]:
     return listing("tasks", _TASK)
 
@@ -91,7 +94,7 @@ def member(request: Request) -> dict[str, Any]:
     return _MEMBER
 
 
-@route("GET", "/schemas/members", needs="any")
+@route("GET", "/schemas/members", needs="any", returns=_MEMBERS_RESPONSE)
 def members(request: Request) -> dict[str, Any]:
     return {
         "name": "members",

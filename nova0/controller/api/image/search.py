@@ -12,12 +12,12 @@ from peewee import fn
 
 from nova0.controller import errors
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.image.views import length, page_links, view
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import seconds_of
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.sql.pages import FALSE, Order, Position, all_of
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import seconds_of
 from nova0.controller.image.service import images as service
 from nova0.controller.numbers import whole
 from nova0.system import cooperative

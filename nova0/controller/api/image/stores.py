@@ -9,6 +9,8 @@ from nova0.controller.api.resource import route
 from nova0.controller.image.service import stores as service
 from nova0.controller.image.stores import enabled
 
+_STORES_RESPONSE = {"stores": [{"id": object, "description": object}]}
+
 
 def _view(name: str) -> dict[str, Any]:
     kind = enabled.KINDS[name]
@@ -16,12 +18,12 @@ def _view(name: str) -> dict[str, Any]:
     return {"id": name, "description": kind.description} | {mark: "true" for mark, holds in marks.items() if holds}
 
 
-@route("GET", "/info/stores", needs="any")
+@route("GET", "/info/stores", needs="any", returns=_STORES_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     return {"stores": [_view(name) for name in enabled.names()]}
 
 
-@route("GET", "/info/stores/detail", needs="admin")
+@route("GET", "/info/stores/detail", needs="admin", returns=_STORES_RESPONSE)
 def detail(request: Request) -> dict[str, Any]:
     found = service.details(request)
     more = {one.name: {"type": one.name, "weight": 0, "properties": one.properties()} for one in found}

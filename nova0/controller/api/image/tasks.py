@@ -6,19 +6,57 @@ from typing import Any, NoReturn
 
 from nova0.controller import errors
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.image import views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageTaskRow
 from nova0.controller.db.sql.pages import Order
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import iso_z
 from nova0.controller.image.service import imports as service
 from nova0.system import cooperative
 
 PAGE = 100
 STATUS = {"type": "string", "enum": ["pending", "processing", "success", "failure"]}
 _FILTERS = {"type": v.TEXT, "status": STATUS}
+_SHOW_RESPONSE = {
+    "id": object,
+    "type": object,
+    "status": object,
+    "owner": object,
+    "created_at": object,
+    "updated_at": object,
+    "self": object,
+    "schema": object,
+    "image_id": object,
+    "user_id": object,
+    "request_id": object,
+    "input": object,
+    "result": ({"image_id": object}, None),
+    "message": object,
+    "expires_at": None,
+}
+_TASKS_RESPONSE = {
+    "tasks": [
+        {
+            "id": object,
+            "type": object,
+            "status": object,
+            "owner": object,
+            "created_at": object,
+            "updated_at": object,
+            "self": object,
+            "schema": object,
+            "image_id": object,
+            "user_id": object,
+            "request_id": object,
+            "input": object,
+            "result": ({"image_id": object}, None),
+            "message": object,
+            "expires_at": None,
+        }
+    ]
+}
 
 
 def _brief(row: ImageTaskRow) -> dict[str, Any]:
@@ -46,7 +84,7 @@ def _full(row: ImageTaskRow) -> dict[str, Any]:
     }
 
 
-@route("GET", "/tasks", needs="reader", query=paging.SORTED_QUERY | _FILTERS)
+@route("GET", "/tasks", needs="reader", query=paging.SORTED_QUERY | _FILTERS, returns={"tasks": object})
 def index(request: Request) -> dict[str, Any]:
     query, table = request.query, ImageTaskRow
     limit = paging.limit_of(query, PAGE)
@@ -61,7 +99,7 @@ def index(request: Request) -> dict[str, Any]:
     return {"tasks": cooperative.each(_brief, rows)} | views.page_links(request, "tasks", marker)
 
 
-@route("GET", "/tasks/<task_id>", needs="reader")
+@route("GET", "/tasks/<task_id>", needs="reader", returns=_SHOW_RESPONSE)
 def show(request: Request, task_id: str) -> dict[str, Any]:
     return _full(service.get_task(request, task_id))
 
@@ -74,6 +112,6 @@ def create(request: Request) -> NoReturn:
     )
 
 
-@route("GET", "/images/<image_id>/tasks", needs="reader")
+@route("GET", "/images/<image_id>/tasks", needs="reader", returns=_TASKS_RESPONSE)
 def of_image(request: Request, image_id: str) -> dict[str, Any]:
     return {"tasks": [_full(row) for row in service.tasks_of_image(request, image_id)]}

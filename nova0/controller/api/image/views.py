@@ -6,8 +6,8 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import iso_z
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.formats.times import iso_z
 from nova0.controller.image.fields import BASE
 
 

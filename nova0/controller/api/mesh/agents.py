@@ -14,22 +14,31 @@ from nova0.metrics import CONTENT_TYPE, Family, render
 from nova0.system.threads import offload
 
 _OF_AGENT = {"agent": AGENT}
+_NODES_RESPONSE = {"nodes": [{"node": object, "links": object, "error": object}]}
 
 
-@route("GET", "/agents", needs="admin")
+@route("GET", "/agents", needs="admin", returns={"agents": object})
 def members(request: Request) -> dict[str, Any]:
     """Every node as this controller sees it: node, host, roles, topics, address, version, status, load ..."""
     return {"agents": mesh_of(request).members()}
 
 
-@route("GET", "/links", needs="admin")
+@route("GET", "/links", needs="admin", returns=_NODES_RESPONSE)
 def links(request: Request) -> dict[str, Any]:
     """Every node is asked whom it has dialled; one that does not answer is there with the reason."""
     answers = mesh_of(request).links()
     return {"nodes": [{"node": one["node"], "links": one["answer"], "error": one["error"]} for one in answers]}
 
 
-@route("GET", "/surfaces", needs="admin", query=_OF_AGENT, query_strict="2.1", also=MESH_ERRORS)
+@route(
+    "GET",
+    "/surfaces",
+    needs="admin",
+    query=_OF_AGENT,
+    query_strict="2.1",
+    also=MESH_ERRORS,
+    returns={"surfaces": object},
+)
 def surfaces(request: Request) -> dict[str, Any]:
     """Methods with types, units, timeouts and callers: of one agent, or of every topic there is, listed once."""
     mesh = mesh_of(request)

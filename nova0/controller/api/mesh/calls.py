@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 
 from nova0 import log
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import validation as v
 from nova0.controller.services import Mesh
 
 LOG = logging.getLogger(__name__)

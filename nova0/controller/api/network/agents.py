@@ -6,12 +6,12 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import agents as service
 
 RESOURCE = Resource(
@@ -51,12 +51,12 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page_in_memory(request, "agents", [view(one) for one in service.visible(request)])
 
 
-@route("GET", "/agents/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/agents/<id>", needs="reader", query=listing.FIELDS, returns={"agent": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"agent": listing.only_fields(request, view(service.get(request, id)))}
 
 
-@route("PUT", "/agents/<id>", needs="admin", takes=listing.body("agent", _UPDATE))
+@route("PUT", "/agents/<id>", needs="admin", takes=listing.body("agent", _UPDATE), returns={"agent": dict})
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "agent", _UPDATE)
     return {"agent": view(service.update(request, id, listing.parse(service.AgentChanges, item)))}

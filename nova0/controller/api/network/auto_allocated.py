@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import auto_allocated as service
 
 RESOURCE = Resource(
@@ -22,9 +22,16 @@ RESOURCE = Resource(
 )
 
 _PROJECT = v.obj({"project_id": listing.DESCRIBED["name"]})
+_AUTO_ALLOCATED_TOPOLOGY_RESPONSE = {"auto_allocated_topology": {"id": str, "project_id": str, "tenant_id": str}}
 
 
-@route("GET", "/auto-allocated-topology/<project_id>", needs="member", query=listing.FIELDS)
+@route(
+    "GET",
+    "/auto-allocated-topology/<project_id>",
+    needs="member",
+    query=listing.FIELDS,
+    returns=_AUTO_ALLOCATED_TOPOLOGY_RESPONSE,
+)
 def get_or_make(request: Request, project_id: str) -> dict[str, Any]:
     """With fields=dry-run nothing is made."""
     v.check(_PROJECT, {"project_id": project_id})

@@ -22,7 +22,14 @@ RESOURCE = Resource(
 )
 
 
-@route("GET", "/availability_zones", needs="any", query=listing.query("resource", "state"), query_strict="2.1")
+@route(
+    "GET",
+    "/availability_zones",
+    needs="any",
+    query=listing.query("resource", "state"),
+    query_strict="2.1",
+    returns={"availability_zones": list},
+)
 def index(request: Request) -> dict[str, Any]:
     zones = [{"name": "nova", "resource": kind, "state": "available"} for kind in ("network", "router")]
     return {"availability_zones": listing.among(request, zones)}

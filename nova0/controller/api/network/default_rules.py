@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network import security_group_rules as rules
 from nova0.controller.api.network.resources import Resource
@@ -12,6 +11,7 @@ from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import DefaultRuleRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import groups
 from nova0.controller.network.service import default_rules as service
 
@@ -31,6 +31,7 @@ _CREATE = v.obj(
     ["direction"],
 )
 _FILTERS = listing.columns(DefaultRuleRow, *service.COLUMNS) | {"remote_address_group_id": None}
+_DEFAULT_SECURITY_GROUP_RULE_RESPONSE = {"default_security_group_rule": {"remote_address_group_id": None}}
 
 
 def view(row: DefaultRuleRow) -> dict[str, Any]:
@@ -43,12 +44,25 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "default_security_group_rules", selected, _FILTERS, lambda rows: map(view, rows))
 
 
-@route("GET", "/default-security-group-rules/<id>", needs="reader", query=listing.FIELDS)
+@route(
+    "GET",
+    "/default-security-group-rules/<id>",
+    needs="reader",
+    query=listing.FIELDS,
+    returns={"default_security_group_rule": object},
+)
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"default_security_group_rule": listing.only_fields(request, view(service.get(request, id)))}
 
 
-@route("POST", "/default-security-group-rules", needs="admin", success=201, takes=listing.body(RESOURCE.name, _CREATE))
+@route(
+    "POST",
+    "/default-security-group-rules",
+    needs="admin",
+    success=201,
+    takes=listing.body(RESOURCE.name, _CREATE),
+    returns=_DEFAULT_SECURITY_GROUP_RULE_RESPONSE,
+)
 def create(request: Request) -> dict[str, Any]:
     [item], _ = listing.wanted(request, RESOURCE.name, _CREATE)
     return {"default_security_group_rule": view(service.create(request, listing.parse(service.DefaultRuleSpec, item)))}

@@ -30,6 +30,7 @@ RESOURCE = Resource(
         "tag-creation": ("Tag creation extension", "Several tags are added by one POST."),
     },
 )
+_RESOURCES_RESPONSE = {"resources": [{"name": object, "collection": object, "links": list}]}
 
 
 def _views() -> dict[str, dict[str, Any]]:
@@ -46,7 +47,7 @@ def _views() -> dict[str, dict[str, Any]]:
     }
 
 
-@route("GET", "/", needs="any")
+@route("GET", "/", needs="any", returns=_RESOURCES_RESPONSE)
 def resources(request: Request) -> dict[str, Any]:
     return {
         "resources": [
@@ -60,12 +61,12 @@ def resources(request: Request) -> dict[str, Any]:
     }
 
 
-@route("GET", "/extensions", needs="any")
+@route("GET", "/extensions", needs="any", returns={"extensions": object})
 def index(request: Request) -> dict[str, Any]:
     return {"extensions": list(_views().values())}
 
 
-@route("GET", "/extensions/<alias>", needs="any")
+@route("GET", "/extensions/<alias>", needs="any", returns={"extension": object})
 def show(request: Request, alias: str) -> dict[str, Any]:
     found = _views().get(alias)
     if found is None:

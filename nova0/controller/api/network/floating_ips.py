@@ -7,10 +7,10 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
 from nova0.controller.network.service import floating_ips as service
@@ -86,18 +86,31 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "floatingips", selected, _FILTERS, lambda rows: map(view, map(service.describe, rows)))
 
 
-@route("GET", "/floatingips/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/floatingips/<id>", needs="reader", query=listing.FIELDS, returns={"floatingip": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"floatingip": listing.only_fields(request, view(service.get(request, id)))}
 
 
-@route("POST", "/floatingips", needs="member", success=201, takes=listing.body("floatingip", _CREATE))
+@route(
+    "POST",
+    "/floatingips",
+    needs="member",
+    success=201,
+    takes=listing.body("floatingip", _CREATE),
+    returns={"floatingip": object},
+)
 def create(request: Request) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "floatingip", _CREATE)
     return {"floatingip": view(service.create(request, listing.parse(service.FloatingIpSpec, item)))}
 
 
-@route("PUT", "/floatingips/<id>", needs="member", takes=listing.body("floatingip", _UPDATE))
+@route(
+    "PUT",
+    "/floatingips/<id>",
+    needs="member",
+    takes=listing.body("floatingip", _UPDATE),
+    returns={"floatingip": object},
+)
 def update(request: Request, id: str) -> dict[str, Any]:
     """An empty body sets it free, as in Neutron."""
     [item], _ = listing.wanted(request, "floatingip", _UPDATE, fixed=_CREATE)

@@ -73,7 +73,13 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, name, selected, _FILTERS, lambda rows: _views(request, rows), id="network_id")
 
 
-@route("GET", "/network-ip-availabilities/<id>", needs="admin", query=listing.FIELDS)
+@route(
+    "GET",
+    "/network-ip-availabilities/<id>",
+    needs="admin",
+    query=listing.FIELDS,
+    returns={"network_ip_availability": object},
+)
 def show(request: Request, id: str) -> dict[str, Any]:
     [found] = request.store.read(lambda: _views(request, [networks.find(request, id)]))
     return {"network_ip_availability": listing.only_fields(request, found)}

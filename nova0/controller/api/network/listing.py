@@ -11,13 +11,13 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import values
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import iso_z, seconds_of
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.db.sql.pages import FALSE, TRUE, Order, Position, all_of, any_of
 from nova0.controller.db.store import commits_first
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import iso_z, seconds_of
 from nova0.controller.network.service import access
 from nova0.controller.network.service.arguments import Spec, fields_of
 from nova0.controller.network.service.host_updates import notify_hosts

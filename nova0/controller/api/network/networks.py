@@ -7,13 +7,13 @@ from typing import Any
 
 import peewee
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
-from nova0.controller.network import making, resources, sharing
+from nova0.controller.formats import validation as v
+from nova0.controller.network import allocation, resources, sharing
 from nova0.controller.network.physical import segments
 from nova0.controller.network.service import networks as service
 
@@ -46,7 +46,7 @@ _CREATE = v.obj(
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
         "provider:network_type": v.missing("network types other than vxlan, flat and vlan", *segments.TYPES),
         "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
-        "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": making.LAST_VNI},
+        "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": allocation.LAST_VNI},
         "pvlan": v.missing("private VLANs", False),
         "qinq": v.missing("guest VLAN tagging", False),
         "segments": v.missing("multi-segment networks", []),
@@ -113,7 +113,7 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "networks", service.visible(request), attributes, views)
 
 
-@route("GET", "/networks/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/networks/<id>", needs="reader", query=listing.FIELDS, returns={"network": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"network": listing.only_fields(request, view(request, service.get(request, id)))}
 
@@ -126,7 +126,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("network", "networks", [view(request, one) for one in created], many)
 
 
-@route("PUT", "/networks/<id>", needs="member", takes=listing.body("network", _UPDATE))
+@route("PUT", "/networks/<id>", needs="member", takes=listing.body("network", _UPDATE), returns={"network": object})
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "network", _UPDATE, fixed=_CREATE)
 

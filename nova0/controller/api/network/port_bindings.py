@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import port_bindings as service
 
 _FILTERS = ("host", "status", "vif_type", "vnic_type")
@@ -46,19 +46,19 @@ def index(request: Request, id: str) -> dict[str, Any]:
     return listing.page_in_memory(request, "bindings", [view(one) for one in service.of_port(request, id)], id="host")
 
 
-@route("GET", "/ports/<id>/bindings/<host>", needs="admin", query=listing.FIELDS)
+@route("GET", "/ports/<id>/bindings/<host>", needs="admin", query=listing.FIELDS, returns={"binding": object})
 def show(request: Request, id: str, host: str) -> dict[str, Any]:
     return {"binding": listing.only_fields(request, view(service.get(request, id, host)))}
 
 
-@route("POST", "/ports/<id>/bindings", needs="admin", success=201, body=_NEW)
+@route("POST", "/ports/<id>/bindings", needs="admin", success=201, body=_NEW, returns={"binding": object})
 def create(request: Request, id: str) -> dict[str, Any]:
     host = request.body["binding"]["host"]
 
     return {"binding": view(service.create(request, id, host))}
 
 
-@route("PUT", "/ports/<id>/bindings/<host>/activate", needs="admin")
+@route("PUT", "/ports/<id>/bindings/<host>/activate", needs="admin", returns={"binding": object})
 def activate(request: Request, id: str, host: str) -> dict[str, Any]:
     return {"binding": view(service.activate(request, id, host))}
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network.floating_ips import forwarding_view as view
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.routing.tables import ForwardingRow
 from nova0.controller.network.service import port_forwardings as service
 

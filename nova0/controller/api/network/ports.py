@@ -8,13 +8,13 @@ from typing import Any
 import peewee
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.values import TRUTH, plain
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow
 from nova0.controller.db.sql.pages import FALSE, all_of, any_of
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.extensions import dns, port_extras
 from nova0.controller.network.service import ports as service
@@ -173,7 +173,7 @@ def index(request: Request) -> dict[str, Any]:
     )
 
 
-@route("GET", "/ports/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/ports/<id>", needs="reader", query=listing.FIELDS, returns={"port": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"port": listing.only_fields(request, view(request, service.get(request, id)))}
 
@@ -186,7 +186,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("port", "ports", [view(request, one) for one in created], many)
 
 
-@route("PUT", "/ports/<id>", needs="member", takes=listing.body("port", _UPDATE))
+@route("PUT", "/ports/<id>", needs="member", takes=listing.body("port", _UPDATE), returns={"port": object})
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "port", _UPDATE, fixed=_CREATE)
     changes = listing.parse(

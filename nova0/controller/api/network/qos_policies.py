@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import QosPolicyRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.extensions import qos_sharing
 from nova0.controller.network.service import qos_policies as service
@@ -50,7 +50,7 @@ def index(request: Request) -> dict[str, Any]:
     )
 
 
-@route("GET", "/qos/policies/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/qos/policies/<id>", needs="reader", query=listing.FIELDS, returns={"policy": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"policy": listing.only_fields(request, view(service.get(request, id)))}
 
@@ -63,7 +63,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("policy", "policies", [view(one) for one in created], many)
 
 
-@route("PUT", "/qos/policies/<id>", needs="admin", takes=listing.body("policy", _UPDATE))
+@route("PUT", "/qos/policies/<id>", needs="admin", takes=listing.body("policy", _UPDATE), returns={"policy": object})
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "policy", _UPDATE, fixed=_CREATE)
 

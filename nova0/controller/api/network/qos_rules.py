@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network.qos_policies import RULE_TYPE
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import qos_rules as service
 
 _NAME = "bandwidth_limit_rule"
@@ -28,19 +28,28 @@ def index(request: Request, policy_id: str) -> dict[str, Any]:
     return listing.page_in_memory(request, "bandwidth_limit_rules", service.of_policy(request, policy_id))
 
 
-@route("GET", f"{_RULES}/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", f"{_RULES}/<id>", needs="reader", query=listing.FIELDS, returns={"bandwidth_limit_rule": object})
 def show(request: Request, policy_id: str, id: str) -> dict[str, Any]:
     return {"bandwidth_limit_rule": listing.only_fields(request, service.get(request, policy_id, id))}
 
 
-@route("POST", _RULES, needs="admin", success=201, takes=listing.body(_NAME, _CREATE))
+@route(
+    "POST",
+    _RULES,
+    needs="admin",
+    success=201,
+    takes=listing.body(_NAME, _CREATE),
+    returns={"bandwidth_limit_rule": object},
+)
 def create(request: Request, policy_id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, _NAME, _CREATE)
     values = {name: item[name] for name in _CHANGEABLE if name in item}
     return {"bandwidth_limit_rule": service.create(request, policy_id, **values)}
 
 
-@route("PUT", f"{_RULES}/<id>", needs="admin", takes=listing.body(_NAME, _UPDATE))
+@route(
+    "PUT", f"{_RULES}/<id>", needs="admin", takes=listing.body(_NAME, _UPDATE), returns={"bandwidth_limit_rule": object}
+)
 def update(request: Request, policy_id: str, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, _NAME, _UPDATE, fixed=_CREATE)
     return {"bandwidth_limit_rule": service.update(request, policy_id, id, listing.parse(service.RuleChanges, item))}
@@ -51,12 +60,12 @@ def delete(request: Request, policy_id: str, id: str) -> None:
     service.delete(request, policy_id, id)
 
 
-@route("GET", "/qos/rule-types", needs="reader")
+@route("GET", "/qos/rule-types", needs="reader", returns={"rule_types": list})
 def rule_types(request: Request) -> dict[str, Any]:
     return {"rule_types": [{"type": RULE_TYPE}]}
 
 
-@route("GET", "/qos/rule-types/<name>", needs="admin")
+@route("GET", "/qos/rule-types/<name>", needs="admin", returns={"rule_type": {"type": object, "drivers": list}})
 def rule_type(request: Request, name: str) -> dict[str, Any]:
     if name != RULE_TYPE:
         raise errors.NotFound(f"nova0 does not support QoS rules of type {name}, only {RULE_TYPE}.", "HTTPNotFound")

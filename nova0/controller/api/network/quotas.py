@@ -6,12 +6,12 @@ from functools import cache
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network import quotas
 from nova0.controller.network.service import quotas as service
 
@@ -40,7 +40,7 @@ def update_schema() -> dict[str, Any]:
     return v.obj(_MISSING | limited | listing.OWNED | {"force": TRUTH, "check_limit": TRUTH})
 
 
-@route("GET", "/quotas", needs="admin")
+@route("GET", "/quotas", needs="admin", returns={"quotas": object})
 def index(request: Request) -> dict[str, Any]:
     """Projects whose limits differ from the defaults."""
 
@@ -48,18 +48,18 @@ def index(request: Request) -> dict[str, Any]:
     return {"quotas": [quota | {"project_id": id, "tenant_id": id} for id, quota in projects.items()]}
 
 
-@route("GET", "/quotas/<project_id>", needs="reader")
+@route("GET", "/quotas/<project_id>", needs="reader", returns={"quota": object})
 def show(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota": service.get(request, project_id)}
 
 
-@route("GET", "/quotas/<project_id>/default", needs="reader")
+@route("GET", "/quotas/<project_id>/default", needs="reader", returns={"quota": dict})
 def defaults(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota": service.defaults(request, project_id)}
 
 
-@route("GET", "/quotas/<project_id>/details.json", needs="reader")
-@route("GET", "/quotas/<project_id>/details", needs="reader")
+@route("GET", "/quotas/<project_id>/details.json", needs="reader", returns={"quota": object})
+@route("GET", "/quotas/<project_id>/details", needs="reader", returns={"quota": object})
 def details(request: Request, project_id: str) -> dict[str, Any]:
     usage = dict.fromkeys(_MISSING, service.Usage(0, 0)) | service.usage(
         request, project_id
@@ -67,7 +67,13 @@ def details(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota": {name: {"limit": one.limit, "used": one.used, "reserved": 0} for name, one in usage.items()}}
 
 
-@route("PUT", "/quotas/<project_id>", needs="admin", takes=lambda: listing.body("quota", update_schema()))
+@route(
+    "PUT",
+    "/quotas/<project_id>",
+    needs="admin",
+    takes=lambda: listing.body("quota", update_schema()),
+    returns={"quota": object},
+)
 def update(request: Request, project_id: str) -> dict[str, Any]:
     """With `check_limit`, and without `force`, a limit below what is used is refused."""
     [item], _ = listing.wanted(request, "quota", update_schema())

@@ -7,11 +7,11 @@ from typing import Any
 
 from peewee import Case
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import QosPolicyRow, RbacPolicyRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.service import rbac_policies as service
 
@@ -55,7 +55,7 @@ def index(request: Request) -> dict[str, Any]:
     )
 
 
-@route("GET", "/rbac-policies/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/rbac-policies/<id>", needs="reader", query=listing.FIELDS, returns={"rbac_policy": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"rbac_policy": listing.only_fields(request, view(service.get(request, id)))}
 
@@ -70,7 +70,13 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("rbac_policy", "rbac_policies", [view(one) for one in created], many)
 
 
-@route("PUT", "/rbac-policies/<id>", needs="member", takes=listing.body("rbac_policy", _UPDATE))
+@route(
+    "PUT",
+    "/rbac-policies/<id>",
+    needs="member",
+    takes=listing.body("rbac_policy", _UPDATE),
+    returns={"rbac_policy": object},
+)
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "rbac_policy", _UPDATE, fixed=_CREATE)
 

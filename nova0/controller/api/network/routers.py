@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.routing.router_ports import Held
 from nova0.controller.network.routing.routers import Route
@@ -83,7 +83,7 @@ def index(request: Request) -> dict[str, Any]:
     )
 
 
-@route("GET", "/routers/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/routers/<id>", needs="reader", query=listing.FIELDS, returns={"router": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"router": listing.only_fields(request, view(service.get(request, id)))}
 
@@ -95,7 +95,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("router", "routers", [view(one) for one in created], many)
 
 
-@route("PUT", "/routers/<id>", needs="member", takes=listing.body("router", _UPDATE))
+@route("PUT", "/routers/<id>", needs="member", takes=listing.body("router", _UPDATE), returns={"router": object})
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "router", _UPDATE, fixed=_CREATE)
     changes = listing.parse(service.RouterChanges, _with_gateway(item), routes=[])
@@ -131,13 +131,25 @@ def _interface(row: RouterRow, network_id: str, held: list[Held]) -> dict[str, A
     }
 
 
-@route("PUT", "/routers/<id>/add_extraroutes", needs="member", takes=listing.body("router", _EXTRA))
+@route(
+    "PUT",
+    "/routers/<id>/add_extraroutes",
+    needs="member",
+    takes=listing.body("router", _EXTRA),
+    returns={"router": object},
+)
 def add_routes(request: Request, id: str) -> dict[str, Any]:
     """Those that it has already are no error."""
     return {"router": view(service.add_routes(request, id, _extra(request), precondition=if_match.of(request)))}
 
 
-@route("PUT", "/routers/<id>/remove_extraroutes", needs="member", takes=listing.body("router", _EXTRA))
+@route(
+    "PUT",
+    "/routers/<id>/remove_extraroutes",
+    needs="member",
+    takes=listing.body("router", _EXTRA),
+    returns={"router": object},
+)
 def remove_routes(request: Request, id: str) -> dict[str, Any]:
     """Those that it does not have are no error."""
     return {"router": view(service.remove_routes(request, id, _extra(request), precondition=if_match.of(request)))}

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.groups import network_of
 from nova0.controller.network.service import security_group_rules as service
@@ -75,7 +75,9 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "security_group_rules", selected, _FILTERS | {"normalized_cidr": normalized}, views)
 
 
-@route("GET", "/security-group-rules/<id>", needs="reader", query=listing.FIELDS)
+@route(
+    "GET", "/security-group-rules/<id>", needs="reader", query=listing.FIELDS, returns={"security_group_rule": object}
+)
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"security_group_rule": listing.only_fields(request, view(service.get(request, id)))}
 

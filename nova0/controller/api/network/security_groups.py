@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.security_group_rules import view as rule_view
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.service import security_groups as service
 
@@ -54,7 +54,7 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "security_groups", service.visible(request), attributes, views)
 
 
-@route("GET", "/security-groups/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/security-groups/<id>", needs="reader", query=listing.FIELDS, returns={"security_group": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"security_group": listing.only_fields(request, view(*service.get(request, id)))}
 
@@ -73,7 +73,13 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("security_group", "security_groups", [view(*one) for one in created], many)
 
 
-@route("PUT", "/security-groups/<id>", needs="member", takes=listing.body("security_group", _UPDATE))
+@route(
+    "PUT",
+    "/security-groups/<id>",
+    needs="member",
+    takes=listing.body("security_group", _UPDATE),
+    returns={"security_group": object},
+)
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "security_group", _UPDATE, fixed=_CREATE)
 

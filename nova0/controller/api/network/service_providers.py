@@ -18,6 +18,12 @@ RESOURCE = Resource(
 _ROUTERS = {"service_type": "L3_ROUTER_NAT", "name": "nova0", "default": True}
 
 
-@route("GET", "/service-providers", query=listing.FIELDS | dict.fromkeys(_ROUTERS, listing.TEXT), query_strict="2.1")
+@route(
+    "GET",
+    "/service-providers",
+    query=listing.FIELDS | dict.fromkeys(_ROUTERS, listing.TEXT),
+    query_strict="2.1",
+    returns={"service_providers": list},
+)
 def index(request: Request) -> dict[str, Any]:
     return {"service_providers": listing.among(request, [_ROUTERS])}

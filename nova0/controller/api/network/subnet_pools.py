@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import SubnetPoolRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources
 from nova0.controller.network.service import subnet_pools as service
 
@@ -51,7 +51,7 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "subnetpools", selected, _FILTERS, lambda rows: map(view, rows))
 
 
-@route("GET", "/subnetpools/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/subnetpools/<id>", needs="reader", query=listing.FIELDS, returns={"subnetpool": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"subnetpool": listing.only_fields(request, view(service.get(request, id)))}
 
@@ -64,7 +64,13 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("subnetpool", "subnetpools", [view(one) for one in created], many)
 
 
-@route("PUT", "/subnetpools/<id>", needs="member", takes=listing.body("subnetpool", _UPDATE))
+@route(
+    "PUT",
+    "/subnetpools/<id>",
+    needs="member",
+    takes=listing.body("subnetpool", _UPDATE),
+    returns={"subnetpool": {"address_scope_id": None}},
+)
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "subnetpool", _UPDATE, fixed=_CREATE)
 
@@ -72,13 +78,13 @@ def update(request: Request, id: str) -> dict[str, Any]:
     return {"subnetpool": view(service.update(request, id, changes, precondition=if_match.of(request)))}
 
 
-@route("PUT", "/subnetpools/<id>/add_prefixes", needs="member", body=_SOME)
+@route("PUT", "/subnetpools/<id>/add_prefixes", needs="member", body=_SOME, returns={"prefixes": object})
 def add_prefixes(request: Request, id: str) -> dict[str, Any]:
     row = service.add_prefixes(request, id, request.body["prefixes"], precondition=if_match.of(request))
     return {"prefixes": row.prefixes}
 
 
-@route("PUT", "/subnetpools/<id>/remove_prefixes", needs="member", body=_SOME)
+@route("PUT", "/subnetpools/<id>/remove_prefixes", needs="member", body=_SOME, returns={"prefixes": object})
 def remove_prefixes(request: Request, id: str) -> dict[str, Any]:
     row = service.remove_prefixes(request, id, request.body["prefixes"], precondition=if_match.of(request))
     return {"prefixes": row.prefixes}

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
+from nova0.controller.formats import validation as v
 from nova0.controller.network import resources, sharing
 from nova0.controller.network.service import subnets as service
 
@@ -56,6 +56,22 @@ _FILTERS = {
         SubnetRow.network_id.in_(NetworkRow.select(NetworkRow.id).where(NetworkRow.external))
     ),
 }
+_SUBNET_RESPONSE = {
+    "subnet": {
+        "network_id": object,
+        "ip_version": object,
+        "cidr": object,
+        "gateway_ip": object,
+        "enable_dhcp": object,
+        "allocation_pools": object,
+        "dns_nameservers": object,
+        "host_routes": object,
+        "subnetpool_id": object,
+        "ipv6_ra_mode": object,
+        "ipv6_address_mode": object,
+        "service_types": list,
+    }
+}
 
 
 def view(row: SubnetRow) -> dict[str, Any]:
@@ -87,7 +103,7 @@ def index(request: Request) -> dict[str, Any]:
     return listing.page(request, "subnets", selected, attributes, lambda rows: map(view, rows))
 
 
-@route("GET", "/subnets/<id>", needs="reader", query=listing.FIELDS)
+@route("GET", "/subnets/<id>", needs="reader", query=listing.FIELDS, returns={"subnet": object})
 def show(request: Request, id: str) -> dict[str, Any]:
     return {"subnet": listing.only_fields(request, view(service.get(request, id)))}
 
@@ -100,7 +116,7 @@ def create(request: Request) -> dict[str, Any]:
     return listing.answer_created("subnet", "subnets", [view(one) for one in created], many)
 
 
-@route("PUT", "/subnets/<id>", needs="member", takes=listing.body("subnet", _UPDATE))
+@route("PUT", "/subnets/<id>", needs="member", takes=listing.body("subnet", _UPDATE), returns=_SUBNET_RESPONSE)
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "subnet", _UPDATE, fixed=_CREATE)
     changes = listing.parse(service.SubnetChanges, item, dns_nameservers=[], host_routes=[])

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.network import if_match
 from nova0.controller.api.network.resources import Resource, declared
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import tags as service
 
 _TAG = v.NAME
@@ -33,20 +33,32 @@ def _change(request: Request, kind: str, id: str, change: Callable[[list[str]], 
     return service.update(request, _resource(kind), id, validated, precondition=if_match.of(request))
 
 
-@route("GET", "/<kind>/<id>/tags", needs="reader")
-@route("GET", "/qos/<kind:re:policies>/<id>/tags", needs="reader")
+@route("GET", "/<kind>/<id>/tags", needs="reader", returns={"tags": object})
+@route("GET", "/qos/<kind:re:policies>/<id>/tags", needs="reader", returns={"tags": object})
 def index(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": service.get(request, _resource(kind), id)}
 
 
-@route("PUT", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
-@route("PUT", "/qos/<kind:re:policies>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
+@route("PUT", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]), returns={"tags": list})
+@route(
+    "PUT",
+    "/qos/<kind:re:policies>/<id>/tags",
+    needs="member",
+    body=v.obj({"tags": _TAGS}, ["tags"]),
+    returns={"tags": list},
+)
 def replace(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": _change(request, kind, id, lambda _: request.body["tags"])}
 
 
-@route("POST", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
-@route("POST", "/qos/<kind:re:policies>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]))
+@route("POST", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]), returns={"tags": list})
+@route(
+    "POST",
+    "/qos/<kind:re:policies>/<id>/tags",
+    needs="member",
+    body=v.obj({"tags": _TAGS}, ["tags"]),
+    returns={"tags": list},
+)
 def add_several(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": _change(request, kind, id, lambda tags: [*tags, *request.body["tags"]])}
 

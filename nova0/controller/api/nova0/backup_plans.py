@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
@@ -12,6 +11,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import backup_plans
 from nova0.controller.compute.service import backup_plans as service
 from nova0.controller.db.compute_tables import BackupPlanRow
+from nova0.controller.formats import validation as v
 
 _FIELDS = {
     "server_id": v.UUID,
@@ -23,13 +23,18 @@ _FIELDS = {
 }
 
 
-@route("GET", "/backup-plans", needs="reader")
+@route("GET", "/backup-plans", needs="reader", returns={"backup_plans": object})
 def index(request: Request) -> dict[str, Any]:
     return {"backup_plans": request.store.read(lambda: [_view(request, plan) for plan in service.of_project(request)])}
 
 
 @route(
-    "POST", "/backup-plans", needs="member", success=201, body=v.wrapped("backup_plan", _FIELDS, ["period", "rotation"])
+    "POST",
+    "/backup-plans",
+    needs="member",
+    success=201,
+    body=v.wrapped("backup_plan", _FIELDS, ["period", "rotation"]),
+    returns={"backup_plan": object},
 )
 def create(request: Request) -> dict[str, Any]:
     return {"backup_plan": _view(request, service.create(request, **request.body["backup_plan"]))}

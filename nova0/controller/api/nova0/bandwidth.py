@@ -9,8 +9,10 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 from nova0.controller.notifications import usage
 
+_BANDWIDTH_RESPONSE = {"bandwidth": [{"port_id": object, "in_bytes": object, "out_bytes": object}]}
 
-@route("GET", "/bandwidth/<server_id>", needs="reader")
+
+@route("GET", "/bandwidth/<server_id>", needs="reader", returns=_BANDWIDTH_RESPONSE)
 def show(request: Request, server_id: str) -> dict[str, Any]:
     row = request.store.read(lambda: instances.get(server_id, request.context, deleted=True))
     return {"bandwidth": usage.bandwidth(row)}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.server_actions import wait_for
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -13,6 +12,7 @@ from nova0.controller.compute.operations.change_cdrom import CD_FIRST, DISK_FIRS
 from nova0.controller.compute.service import servers as service
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.errors import ApiError, BadRequest, Conflict
+from nova0.controller.formats import validation as v
 from nova0.objects.instance import Cdrom
 
 PATH = "/servers/<server_id>/cdrom"
@@ -22,7 +22,7 @@ _FIELDS = {
 }
 
 
-@route("GET", PATH, needs="reader")
+@route("GET", PATH, needs="reader", returns={"cdrom": {"image_id": object, "boot_order": object}})
 def show(request: Request, server_id: str) -> dict[str, Any]:
     """A server without a drive shows an empty one."""
     cdrom = request.store.read(lambda: instances.get(server_id, request.context).shown_spec.cdrom) or Cdrom()

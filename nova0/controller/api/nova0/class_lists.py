@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.identity import class_list
 from nova0.system import user_text
 from nova0.system.threads import offload
@@ -15,7 +15,7 @@ from nova0.system.threads import offload
 _BODY = v.obj({"text": {"type": "string", "maxLength": 65_535}}, ["text"])
 
 
-@route("POST", "/class-lists/preview", needs="admin", body=_BODY)
+@route("POST", "/class-lists/preview", needs="admin", body=_BODY, returns={"students": list, "notes": object})
 def preview(request: Request) -> dict[str, Any]:
     """Return the students and the warnings of a class list. Nothing is created."""
     try:

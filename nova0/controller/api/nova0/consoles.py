@@ -9,13 +9,13 @@ import gevent
 
 from nova0 import websocket
 from nova0.config import CONF
-from nova0.controller.api import validation as v
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.consoles import access, tokens
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import ApiError, Forbidden, Unimplemented
+from nova0.controller.formats import validation as v
 from nova0.relay import relay
 
 LOG = logging.getLogger(__name__)
@@ -25,7 +25,7 @@ UNUSED_S = 10.0
 
 @route(
     "GET", "/console/websocket", needs="public", success=101, raw=True, query={"token": v.TEXT},
-    also=(401, 403, 409, 426, 429, 501, 507),
+    also=(401, 403, 409, 426, 429, 501, 507), returns=None,
 )  # fmt: skip
 def open_console(request: Request) -> Answer:
     """101 and a WebSocket with the console's bytes; 401 no such token, 403 another client's or from another site's

@@ -11,7 +11,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.hosts import doctor
 
 
-@route("GET", "/hosts/<host>/doctor", needs="admin", also=(503,))
+@route("GET", "/hosts/<host>/doctor", needs="admin", also=(503,), returns={"checks": object})
 def show(request: Request, host: str) -> dict[str, Any]:
     """Looked at now, which takes seconds. Nothing is changed."""
     return {"checks": msgspec.to_builtins(doctor.checks(request.services, host))}

@@ -10,7 +10,6 @@ from functools import partial
 import msgspec
 
 from nova0.controller.api import authentication
-from nova0.controller.api import validation as v
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
@@ -19,6 +18,7 @@ from nova0.controller.changes.feed import Source
 from nova0.controller.db.operation_tables import OutboxRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, Forbidden
+from nova0.controller.formats import validation as v
 from nova0.controller.notifications import outbox, payloads
 from nova0.controller.numbers import whole
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import exposed_ports as service
 
 _PORT = {"type": "integer", "minimum": 1, "maximum": 65535}
 _FIELDS = {"server_id": v.UUID, "port": _PORT, "host_port": _PORT, "host": v.NAME}
 
 
-@route("GET", "/exposed-ports", needs="reader")
+@route("GET", "/exposed-ports", needs="reader", returns={"exposed_ports": object})
 def index(request: Request) -> dict[str, Any]:
     """An administrator gets those of all projects, and the names of their hosts."""
     return {"exposed_ports": [_view(request, one) for one in service.visible(request)]}
@@ -26,6 +26,7 @@ def index(request: Request) -> dict[str, Any]:
     success=201,
     also=(409, 503),
     body=v.wrapped("exposed_port", _FIELDS, ["server_id", "port"]),
+    returns={"exposed_port": object},
 )
 def create(request: Request) -> dict[str, Any]:
     """Answers when the host listens: the controller's machine if that is a host, else the one that has the server now;

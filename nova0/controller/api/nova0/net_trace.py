@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import packet_traces as service
 
 _FIELDS = {
@@ -20,7 +20,14 @@ _FIELDS = {
 }
 
 
-@route("POST", "/net-trace", needs="reader", also=(409,), body=v.wrapped("trace", _FIELDS, ["server_id"]))
+@route(
+    "POST",
+    "/net-trace",
+    needs="reader",
+    also=(409,),
+    body=v.wrapped("trace", _FIELDS, ["server_id"]),
+    returns={"trace": object},
+)
 def trace(request: Request) -> dict[str, Any]:
     """To `address`, or to `to_server_id` at its address of `ip_version`. Without `protocol` it is TCP where there is a
     `port`, else a ping. Only an administrator is shown hosts, and what other projects have."""

@@ -12,7 +12,6 @@ import msgspec
 
 from nova0 import __version__
 from nova0.controller.api import microversion
-from nova0.controller.api import validation as v
 from nova0.controller.api.http import request_ids
 from nova0.controller.api.microversion import Version
 from nova0.controller.api.openapi.answers import JSON, Answers
@@ -22,6 +21,7 @@ from nova0.controller.api.resource import Route, at, route
 from nova0.controller.api.service import Service
 from nova0.controller.api.volume import service as volume
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.system import cooperative
 from nova0.system.threads import let_others
 
@@ -31,6 +31,13 @@ _VERSION = v.TEXT | {"pattern": r"[1-9]\.(0|[1-9][0-9]{0,2})"}
 _VERSION_HEADER = "OpenStack-API-Version"
 _VARIABLE = re.compile(r"<([a-z_]{1,64})(?::re:([^>]{1,255})|:path)?>")
 _OUR_FORMATS = ("name", "ip", "cidr", "mac")
+_DOCUMENT_RESPONSE = {
+    "openapi": str,
+    "info": {"title": str, "version": object},
+    "servers": list,
+    "components": {"securitySchemes": {"token": object}, "responses": object},
+    "paths": object,
+}
 
 
 @route(
@@ -39,6 +46,7 @@ _OUR_FORMATS = ("name", "ip", "cidr", "mac")
     needs="any",
     query=dict.fromkeys(("compute", "placement", "volume"), _VERSION),
     query_strict="2.1",
+    returns=_DOCUMENT_RESPONSE,
 )
 def document(request: Request) -> dict[str, Any]:
     """This document, at the microversions that are named, else at the newest."""

@@ -51,7 +51,7 @@ declare(
 )
 
 
-@route("GET", "/page/<name:path>", needs="public", gives="*/*", also=(304,))
+@route("GET", "/page/<name:path>", needs="public", gives="*/*", also=(304,), returns={200: object, 304: None})
 def of_page(request: Request, name: str) -> Answer:
     """What the page loads."""
     if not CONF.api.web_ui or f"page/{name}" == INDEX:
@@ -59,7 +59,7 @@ def of_page(request: Request, name: str) -> Answer:
     return _file(request, f"page/{name}", {"Content-Security-Policy": _POLICY})
 
 
-@route("GET", "/console/<name:path>", needs="public", gives="*/*", also=(304,))
+@route("GET", "/console/<name:path>", needs="public", gives="*/*", also=(304,), returns={200: object, 304: None})
 def of_console(request: Request, name: str) -> Answer:
     """vnc.html, and what it loads. Horizon shows it in a frame."""
     return _file(request, f"console/{name}", {"Content-Security-Policy": _POLICY})

@@ -9,9 +9,10 @@ from nova0.controller.api.resource import route
 from nova0.controller.hosts import host_records
 
 BY_OPTION = "libvirt.virt_type is qemu; emulating"
+_PLATFORMS_RESPONSE = {"platforms": [{"architecture": object, "emulated": object, "reason": object, "hosts": object}]}
 
 
-@route("GET", "/platforms", needs="reader")
+@route("GET", "/platforms", needs="reader", returns=_PLATFORMS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     """List the kinds of hosts, the most common first. Only an administrator gets the names of the hosts."""
     fields = ("arch", "virt_type", "notes")

@@ -6,13 +6,13 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas.server import HINTS
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import boot_image, flavors
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.scheduler import recording
 from nova0.controller.scheduler import request as scheduling
 from nova0.controller.scheduler.selection import Trace
@@ -31,9 +31,14 @@ _EXPLAIN = v.obj(
         "hints": HINTS,
     }
 )
+_EXPLAIN_RESPONSE = {
+    "hosts": object,
+    "filters": [{"name": object, "left": object, "removed": object, "lack": object}],
+    "order": [{"host": object, "sum": object, "weights": dict}],
+}
 
 
-@route("POST", "/schedule/explain", needs="admin", body=_EXPLAIN, also=(501,))
+@route("POST", "/schedule/explain", needs="admin", body=_EXPLAIN, also=(501,), returns=_EXPLAIN_RESPONSE)
 def explain(request: Request) -> dict[str, Any]:
     """`server`: an existing one, as it would be placed today; else `flavor`, and what a boot could name."""
     wanted, services = request.body, request.services
@@ -59,7 +64,7 @@ def load(request: Request) -> dict[str, Any]:
     return request.store.read(lambda: recording.page(since, marker))
 
 
-@route("GET", "/schedule/hosts", needs="admin")
+@route("GET", "/schedule/hosts", needs="admin", returns={"hosts": object})
 def hosts(request: Request) -> dict[str, Any]:
     """Every enabled host as it last described itself, and the metadata of its aggregates."""
     return {"hosts": request.store.read(recording.hosts)}

@@ -9,7 +9,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import instances
 
 
-@route("GET", "/servers/<server_id>/metrics", needs="reader")
+@route("GET", "/servers/<server_id>/metrics", needs="reader", returns={"metrics": object})
 def show(request: Request, server_id: str) -> dict[str, Any]:
     row = request.store.read(lambda: instances.get(server_id, request.context))
     return {"metrics": request.services.guests.metrics(row.uuid)}

@@ -10,7 +10,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.objects.instance import storage_of
 
 
-@route("GET", "/hosts/<host>/shared-disks", needs="admin")
+@route("GET", "/hosts/<host>/shared-disks", needs="admin", returns={"shared_disks": object})
 def index(request: Request, host: str) -> dict[str, Any]:
     """The id of the storage, by that of the server."""
 

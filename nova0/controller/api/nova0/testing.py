@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.errors import Forbidden
+from nova0.controller.formats import validation as v
 from nova0.controller.services import TestCloud
 from nova0.controller.testing.faults import KINDS, MOST_SECONDS, Fault, Faults
 
@@ -30,14 +30,14 @@ def reset(request: Request) -> None:
     _ephemeral(request, "A reset").reset()
 
 
-@route("POST", "/testing/faults", needs="admin", success=201, body=_ORDER)
+@route("POST", "/testing/faults", needs="admin", success=201, body=_ORDER, returns={"fault": object})
 def order_fault(request: Request) -> dict[str, Any]:
     fault = Fault(**request.body["fault"])
     _faults(request).order(fault)
     return {"fault": asdict(fault)}
 
 
-@route("GET", "/testing/faults", needs="admin")
+@route("GET", "/testing/faults", needs="admin", returns={"faults": list})
 def list_faults(request: Request) -> dict[str, Any]:
     """`count` is what is left of each."""
     return {"faults": [asdict(fault) for fault in _faults(request).ordered]}

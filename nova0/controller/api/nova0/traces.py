@@ -13,9 +13,19 @@ from nova0.controller.traces.path import RequestPath
 from nova0.trace.spans import MOST_TRACES
 
 _SVG = "image/svg+xml"
+_TRACE_RESPONSE = {
+    "trace": {
+        "request_id": object,
+        "trace_id": object,
+        "started_at": object,
+        "finished": object,
+        "missing": object,
+        "spans": object,
+    }
+}
 
 
-@route("GET", "/traces/<request_id>", needs="reader")
+@route("GET", "/traces/<request_id>", needs="reader", returns=_TRACE_RESPONSE)
 def show(request: Request, request_id: str) -> dict[str, Any]:
     """Of a request of the caller's project; an administrator sees all, and the names of hosts."""
     path = _path(request, request_id)

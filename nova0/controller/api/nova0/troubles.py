@@ -13,13 +13,13 @@ from nova0.controller.hosts import host_records, privacy
 from nova0.objects.host import INCOMPATIBLE_VERSION, Trouble
 
 
-@route("GET", "/health-issues", needs="reader")
+@route("GET", "/health-issues", needs="reader", returns={"health_issues": object})
 def health_issues(request: Request) -> dict[str, Any]:
     """List the health issues of the caller's servers. An administrator sees those of all servers and hosts."""
     return {"health_issues": index(request)["troubles"]}
 
 
-@route("GET", "/troubles", needs="reader")
+@route("GET", "/troubles", needs="reader", returns={"troubles": list})
 def index(request: Request) -> dict[str, Any]:
     """List the same issues as /health-issues, under their former name."""
 

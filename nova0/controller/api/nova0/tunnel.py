@@ -21,7 +21,9 @@ log = logging.getLogger(__name__)
 UNUSED_S = 10.0
 
 
-@route("GET", "/tunnel/<server_id>/<port>", needs="member", success=101, raw=True, also=(409, 426, 501, 502))
+@route(
+    "GET", "/tunnel/<server_id>/<port>", needs="member", success=101, raw=True, also=(409, 426, 501, 502), returns=None
+)
 def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
     """101 and a WebSocket; 400 no port, 404 no such server, 409 it runs on no host, 426 without the upgrade, 502 no
     answer."""

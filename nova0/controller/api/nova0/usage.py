@@ -4,16 +4,22 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, Forbidden
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import usage
 
 
-@route("GET", "/volume-usage", needs="reader", query={"start": v.TEXT, "end": v.TEXT, "all_projects": v.BOOLEAN})
+@route(
+    "GET",
+    "/volume-usage",
+    needs="reader",
+    query={"start": v.TEXT, "end": v.TEXT, "all_projects": v.BOOLEAN},
+    returns={"volume_usages": [{"project_id": object}]},
+)
 def index(request: Request) -> dict[str, Any]:
     """From the beginning until now, unless said."""
     of_all = v.truth(request.query.get("all_projects"))

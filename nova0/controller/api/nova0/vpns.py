@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.network.service import vpns as service
 from nova0.controller.network.wireguard.tables import VpnClientRow
 from nova0.objects.fields import WIREGUARD_KEY
@@ -19,17 +19,17 @@ _CLIENT = {
 }
 
 
-@route("GET", "/vpns", needs="reader", query={"project_id": v.NAME})
+@route("GET", "/vpns", needs="reader", query={"project_id": v.NAME}, returns={"vpns": object})
 def index(request: Request) -> dict[str, Any]:
     return {"vpns": [_view(request, one) for one in service.of_project(request, request.query.get("project_id"))]}
 
 
-@route("GET", "/vpns/<vpn_id>", needs="reader")
+@route("GET", "/vpns/<vpn_id>", needs="reader", returns={"vpn": object})
 def show(request: Request, vpn_id: str) -> dict[str, Any]:
     return {"vpn": _view(request, service.get(request, vpn_id))}
 
 
-@route("POST", "/vpns", needs="member", success=201, body=_CREATE, also=(409,))
+@route("POST", "/vpns", needs="member", success=201, body=_CREATE, also=(409,), returns={"vpn": object})
 def create(request: Request) -> dict[str, Any]:
     """It is PENDING until its host has reported its key."""
     return {"vpn": _view(request, service.create(request, **request.body["vpn"]))}
@@ -47,6 +47,7 @@ def delete(request: Request, vpn_id: str) -> None:
     success=201,
     body=v.wrapped("client", _CLIENT, list(_CLIENT)),
     also=(409,),
+    returns={"client": {"created_at": object}},
 )
 def add_client(request: Request, vpn_id: str) -> dict[str, Any]:
     """It is let in once the VPN is ACTIVE again."""

@@ -1,4 +1,4 @@
-"""The answers of an operation: statuses from what its routes declare, bodies from the code that makes them."""
+"""Describes the responses of an API operation from the declarations of its routes."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Any
 
 from nova0.controller.api.error_bodies import SHAPES
 from nova0.controller.api.microversion import Version
-from nova0.controller.api.openapi.returned import NOTHING, Schema, any_of, returned, typed, with_members
-from nova0.controller.api.resource import Route, at
+from nova0.controller.api.openapi.shapes import NOTHING, Schema, any_of, responses, schema_of, with_members
+from nova0.controller.api.resource import Route
 from nova0.controller.api.service import Service
 from nova0.controller.errors import ApiError
 
@@ -27,10 +27,8 @@ class Answers:
         """OpenAPI's `responses` for one route, or for the actions at one path."""
         bodies: dict[int, list[Schema]] = {}
         for one in routes:
-            successes = {at(one.success, self._version), *(status for status in one.also if status < 400)}
-            for schema, status in returned(one.function, self._version):
-                for each in [status] if status else successes:
-                    bodies.setdefault(each, []).append(schema)
+            for status, schema in responses(one, self._version):
+                bodies.setdefault(status, []).append(schema)
         errors = {status for one in routes for status in self._errors(one)}
         found = {status: self._success(status, bodies[status], routes[0].gives) for status in bodies.keys() - errors}
         found |= {status: self._error(status, bodies.get(status, [])) for status in errors}
@@ -80,4 +78,4 @@ def _like(example: Any) -> Schema:
         return with_members({name: _like(value) for name, value in example.items()})
     if isinstance(example, list):
         return {"type": "array", "minItems": 1, "items": _like(example[0])}
-    return {"const": example} if isinstance(example, int) else typed(type(example).__name__)
+    return {"const": example} if isinstance(example, int) else schema_of(type(example))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.placement import inventories
 from nova0.controller.api.placement.providers import ONE
 from nova0.controller.api.placement.service import route
@@ -21,6 +20,7 @@ from nova0.controller.api.placement.values import (
     with_generation,
 )
 from nova0.controller.api.request import Request
+from nova0.controller.formats import validation as v
 from nova0.controller.placement.allocations import MOST_PROVIDERS, Consumer
 from nova0.controller.placement.service import allocations as service
 

@@ -6,13 +6,13 @@ import re
 from itertools import islice
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.providers import flat
 from nova0.controller.api.placement.queries import invalid
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import encoded
 from nova0.controller.api.request import Request
+from nova0.controller.formats import validation as v
 from nova0.controller.placement.candidates import Candidate, Condition, Wanted
 from nova0.controller.placement.providers import Provider
 from nova0.controller.placement.service import providers as service
@@ -28,9 +28,10 @@ _QUERY = dict.fromkeys(_SINCE, queries.VALUE) | {
     "group_policy": {"enum": ["none", "isolate"]},
 }
 _OF_GROUP = re.compile(r"(resources|required|member_of|in_tree)([a-zA-Z0-9_-]{0,64})")
+_INDEX_RESPONSE = {"allocation_requests": object, "provider_summaries": object}
 
 
-@route("GET", "/allocation_candidates", since="1.10", query=_QUERY, query_open=True)
+@route("GET", "/allocation_candidates", since="1.10", query=_QUERY, query_open=True, returns=_INDEX_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     wanted = _wanted(request)
     limit = min([MOST_CANDIDATES, *map(int, request.query.all("limit")[:1])])

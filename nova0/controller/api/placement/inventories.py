@@ -7,12 +7,12 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.placement.providers import ONE
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import AMOUNT, GENERATION, REPORTED_NAME, SEEN, closed, with_generation
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import validation as v
 from nova0.controller.placement import providers
 from nova0.controller.placement.inventory import MOST_RATIO, Inventory
 from nova0.controller.placement.providers import Provider
@@ -52,7 +52,7 @@ def delete_all(request: Request, provider_id: str) -> None:
     service.delete_all(request, provider_id)
 
 
-@route("POST", f"{ONE}/inventories", body=_CREATE, success=201)
+@route("POST", f"{ONE}/inventories", body=_CREATE, success=201, returns=dict)
 def create(request: Request, provider_id: str) -> Answer:
     name = request.body["resource_class"]
     after = service.create(

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import GENERATION, SEEN, closed, encoded, link, plain, with_generation
 from nova0.controller.api.request import Answer, Request
+from nova0.controller.formats import validation as v
 from nova0.controller.placement.providers import Provider
 from nova0.controller.placement.service import providers as service
 from nova0.objects.host import MOST
@@ -31,28 +31,30 @@ _UUIDS = {"type": "array", "maxItems": 256, "items": v.UUID, "uniqueItems": True
 _AGGREGATES = {"1.1": _UUIDS, "1.19": closed({"aggregates": _UUIDS, SEEN: GENERATION})}
 _TRAITS = closed({"traits": {"type": "array", "maxItems": MOST, "items": v.KEY}, SEEN: GENERATION})
 _LINKS = {"inventories": "1.0", "usages": "1.0", "aggregates": "1.1", "traits": "1.6", "allocations": "1.11"}
+_CREATE_RESPONSE = {"1.0": None, "1.20": {"parent_provider_uuid": None, "root_provider_uuid": str}}
+_SHOW_RESPONSE = {"1.0": dict, "1.14": {"parent_provider_uuid": None, "root_provider_uuid": str}}
 
 
-@route("GET", "/resource_providers", query=_QUERY, query_strict="1.0")
+@route("GET", "/resource_providers", query=_QUERY, query_strict="1.0", returns={"resource_providers": list})
 def index(request: Request) -> dict[str, Any]:
     group, uuid = queries.group(request), request.query.get("uuid")
     found = service.search(request, group, uuid=plain(uuid) if uuid else None, name=request.query.get("name"))
     return {"resource_providers": cooperative.each(lambda one: encoded(_view(request, one)), found)}
 
 
-@route("POST", "/resource_providers", body=_CREATE, success={"1.0": 201, "1.20": 200})
+@route("POST", "/resource_providers", body=_CREATE, success={"1.0": 201, "1.20": 200}, returns=_CREATE_RESPONSE)
 def create(request: Request) -> Answer:
     made = service.create(request, request.body["name"], request.body.get("uuid"))
     location = f"{request.prefix}/resource_providers/{made.uuid}"
     return Answer(_view(request, made) if request.at_least("1.20") else None, headers={"Location": location})
 
 
-@route("GET", ONE)
+@route("GET", ONE, returns=_SHOW_RESPONSE)
 def show(request: Request, provider_id: str) -> dict[str, Any]:
     return _view(request, service.get(request, provider_id))
 
 
-@route("PUT", ONE, body=_UPDATE)
+@route("PUT", ONE, body=_UPDATE, returns=_SHOW_RESPONSE)
 def update(request: Request, provider_id: str) -> dict[str, Any]:
     return _view(request, service.rename(request, provider_id, request.body["name"]))
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.placement.values import plain
 from nova0.controller.api.request import Request
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
 from nova0.controller.placement.candidates import Condition, Group
 from nova0.controller.placement.inventory import MOST

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.placement import queries
 from nova0.controller.api.placement.providers import ONE
 from nova0.controller.api.placement.service import route
 from nova0.controller.api.placement.values import UPPER_NAME, with_generation
 from nova0.controller.api.request import Request
+from nova0.controller.formats import validation as v
 from nova0.controller.placement.service import allocations, providers
 
 _WHOSE = {"project_id": v.NAME, "user_id": v.NAME}
@@ -23,7 +23,7 @@ def of_provider(request: Request, provider_id: str) -> dict[str, Any]:
     return with_generation(provider, usages=dict.fromkeys(provider.inventories, 0) | +provider.used)
 
 
-@route("GET", "/usages", needs="reader", since="1.9", query=_QUERY, query_strict="1.0")
+@route("GET", "/usages", needs="reader", since="1.9", query=_QUERY, query_strict="1.0", returns={"usages": dict})
 def of_project(request: Request) -> dict[str, Any]:
     project_id, kind = request.query.get("project_id"), request.query.get("consumer_type")
     if project_id is None:

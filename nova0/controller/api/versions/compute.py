@@ -32,7 +32,7 @@ def _document(base: str, name: str, *, in_list: bool) -> dict[str, Any]:
     return document
 
 
-@route("GET", "/", needs="public")
+@route("GET", "/", needs="public", returns={200: object, 304: None})
 def every_version(request: Request) -> Answer:
     """`/` itself: mounted apart (application.py), where the prefix is the bare address. A browser gets the page."""
     if page.is_wanted(request):
@@ -45,7 +45,7 @@ def every_version(request: Request) -> Answer:
 def one_version(name: str) -> Any:
     """The route for a compute root: its own document."""
 
-    @route("GET", "/", needs="public")
+    @route("GET", "/", needs="public", returns={"version": dict})
     def show(request: Request) -> dict[str, Any]:
         return {"version": _document(request.services.public_url.rstrip("/"), name, in_list=False)}
 

@@ -18,7 +18,7 @@ def document(request: Request) -> dict[str, Any]:
     }
 
 
-@route("GET", "/", needs="public", success=300)
+@route("GET", "/", needs="public", success=300, returns={"versions": {"values": list}})
 def choices(request: Request) -> Answer:
     return Answer(
         {"versions": {"values": [document(request)]}},

@@ -9,10 +9,11 @@ from nova0.controller.api.resource import route
 
 # Not 2.14 and 2.16, which are the cache's.
 NAMES = tuple(f"v2.{minor}" for minor in (17, 15, *range(13, -1, -1)))
+_VERSIONS_RESPONSE = {"versions": [{"id": object, "status": str, "links": list}]}
 
 
-@route("GET", "/", needs="public", success=300)
-@route("GET", "/versions", needs="public", success=200)
+@route("GET", "/", needs="public", success=300, returns=_VERSIONS_RESPONSE)
+@route("GET", "/versions", needs="public", success=200, returns=_VERSIONS_RESPONSE)
 def every_version(request: Request) -> dict[str, Any]:
     link = request.services.url("/image/v2/")
     return {

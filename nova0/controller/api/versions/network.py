@@ -8,7 +8,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 
 
-@route("GET", "/", needs="public")
+@route("GET", "/", needs="public", returns={"versions": list})
 def every_version(request: Request) -> dict[str, Any]:
     href = request.services.url("/network/v2.0/")
     return {"versions": [{"id": "v2.0", "status": "CURRENT", "links": [{"rel": "self", "href": href}]}]}

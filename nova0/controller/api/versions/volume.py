@@ -9,12 +9,12 @@ from nova0.controller.api.resource import route
 from nova0.controller.api.volume.service import MAXIMUM, MINIMUM
 
 
-@route("GET", "/", needs="public", success=300)
+@route("GET", "/", needs="public", success=300, returns={"versions": list})
 def every_version(request: Request) -> dict[str, Any]:
     return _document(request)
 
 
-@route("GET", "/", needs="public", since=str(MINIMUM), until="3.999")
+@route("GET", "/", needs="public", since=str(MINIMUM), until="3.999", returns={"versions": list})
 def this_version(request: Request) -> dict[str, Any]:
     return _document(request)
 

@@ -8,11 +8,11 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
 from nova0.controller.volume import attachments, volumes
 from nova0.controller.volume.service import attachments as service
@@ -46,12 +46,12 @@ def detail(request: Request) -> dict[str, Any]:
     return _listed(request, _full)
 
 
-@route("GET", "/attachments/<attachment_id>", since="3.27")
+@route("GET", "/attachments/<attachment_id>", since="3.27", returns={"attachment": object})
 def show(request: Request, attachment_id: str) -> dict[str, Any]:
     return {"attachment": request.store.read(lambda: _full(service.find(request, attachment_id)))}
 
 
-@route("POST", "/attachments", since="3.27", needs="member", body=_CREATE)
+@route("POST", "/attachments", since="3.27", needs="member", body=_CREATE, returns={"attachment": object})
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["attachment"]
     row = service.create(
@@ -65,7 +65,9 @@ def create(request: Request) -> dict[str, Any]:
     return {"attachment": request.store.read(lambda: _full(row))}
 
 
-@route("PUT", "/attachments/<attachment_id>", since="3.27", needs="member", body=_UPDATE)
+@route(
+    "PUT", "/attachments/<attachment_id>", since="3.27", needs="member", body=_UPDATE, returns={"attachment": object}
+)
 def update(request: Request, attachment_id: str) -> dict[str, Any]:
     row = service.update(
         request, attachment_id, request.body["attachment"]["connector"] or {}, completed=not request.at_least("3.44")
@@ -78,7 +80,7 @@ def complete(request: Request, attachment_id: str) -> None:
     service.complete(request, attachment_id)
 
 
-@route("DELETE", "/attachments/<attachment_id>", since="3.27", needs="member")
+@route("DELETE", "/attachments/<attachment_id>", since="3.27", needs="member", returns={"attachments": object})
 def delete(request: Request, attachment_id: str) -> dict[str, Any]:
     """Answers with those that its volume still has."""
     return {"attachments": [_brief(row) for row in service.delete(request, attachment_id)]}
@@ -128,7 +130,12 @@ def force_detach(request: Request, volume_id: str) -> None:
     service.force_detach(request, volume_id, (request.body or {}).get("attachment_id"))
 
 
-@action(action="os-initialize_connection", success=200, body=v.obj({"connector": _CONNECTOR}, ["connector"]))
+@action(
+    action="os-initialize_connection",
+    success=200,
+    body=v.obj({"connector": _CONNECTOR}, ["connector"]),
+    returns={"connection_info": {"data": {"volume_id": object}}},
+)
 def initialize_connection(request: Request, volume_id: str) -> dict[str, Any]:
     request.store.read(lambda: volumes.get(volume_id, request.context))
     return {"connection_info": _NO_WAY | {"data": {"volume_id": volume_id}}}

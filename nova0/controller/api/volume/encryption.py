@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import types, volumes
 from nova0.controller.volume.service import encryption as service
 from nova0.controller.volume.type_tables import VolumeTypeRow
@@ -47,7 +47,13 @@ def show_item(request: Request, type_id: str, key: str) -> dict[str, Any]:
     return {key: shown[key]}
 
 
-@route("POST", "/types/<type_id>/encryption", needs="admin", body=_CREATE)
+@route(
+    "POST",
+    "/types/<type_id>/encryption",
+    needs="admin",
+    body=_CREATE,
+    returns={"encryption": {"volume_type_id": object}},
+)
 def create(request: Request, type_id: str) -> dict[str, Any]:
     return {"encryption": _view(service.create(request, type_id, **_wanted(request)))}
 
@@ -64,7 +70,7 @@ def delete(request: Request, type_id: str, key: str) -> None:
     service.delete(request, type_id)
 
 
-@route("GET", "/volumes/<volume_id>/encryption")
+@route("GET", "/volumes/<volume_id>/encryption", returns={"encryption_key_id": object})
 def of_volume(request: Request, volume_id: str) -> dict[str, Any]:
     """No API gives the key that its id names."""
     row = request.store.read(lambda: volumes.get(volume_id, request.context))

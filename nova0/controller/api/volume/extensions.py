@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import messages
 from nova0.controller.api.volume.service import route
+from nova0.controller.formats import validation as v
 
 _EXTENSIONS = {  # alias -> name, what it gives
     "OS-SCH-HNT": ("SchedulerHints", "Scheduler hints for volumes."),
@@ -46,15 +46,19 @@ _FILTERS = {
     "pool": "name volume_type",
     "volume_type": "is_public name extra_specs",
 }
+_RESOURCE_FILTERS_RESPONSE = {"resource_filters": [{"resource": object, "filters": object}]}
+_EXTENSIONS_RESPONSE = {
+    "extensions": [{"alias": object, "name": object, "description": object, "links": list, "updated": str}]
+}
 
 
-@route("GET", "/resource_filters", since="3.33", query={"resource": v.TEXT})
+@route("GET", "/resource_filters", since="3.33", query={"resource": v.TEXT}, returns=_RESOURCE_FILTERS_RESPONSE)
 def filters(request: Request) -> dict[str, Any]:
     wanted = [name for name in _FILTERS if request.query.get("resource") in (None, name)]
     return {"resource_filters": [{"resource": name, "filters": _FILTERS[name].split()} for name in wanted]}
 
 
-@route("GET", "/extensions", needs="any")
+@route("GET", "/extensions", needs="any", returns=_EXTENSIONS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     return {
         "extensions": [

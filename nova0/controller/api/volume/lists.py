@@ -9,12 +9,12 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import seconds_of
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
+from nova0.controller.formats.times import seconds_of
 from nova0.controller.numbers import whole
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
@@ -68,7 +68,13 @@ def backups_in_detail(request: Request) -> dict[str, Any]:
     return _listed(request, VolumeBackupRow, partial(views.backups, request))
 
 
-@route("GET", "/volumes/summary", query={"all_tenants": v.TEXT, "project_id": v.TEXT}, since="3.12")
+@route(
+    "GET",
+    "/volumes/summary",
+    query={"all_tenants": v.TEXT, "project_id": v.TEXT},
+    since="3.12",
+    returns={"volume-summary": object},
+)
 def summary(request: Request) -> dict[str, Any]:
     rows = request.store.read(lambda: _found(request, VolumeRow, {"size_gb", "properties"}))
     shown: dict[str, Any] = {"total_count": len(rows), "total_size": sum(row.size_gb for row in rows)}

@@ -4,20 +4,40 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists, values
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
 from nova0.controller.db.base_table import now
+from nova0.controller.formats import validation as v
 from nova0.controller.volume.messages import KEPT_S
 from nova0.controller.volume.service import messages as service
 from nova0.controller.volume.type_tables import VolumeMessageRow
 
 FILTERS = ("resource_uuid", "resource_type", "event_id", "request_id", "message_level")
+_MESSAGE_RESPONSE = {
+    "message": {
+        "id": object,
+        "event_id": str,
+        "user_message": str,
+        "message_level": str,
+        "resource_type": object,
+        "resource_uuid": object,
+        "request_id": object,
+        "created_at": object,
+        "guaranteed_until": object,
+        "links": [{"rel": object, "href": str}],
+    }
+}
 
 
-@route("GET", "/messages", since="3.3", query=small_lists.QUERY | dict.fromkeys((*FILTERS, "all_tenants"), v.TEXT))
+@route(
+    "GET",
+    "/messages",
+    since="3.3",
+    query=small_lists.QUERY | dict.fromkeys((*FILTERS, "all_tenants"), v.TEXT),
+    returns={"messages": object},
+)
 def index(request: Request) -> dict[str, Any]:
     of_all = request.context.is_admin and values.flag(request, "all_tenants")
     condition, whose = ("", ()) if of_all else (" AND project_id = ?", (request.context.project_id,))
@@ -28,7 +48,7 @@ def index(request: Request) -> dict[str, Any]:
     return {"messages": [_view(request, row) for row in page]} | links
 
 
-@route("GET", "/messages/<message_id>", since="3.3")
+@route("GET", "/messages/<message_id>", since="3.3", returns=_MESSAGE_RESPONSE)
 def show(request: Request, message_id: str) -> dict[str, Any]:
     return {"message": _view(request, request.store.read(lambda: service.find(request, message_id)))}
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.volume import values
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import ApiError, BadRequest, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import snapshots, volumes
 from nova0.controller.volume.service import metadata as service
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
@@ -32,30 +32,30 @@ def _of_both(method: str, below: str = "", **more: Any) -> Callable[[Callable[..
     return lambda function: of_volumes(of_snapshots(function))
 
 
-@_of_both("GET")
+@_of_both("GET", returns={"metadata": object})
 def index(request: Request, owner_id: str) -> Answer:
     found = request.store.read(lambda: _owner(request, owner_id).properties)
     return Answer({"metadata": found}, headers={"ETag": _tag(found)} if request.at_least("3.15") else {})
 
 
-@_of_both("POST", body=_ALL)
+@_of_both("POST", body=_ALL, returns={"metadata": object})
 def add(request: Request, owner_id: str) -> dict[str, Any]:
     return {"metadata": _change(request, owner_id, lambda found: found | request.body["metadata"])}
 
 
-@_of_both("PUT", body=_ALL, also=(412,))
+@_of_both("PUT", body=_ALL, also=(412,), returns={"metadata": object})
 def replace(request: Request, owner_id: str) -> dict[str, Any]:
     return {"metadata": _change(request, owner_id, lambda _: request.body["metadata"])}
 
 
-@_of_both("GET", "/<key>")
+@_of_both("GET", "/<key>", returns={"meta": dict})
 def show(request: Request, owner_id: str, key: str) -> dict[str, Any]:
     found = request.store.read(lambda: _owner(request, owner_id).properties)
     _without(found, key, owner_id)
     return {"meta": {key: found[key]}}
 
 
-@_of_both("PUT", "/<key>", body=_ONE, also=(412,))
+@_of_both("PUT", "/<key>", body=_ONE, also=(412,), returns={"meta": object})
 def set_one(request: Request, owner_id: str, key: str) -> dict[str, Any]:
     if key not in request.body["meta"]:
         raise BadRequest("meta: the key must match the key in the URL.")
@@ -68,12 +68,12 @@ def delete(request: Request, owner_id: str, key: str) -> None:
     _change(request, owner_id, lambda found: _without(found, key, owner_id))
 
 
-@route("POST", _ACTION, action="os-show_image_metadata", body=values.NOTHING)
+@route("POST", _ACTION, action="os-show_image_metadata", body=values.NOTHING, returns={"metadata": object})
 def show_of_image(request: Request, volume_id: str) -> dict[str, Any]:
     return {"metadata": request.store.read(lambda: volumes.get(volume_id, request.context).image_properties)}
 
 
-@route("POST", _ACTION, action="os-set_image_metadata", needs="member", body=_OF_IMAGE)
+@route("POST", _ACTION, action="os-set_image_metadata", needs="member", body=_OF_IMAGE, returns={"metadata": object})
 def set_of_image(request: Request, volume_id: str) -> dict[str, Any]:
     return {
         "metadata": service.update_image_properties(request, volume_id, lambda found: found | request.body["metadata"])

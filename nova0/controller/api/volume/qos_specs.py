@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
+from nova0.controller.formats import validation as v
 from nova0.controller.volume.service import qos_specs as service
 from nova0.controller.volume.type_tables import VolumeQosRow
 
@@ -17,9 +17,14 @@ _SPECS = v.mapping(_VALUE) | {"properties": _CONSUMER}
 _NAMED = _SPECS | {"properties": _CONSUMER | {"name": v.NAME | {"pattern": v.VISIBLE}}, "required": ["name"]}
 _KEYS = v.obj({"keys": {"type": "array", "maxItems": v.MOST_PROPERTIES, "items": v.KEY}}, ["keys"])
 _TYPE = {"vol_type_id": v.TEXT}
+_QOS_SPECS_RESPONSE = {
+    "qos_specs": {"id": object, "name": object, "consumer": object, "specs": object},
+    "links": [{"rel": object, "href": str}],
+}
+_QOS_ASSOCIATIONS_RESPONSE = {"qos_associations": [{"association_type": str, "id": object, "name": object}]}
 
 
-@route("GET", "/qos-specs", needs="admin", query=small_lists.QUERY | {"name": v.TEXT})
+@route("GET", "/qos-specs", needs="admin", query=small_lists.QUERY | {"name": v.TEXT}, returns={"qos_specs": object})
 def index(request: Request) -> dict[str, Any]:
     rows = request.store.read(lambda: list(VolumeQosRow.select()))
     rows = [row for row in rows if request.query.get("name") in (None, row.name)]
@@ -27,12 +32,14 @@ def index(request: Request) -> dict[str, Any]:
     return {"qos_specs": [_view(row) for row in page]} | links
 
 
-@route("GET", "/qos-specs/<qos_id>", needs="admin")
+@route("GET", "/qos-specs/<qos_id>", needs="admin", returns=_QOS_SPECS_RESPONSE)
 def show(request: Request, qos_id: str) -> dict[str, Any]:
     return _whole(request, request.store.read(lambda: service.find(qos_id)))
 
 
-@route("POST", "/qos-specs", needs="admin", body=v.obj({"qos_specs": _NAMED}, ["qos_specs"]))
+@route(
+    "POST", "/qos-specs", needs="admin", body=v.obj({"qos_specs": _NAMED}, ["qos_specs"]), returns=_QOS_SPECS_RESPONSE
+)
 def create(request: Request) -> dict[str, Any]:
     specs = _sent_specs(request)
     name, consumer = specs.pop("name").strip(), specs.pop("consumer", "back-end")
@@ -55,7 +62,7 @@ def delete(request: Request, qos_id: str) -> None:
     service.delete(request, qos_id, force=v.truth(request.query.get("force")))
 
 
-@route("GET", "/qos-specs/<qos_id>/associations", needs="admin")
+@route("GET", "/qos-specs/<qos_id>/associations", needs="admin", returns=_QOS_ASSOCIATIONS_RESPONSE)
 def associations(request: Request, qos_id: str) -> dict[str, Any]:
     rows = request.store.read(lambda: service.associated_types(service.find(qos_id)))
     return {"qos_associations": [{"association_type": "volume_type", "id": one.id, "name": one.name} for one in rows]}

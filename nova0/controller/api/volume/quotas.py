@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume.service import route
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import quotas
 from nova0.controller.volume.service import quotas as service
 
@@ -28,7 +28,7 @@ _ABSOLUTE = {
 }
 
 
-@route("GET", "/os-quota-sets/<project_id>", query={"usage": v.BOOLEAN})
+@route("GET", "/os-quota-sets/<project_id>", query={"usage": v.BOOLEAN}, returns={"quota_set": {"id": object}})
 def show(request: Request, project_id: str) -> dict[str, Any]:
     quota, used = service.limits_and_usage(request, project_id)
     if not v.truth(request.query.get("usage")):
@@ -37,7 +37,7 @@ def show(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota_set": {"id": project_id} | usage}
 
 
-@route("GET", "/os-quota-sets/<project_id>/defaults")
+@route("GET", "/os-quota-sets/<project_id>/defaults", returns={"quota_set": {"id": object}})
 def defaults(request: Request, project_id: str) -> dict[str, Any]:
     return {
         "quota_set": {"id": project_id}
@@ -45,7 +45,13 @@ def defaults(request: Request, project_id: str) -> dict[str, Any]:
     }
 
 
-@route("PUT", "/os-quota-sets/<project_id>", needs="admin", body=v.obj({"quota_set": _LIMITS}, ["quota_set"]))
+@route(
+    "PUT",
+    "/os-quota-sets/<project_id>",
+    needs="admin",
+    body=v.obj({"quota_set": _LIMITS}, ["quota_set"]),
+    returns={"quota_set": object},
+)
 def update(request: Request, project_id: str) -> dict[str, Any]:
     """A limit may be below what is used: then nothing more is made. -1 is no limit."""
     return {"quota_set": service.update(request, project_id, _limits(request.body["quota_set"]))}
@@ -56,20 +62,24 @@ def delete(request: Request, project_id: str) -> None:
     service.reset(request, project_id)
 
 
-@route("GET", "/os-quota-class-sets/<name>", needs="admin")
+@route("GET", "/os-quota-class-sets/<name>", needs="admin", returns={"quota_class_set": {"id": object}})
 def show_class(request: Request, name: str) -> dict[str, Any]:
     """Only the class "default" has any effect, in Cinder too."""
     return {"quota_class_set": {"id": name} | request.store.read(lambda: quotas.limits_of(service.class_owner(name)))}
 
 
 @route(
-    "PUT", "/os-quota-class-sets/<name>", needs="admin", body=v.obj({"quota_class_set": _LIMITS}, ["quota_class_set"])
+    "PUT",
+    "/os-quota-class-sets/<name>",
+    needs="admin",
+    body=v.obj({"quota_class_set": _LIMITS}, ["quota_class_set"]),
+    returns={"quota_class_set": object},
 )
 def update_class(request: Request, name: str) -> dict[str, Any]:
     return {"quota_class_set": service.update_class(request, name, _limits(request.body["quota_class_set"]))}
 
 
-@route("GET", "/limits", query={"project_id": v.TEXT})
+@route("GET", "/limits", query={"project_id": v.TEXT}, returns={"limits": {"rate": list, "absolute": object}})
 def absolute(request: Request) -> dict[str, Any]:
     other = request.query.get("project_id") if request.at_least("3.39") and request.context.is_admin else None
     quota, used = service.limits_and_usage(request, other or request.context.project_id)

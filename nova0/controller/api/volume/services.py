@@ -7,13 +7,13 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import Any, NoReturn
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import zones
 from nova0.controller.hosts.compute_services import controller_host
 from nova0.controller.volume import types
@@ -37,23 +37,53 @@ _KEPT = """
     UNION ALL SELECT 'snapshot', s.project_id, count(*), sum(s.size_gb) FROM volume_snapshot AS s
         JOIN volume AS v ON v.id = s.volume_id WHERE v.host = ? AND v.backend = ? GROUP BY s.project_id
 """
+_ENABLE_RESPONSE = {
+    "host": object,
+    "binary": object,
+    "service": object,
+    "disabled": object,
+    "status": object,
+    "disabled_reason": None,
+}
+_DISABLE_RESPONSE = {"host": object, "binary": object, "service": object, "disabled": object, "status": object}
+_HOSTS_RESPONSE = {
+    "hosts": [
+        {
+            "host_name": object,
+            "service": object,
+            "zone": object,
+            "service-status": str,
+            "service-state": object,
+            "last-update": object,
+        }
+    ]
+}
+_HOST_RESPONSE = {"host": [{"resource": {"host": object, "project": object}}]}
+_CAPABILITIES_RESPONSE = {
+    "namespace": str,
+    "display_name": None,
+    "description": None,
+    "visibility": None,
+    "replication_targets": list,
+    "properties": {"multiattach": object},
+}
 
 
-@route("GET", "/os-services", needs="admin", query={"host": v.TEXT, "binary": v.TEXT})
+@route("GET", "/os-services", needs="admin", query={"host": v.TEXT, "binary": v.TEXT}, returns={"services": list})
 def index(request: Request) -> dict[str, Any]:
     host, binary = request.query.get("host"), request.query.get("binary")
     found = [one for one in _services(request) if not host or host in (one["host"], one["host"].partition("@")[0])]
     return {"services": [one for one in found if not binary or binary == one["binary"]]}
 
 
-@route("PUT", "/os-services/enable", needs="admin", body=v.obj(_WHICH, ["host"]))
+@route("PUT", "/os-services/enable", needs="admin", body=v.obj(_WHICH, ["host"]), returns=_ENABLE_RESPONSE)
 def enable(request: Request) -> dict[str, Any]:
     service.enable(request, _named(request))
     return _switched(request, disabled=False) | {"disabled_reason": None}
 
 
-@route("PUT", "/os-services/disable", needs="admin", body=v.obj(_WHICH, ["host"]))
-@route("PUT", "/os-services/disable-log-reason", needs="admin", body=_REASON)
+@route("PUT", "/os-services/disable", needs="admin", body=v.obj(_WHICH, ["host"]), returns=_DISABLE_RESPONSE)
+@route("PUT", "/os-services/disable-log-reason", needs="admin", body=_REASON, returns=_DISABLE_RESPONSE)
 def disable(request: Request) -> dict[str, Any]:
     """It takes no new volumes; those that it has work on. A host's name alone means all its pools."""
     reason = request.body.get("disabled_reason")
@@ -68,7 +98,7 @@ def missing(request: Request, action: str) -> NoReturn:
     raise NotFound("Unknown action")
 
 
-@route("GET", "/os-hosts", needs="admin", query={"zone": v.TEXT})
+@route("GET", "/os-hosts", needs="admin", query={"zone": v.TEXT}, returns=_HOSTS_RESPONSE)
 def hosts(request: Request) -> dict[str, Any]:
     return {
         "hosts": [
@@ -86,7 +116,7 @@ def hosts(request: Request) -> dict[str, Any]:
     }
 
 
-@route("GET", "/os-hosts/<name>", needs="admin")
+@route("GET", "/os-hosts/<name>", needs="admin", returns=_HOST_RESPONSE)
 def host(request: Request, name: str) -> dict[str, Any]:
     """What it keeps, in all and of each project."""
     view = _pool(request, name)
@@ -104,7 +134,7 @@ def host(request: Request, name: str) -> dict[str, Any]:
     }
 
 
-@route("GET", "/scheduler-stats/get_pools", needs="admin", query_open=True)
+@route("GET", "/scheduler-stats/get_pools", needs="admin", query_open=True, returns={"pools": [{"name": str}]})
 def get_pools(request: Request) -> dict[str, Any]:
     """Those that are up and enabled. From 3.28 any capability filters them, from 3.35 `volume_type`."""
     wanted = {
@@ -126,7 +156,7 @@ def get_pools(request: Request) -> dict[str, Any]:
     }
 
 
-@route("GET", "/capabilities/<name>", needs="admin")
+@route("GET", "/capabilities/<name>", needs="admin", returns=_CAPABILITIES_RESPONSE)
 def capabilities(request: Request, name: str) -> dict[str, Any]:
     has = _pool(request, name).capabilities
     multiattach = {"title": "Multiattach", "description": "Attach a volume to multiple servers.", "type": "boolean"}
@@ -141,7 +171,7 @@ def capabilities(request: Request, name: str) -> dict[str, Any]:
     }
 
 
-@route("GET", "/os-availability-zone")
+@route("GET", "/os-availability-zone", returns={"availabilityZoneInfo": object})
 def availability_zones(request: Request) -> dict[str, Any]:
     """Those with pools. A zone is available while one of them takes volumes."""
     available: dict[str, bool] = defaultdict(bool)

@@ -7,9 +7,9 @@ from functools import partial
 from typing import Any
 
 from nova0.controller.api import paging
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Query, Request
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
 
 QUERY = paging.SORTED_QUERY | {"sort": v.TEXT, "offset": v.TEXT}

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, NotFound, Unimplemented
+from nova0.controller.formats import validation as v
 from nova0.controller.volume.service import snapshots as service
 
 _ONE, _ACTION = "/snapshots/<snapshot_id>", "/snapshots/<snapshot_id>/action"
@@ -18,7 +18,12 @@ _PROGRESS = {"type": ["string", "null"], "maxLength": 4, "pattern": "[0-9]{1,3}%
 
 
 @route(
-    "POST", "/snapshots", needs="member", success=202, body=v.wrapped("snapshot", values.NAMES | _NEW, ["volume_id"])
+    "POST",
+    "/snapshots",
+    needs="member",
+    success=202,
+    body=v.wrapped("snapshot", values.NAMES | _NEW, ["volume_id"]),
+    returns={"snapshot": object},
 )
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["snapshot"]
@@ -37,12 +42,12 @@ def create(request: Request) -> dict[str, Any]:
     return {"snapshot": views.snapshot(request, row, whole=False)}
 
 
-@route("GET", _ONE)
+@route("GET", _ONE, returns={"snapshot": dict})
 def show(request: Request, snapshot_id: str) -> dict[str, Any]:
     return {"snapshot": views.snapshot(request, service.get(request, snapshot_id))}
 
 
-@route("PUT", _ONE, needs="member", body=v.wrapped("snapshot", values.NAMES))
+@route("PUT", _ONE, needs="member", body=v.wrapped("snapshot", values.NAMES), returns={"snapshot": object})
 def update(request: Request, snapshot_id: str) -> dict[str, Any]:
     row = service.update(request, snapshot_id, **values.names(request.body["snapshot"]))
     return {"snapshot": views.snapshot(request, row, whole=False)}

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import transfers
 from nova0.controller.volume.service import transfers as service
 from nova0.controller.volume.type_tables import VolumeTransferRow
@@ -19,12 +19,14 @@ _OLD_CREATE = v.wrapped("transfer", _FIELDS, ["volume_id"])
 _CREATE = v.wrapped("transfer", _FIELDS | {"no_snapshots": v.BOOLEAN}, ["volume_id"])
 _ACCEPT = v.wrapped("accept", {"auth_key": v.TEXT}, ["auth_key"])
 _QUERY = small_lists.QUERY | {"all_tenants": v.TEXT, "name": v.TEXT, "volume_id": v.TEXT}
+_TRANSFER_RESPONSE = {"transfer": {"auth_key": object}}
+_ACCEPT_RESPONSE = {"transfer": {"id": object, "name": object, "volume_id": object, "links": object}}
 
 
-@route("GET", OLD, query=_QUERY)
-@route("GET", f"{OLD}/detail", query=_QUERY)
-@route("GET", NEW, query=_QUERY, since="3.55")
-@route("GET", f"{NEW}/detail", query=_QUERY, since="3.55")
+@route("GET", OLD, query=_QUERY, returns={"transfers": object})
+@route("GET", f"{OLD}/detail", query=_QUERY, returns={"transfers": object})
+@route("GET", NEW, query=_QUERY, since="3.55", returns={"transfers": object})
+@route("GET", f"{NEW}/detail", query=_QUERY, since="3.55", returns={"transfers": object})
 def index(request: Request) -> dict[str, Any]:
     def closure() -> list[VolumeTransferRow]:
         found = transfers.standing()
@@ -40,14 +42,14 @@ def index(request: Request) -> dict[str, Any]:
     return {"transfers": [view(request, row) for row in page]} | links
 
 
-@route("GET", f"{OLD}/<transfer_id>")
-@route("GET", f"{NEW}/<transfer_id>", since="3.55")
+@route("GET", f"{OLD}/<transfer_id>", returns={"transfer": dict})
+@route("GET", f"{NEW}/<transfer_id>", since="3.55", returns={"transfer": dict})
 def show(request: Request, transfer_id: str) -> dict[str, Any]:
     return {"transfer": _detail(request, request.store.read(lambda: transfers.get(transfer_id, request.context)))}
 
 
-@route("POST", OLD, needs="member", success=202, body=_OLD_CREATE)
-@route("POST", NEW, needs="member", success=202, body=_CREATE, since="3.55")
+@route("POST", OLD, needs="member", success=202, body=_OLD_CREATE, returns=_TRANSFER_RESPONSE)
+@route("POST", NEW, needs="member", success=202, body=_CREATE, since="3.55", returns=_TRANSFER_RESPONSE)
 def create(request: Request) -> dict[str, Any]:
     """The key is shown this once."""
     body = request.body["transfer"]
@@ -56,8 +58,16 @@ def create(request: Request) -> dict[str, Any]:
     return {"transfer": _detail(request, row) | {"auth_key": key}}
 
 
-@route("POST", f"{OLD}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT)
-@route("POST", f"{NEW}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT, since="3.55")
+@route("POST", f"{OLD}/<transfer_id>/accept", needs="member", success=202, body=_ACCEPT, returns=_ACCEPT_RESPONSE)
+@route(
+    "POST",
+    f"{NEW}/<transfer_id>/accept",
+    needs="member",
+    success=202,
+    body=_ACCEPT,
+    since="3.55",
+    returns=_ACCEPT_RESPONSE,
+)
 def accept(request: Request, transfer_id: str) -> dict[str, Any]:
     return {"transfer": _brief(request, service.accept(request, transfer_id, request.body["accept"]["auth_key"]))}
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import ast
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import types
 from nova0.controller.volume.service import types as service
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
@@ -24,9 +24,12 @@ _UPDATE = v.wrapped(
 )
 _PROJECT = v.obj({"project": v.NAME}, ["project"])
 _QUERY = small_lists.QUERY | {"is_public": v.TEXT, "name": v.TEXT, "description": v.TEXT, "extra_specs": v.LONG_TEXT}
+_VOLUME_TYPE_ACCESS_RESPONSE = {"volume_type_access": [{"volume_type_id": object, "project_id": object}]}
+_DEFAULT_TYPES_RESPONSE = {"default_types": [{"project_id": object, "volume_type_id": object}]}
+_DEFAULT_TYPE_RESPONSE = {"default_type": {"project_id": object, "volume_type_id": object}}
 
 
-@route("GET", "/types", query=_QUERY)
+@route("GET", "/types", query=_QUERY, returns={"volume_types": object})
 def index(request: Request) -> dict[str, Any]:
     """`is_public`: true is what the caller's project may use, false the private ones, none both."""
     rows = [row for row in request.store.read(types.everything) if types.is_usable(row, request.context)]
@@ -44,13 +47,13 @@ def index(request: Request) -> dict[str, Any]:
     return {"volume_types": [_view(request, row) for row in page]} | links
 
 
-@route("GET", "/types/<type_id>")
+@route("GET", "/types/<type_id>", returns={"volume_type": dict})
 def show(request: Request, type_id: str) -> dict[str, Any]:
     """`default` is that of the caller's project."""
     return {"volume_type": _view(request, service.get(request, None if type_id == "default" else type_id))}
 
 
-@route("POST", "/types", needs="admin", body=_CREATE)
+@route("POST", "/types", needs="admin", body=_CREATE, returns={"volume_type": dict})
 def create(request: Request) -> dict[str, Any]:
     body = request.body["volume_type"]
     row = service.create(
@@ -63,7 +66,7 @@ def create(request: Request) -> dict[str, Any]:
     return {"volume_type": _view(request, row, qos=False)}
 
 
-@route("PUT", "/types/<type_id>", needs="admin", body=_UPDATE)
+@route("PUT", "/types/<type_id>", needs="admin", body=_UPDATE, returns={"volume_type": dict})
 def update(request: Request, type_id: str) -> dict[str, Any]:
     body = {key: value for key, value in request.body["volume_type"].items() if value is not None}
     if not body:
@@ -79,7 +82,7 @@ def delete(request: Request, type_id: str) -> None:
     service.delete(request, type_id)
 
 
-@route("GET", "/types/<type_id>/extra_specs")
+@route("GET", "/types/<type_id>/extra_specs", returns={"extra_specs": dict})
 def specs(request: Request, type_id: str) -> dict[str, Any]:
     return {"extra_specs": _specs(request, service.get(request, type_id))}
 
@@ -111,7 +114,7 @@ def delete_spec(request: Request, type_id: str, key: str) -> None:
     service.delete_spec(request, type_id, key)
 
 
-@route("GET", "/types/<type_id>/os-volume-type-access", needs="admin")
+@route("GET", "/types/<type_id>/os-volume-type-access", needs="admin", returns=_VOLUME_TYPE_ACCESS_RESPONSE)
 def access(request: Request, type_id: str) -> dict[str, Any]:
     row = service.get(request, type_id)
     if row.is_public:
@@ -129,13 +132,13 @@ def remove_access(request: Request, type_id: str) -> None:
     service.remove_access(request, type_id, request.body["project"])
 
 
-@route("GET", "/default-types", needs="admin", since="3.62")
+@route("GET", "/default-types", needs="admin", since="3.62", returns=_DEFAULT_TYPES_RESPONSE)
 def defaults(request: Request) -> dict[str, Any]:
     rows = request.store.read(lambda: VolumeDefaultTypeRow.where("1 = 1 ORDER BY project_id"))
     return {"default_types": [_default(row) for row in rows]}
 
 
-@route("GET", "/default-types/<project_id>", needs="admin", since="3.62")
+@route("GET", "/default-types/<project_id>", needs="admin", since="3.62", returns=_DEFAULT_TYPE_RESPONSE)
 def show_default(request: Request, project_id: str) -> dict[str, Any]:
     return {"default_type": _default(request.store.read(lambda: service.default_of(project_id)))}
 
@@ -146,6 +149,7 @@ def show_default(request: Request, project_id: str) -> dict[str, Any]:
     needs="admin",
     since="3.62",
     body=v.wrapped("default_type", {"volume_type": v.NAME}, ["volume_type"]),
+    returns=_DEFAULT_TYPE_RESPONSE,
 )
 def set_default(request: Request, project_id: str) -> dict[str, Any]:
     row = service.set_default(request, project_id, request.body["default_type"]["volume_type"])

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 
 TEXT = v.or_null(v.TEXT)
 SIZE = {"type": ["integer", "string"], "minimum": 1, "maximum": 2**31 - 1, "pattern": "[1-9][0-9]{0,8}", "maxLength": 9}

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from nova0.controller.api.request import Request
-from nova0.controller.api.times import iso_micro_z
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.formats.times import iso_micro_z
 from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, types
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeBackupRow, VolumeRow, VolumeSnapshotRow

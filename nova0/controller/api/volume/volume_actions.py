@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, NoReturn
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import types
 from nova0.controller.volume.service import volume_actions as service
 
@@ -64,6 +64,7 @@ def reimage(request: Request, volume_id: str) -> None:
 @action(
     action="os-volume_upload_image",
     body={"3.0": v.obj(_UPLOAD, ["image_name"]), "3.1": v.obj(_UPLOAD | _UPLOAD_3_1, ["image_name"])},
+    returns={"os-volume_upload_image": object},
 )
 def upload(request: Request, volume_id: str) -> dict[str, Any]:
     body = request.body

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
 from nova0.controller.volume import volumes
 from nova0.controller.volume.service import volumes as service
 
@@ -38,7 +38,7 @@ _UPDATE = {
 }
 
 
-@route("POST", "/volumes", needs="member", success=202, body=_CREATE)
+@route("POST", "/volumes", needs="member", success=202, body=_CREATE, returns={"volume": object})
 def create(request: Request) -> dict[str, Any]:
     wanted = request.body["volume"]
     if v.truth(wanted.get("multiattach")):
@@ -61,12 +61,12 @@ def create(request: Request) -> dict[str, Any]:
     return {"volume": request.store.read(lambda: views.volume(request, row, whole=False))}
 
 
-@route("GET", "/volumes/<volume_id>")
+@route("GET", "/volumes/<volume_id>", returns={"volume": object})
 def show(request: Request, volume_id: str) -> dict[str, Any]:
     return {"volume": request.store.read(lambda: views.volume(request, volumes.get(volume_id, request.context)))}
 
 
-@route("PUT", "/volumes/<volume_id>", needs="member", body=_UPDATE)
+@route("PUT", "/volumes/<volume_id>", needs="member", body=_UPDATE, returns={"volume": object})
 def update(request: Request, volume_id: str) -> dict[str, Any]:
     wanted = request.body["volume"]
     columns = values.names(wanted) | ({} if wanted.get("metadata") is None else {"properties": wanted["metadata"]})

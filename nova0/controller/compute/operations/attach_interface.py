@@ -9,7 +9,6 @@ from typing import Any, Unpack
 
 from msgspec.structs import replace
 
-from nova0.controller.api.network import limits, ports
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.base import CallOptions
 from nova0.controller.conductor.kinds import Task, on_a_host
@@ -30,7 +29,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
-from nova0.controller.network import sharing
+from nova0.controller.network import quotas, resources, sharing
 from nova0.controller.network.physical import needs
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import InstanceNotFound, NotSupported
@@ -61,7 +60,7 @@ class AttachInterface(StagedOperation[InterfaceState]):
         if not free:
             raise BadRequest(f"Instance {row.uuid} has {MAX_INTERFACES} interfaces: detach one first.")
         if "port" not in entry:
-            limits.check(ports.RESOURCE, row.project_id)
+            quotas.check(resources.PORT, row.project_id)
         port = networks.add_port(row, entry, min(free))
         if why := needs.of_ports([port.id]).refusal_of(row.host or ""):
             raise BadRequest(f"The host of instance {row.uuid} cannot connect to network {port.network_id}: {why}.")

@@ -9,7 +9,6 @@ from typing import Any, ClassVar
 
 from msgspec import field
 
-from nova0.controller.api.image import fields
 from nova0.controller.compute import block_devices, server_actions
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.compute.operations.image_upload import ImageUpload
@@ -22,7 +21,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.hosts import deferred_calls
-from nova0.controller.image import catalogue, storage
+from nova0.controller.image import catalogue, fields, storage
 from nova0.controller.quota import check as quota
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume.servers import snapshot_images

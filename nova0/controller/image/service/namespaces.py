@@ -11,10 +11,10 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from nova0.controller.api.times import iso_z
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import NamespaceRow
+from nova0.controller.formats.times import iso_z
 from nova0.controller.image import metadefs
 
 ASSOCIATIONS = "resource_type_associations"

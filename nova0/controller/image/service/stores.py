@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from nova0.controller import errors
-from nova0.controller.api.keywords import shown
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.formats.keywords import shown
 from nova0.controller.image import access, catalogue
 from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.base import ImageStore, ImageStoreFailed

@@ -9,7 +9,7 @@ import msgspec
 
 from nova0.controller import errors
 from nova0.controller.db.network_tables import NetworkRow, PortRow
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, allocation
 from nova0.objects import fields
 from nova0.objects.network.topology import DhcpOption
 
@@ -41,7 +41,7 @@ def pairs(network: NetworkRow, own_mac: str, sent: list[dict[str, str]]) -> list
 
 def _is_infrastructure(network: NetworkRow, mac: str) -> bool:
     ports = PortRow.where("network_id = ? AND mac_address = ?", network.id, mac)
-    return mac == network.gateway_mac or any(port.device_owner.startswith(making.CLOUDS_OWN) for port in ports)
+    return mac == network.gateway_mac or any(port.device_owner.startswith(allocation.CLOUDS_OWN) for port in ports)
 
 
 def options(current: list[dict[str, Any]], sent: list[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow, SubnetRow
-from nova0.controller.network import addresses, making, revision
+from nova0.controller.network import addresses, allocation, revision
 from nova0.controller.network.routing import floating
 
 
@@ -15,7 +15,7 @@ def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]
     port = PortRow.one("id", port_id)
     if port is None or not PortBindingRow.where("port_id = ? AND host = ?", port_id, host):
         raise errors.Conflict(f"the port is not bound to {host}")
-    subnets = [one for one in making.subnets_of(port.network_id) if one.ip_version == 4]
+    subnets = [one for one in allocation.subnets_of(port.network_id) if one.ip_version == 4]
     if NetworkRow.known("id", port.network_id).physical_network is None or any(one.enable_dhcp for one in subnets):
         raise errors.Conflict("the port's network does not use external DHCP")
     subnet = addresses.subnet_for(address, subnets, port.network_id)
@@ -38,7 +38,7 @@ def _displace(held: FixedAddressRow, subnet: SubnetRow) -> PortRow:
     """Outside the pools the server has the last word: the port whose lease has run out gets an address of the pools
     again. ApiError 409."""
     port = PortRow.known("id", held.port_id)
-    if port.device_owner.startswith(making.CLOUDS_OWN) or addresses.in_pools(subnet, held.ip_address):
+    if port.device_owner.startswith(allocation.CLOUDS_OWN) or addresses.in_pools(subnet, held.ip_address):
         raise errors.Conflict(f"port {port.id} has that address")
     free = addresses.lowest_free(subnet, {})
     if free is None:

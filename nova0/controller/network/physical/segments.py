@@ -11,7 +11,7 @@ from nova0.controller import errors
 from nova0.controller.context import RequestContext
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.hosts import host_records
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, allocation
 from nova0.controller.network.extensions import ipv6
 from nova0.objects.host import Carries, lacking
 from nova0.objects.network.topology import Segment
@@ -80,7 +80,7 @@ def check_mtu(network: NetworkRow) -> None:
 def check_named(network: NetworkRow, address: str, context: RequestContext) -> None:
     """Of an address that is asked for by name. Outside the pools are those of the physical network's own machines, the
     hosts among them. ApiError 403."""
-    for subnet in making.subnets_of(network.id) if network.physical_network and not context.is_admin else ():
+    for subnet in allocation.subnets_of(network.id) if network.physical_network and not context.is_admin else ():
         if addresses.holds(subnet.cidr, address) and not ipv6.is_automatic(subnet):
             kept = addresses.canonical("fixed_ips", address)
             if not (addresses.in_pools(subnet, kept) or addresses.is_taken(subnet, kept)):

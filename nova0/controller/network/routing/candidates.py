@@ -13,7 +13,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.pages import TRUE
 from nova0.controller.hosts import host_records
-from nova0.controller.network import making
+from nova0.controller.network import allocation
 from nova0.controller.network.routing import changes, router_ports
 from nova0.controller.network.routing.tables import CandidateRow, NetworkAgentRow, RouterRow
 from nova0.controller.services import Hosts
@@ -63,7 +63,7 @@ def hosts_on(network_id: str, which: Any = TRUE) -> set[str]:
     """Those that have reported a range which overlaps one of an external network's."""
     subnets = [IPv4Network(row.cidr) for row in router_ports.ipv4_subnets(network_id)]
     if not subnets:
-        subnets6 = [IPv6Network(row.cidr) for row in making.subnets_of(network_id)]
+        subnets6 = [IPv6Network(row.cidr) for row in allocation.subnets_of(network_id)]
         reported = host_records.ipv6_addresses(which).items()
         return {host for host, ips in reported if any(ip in subnet for ip in ips for subnet in subnets6)}
     found = set()

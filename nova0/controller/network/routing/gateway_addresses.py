@@ -7,7 +7,7 @@ from ipaddress import ip_network
 from nova0.controller import errors
 from nova0.controller.compute import preconditions
 from nova0.controller.db.network_tables import PortRow, SubnetRow
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, allocation
 from nova0.controller.network.routing import router_ports
 
 SERVICE_VERSION = 5  # Hosts route IPv6 to external networks from this version on.
@@ -17,7 +17,7 @@ def allocate_defaults(port: PortRow) -> None:
     """Give a new gateway port an IPv4 address and, if one is available, an IPv6 address. Raises ApiError 409."""
     if router_ports.ipv4_subnets(port.network_id):
         router_ports.give_ipv4(port)
-    for subnet in making.subnets_of(port.network_id):
+    for subnet in allocation.subnets_of(port.network_id):
         allocate_if_missing(port, subnet, {})
 
 
@@ -33,7 +33,7 @@ def allocate_if_missing(port: PortRow, subnet: SubnetRow, known: addresses.Used)
         or not addresses.lowest_free(subnet, known)
     ):
         return False
-    making.give_addresses(port, [{"subnet_id": subnet.id}], known)
+    allocation.give_addresses(port, [{"subnet_id": subnet.id}], known)
     return True
 
 
@@ -44,7 +44,7 @@ def replace(port: PortRow, fixed: list[dict[str, str]]) -> None:
     """
     before = {one.subnet_id: {"ip_address": one.ip} for one in router_ports.held_by(port.id)}
     addresses.give_back([port.id])
-    making.give_addresses(port, [before.get(one.get("subnet_id", ""), {}) | one for one in fixed])
+    allocation.give_addresses(port, [before.get(one.get("subnet_id", ""), {}) | one for one in fixed])
     versions = [one.interface.version for one in router_ports.held_by(port.id)]
     if len(set(versions)) < len(versions):
         message = "external_fixed_ips: nova0 supports only one gateway address per IP version."

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from nova0.controller import errors
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.network import addresses, making
+from nova0.controller.network import addresses, allocation
 
 INTERFACE, GATEWAY, FLOATING = "network:router_interface", "network:router_gateway", "network:floatingip"
 OWNERS = (INTERFACE, GATEWAY, FLOATING)
@@ -46,7 +46,7 @@ def held_inside(router_id: str) -> list[Held]:
 
 def ipv4_subnets(network_id: str) -> list[SubnetRow]:
     """The oldest first."""
-    return [row for row in making.subnets_of(network_id) if ":" not in row.cidr]
+    return [row for row in allocation.subnets_of(network_id) if ":" not in row.cidr]
 
 
 def make(network_id: str, owner: str, device_id: str, project_id: str = NO_PROJECT) -> PortRow:
@@ -54,7 +54,7 @@ def make(network_id: str, owner: str, device_id: str, project_id: str = NO_PROJE
     return PortRow.create(
         network_id=network_id,
         project_id=project_id,
-        mac_address=making.new_mac(network_id),
+        mac_address=allocation.new_mac(network_id),
         device_owner=owner,
         device_id=device_id,
         status="N/A" if owner == FLOATING else "ACTIVE",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.network_tables import NetworkRow
-from nova0.controller.network import making, requested
+from nova0.controller.network import allocation, requested
 from nova0.controller.network.routing import external, router_ports
 from nova0.controller.network.routing import routers as routing
 from nova0.controller.network.routing.candidates import Liveness
@@ -33,7 +33,7 @@ def delete(caller: Caller, project_id: str) -> None:
         for router in RouterRow.where("project_id = ? AND auto_allocated", project_id):
             router.routes = []
             for row in _networks_of(project_id):
-                own = {subnet.id for subnet in making.subnets_of(row.id)}
+                own = {subnet.id for subnet in allocation.subnets_of(row.id)}
                 for subnet_id in own & {one.subnet_id for one in router_ports.held_inside(router.id)}:
                     routing.remove_interface(router, None, subnet_id)
             routing.remove(router)
@@ -60,7 +60,7 @@ def _ensure(caller: Caller, project_id: str, liveness: Liveness) -> NetworkRow:
     found = _networks_of(project_id)
     network = networks.NetworkSpec(name="auto_allocated_network", project_id=project_id)
     row = found[0] if found else networks.insert(caller, network)
-    if not making.subnets_of(row.id):
+    if not allocation.subnets_of(row.id):
         NetworkRow.change({"id": row.id}, auto_allocated=True)
         has_pool = subnet_pools.default(caller) is not None
         subnet = subnets.insert(

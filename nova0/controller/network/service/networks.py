@@ -10,7 +10,7 @@ from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, RbacPolicyRow, SubnetRow
-from nova0.controller.network import making, quotas, resources, revision, sharing
+from nova0.controller.network import allocation, quotas, resources, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.physical import segments
 from nova0.controller.network.routing import external
@@ -94,11 +94,11 @@ def insert(caller: Caller, spec: NetworkSpec) -> NetworkRow:
     policy_id = qos_policies.resolve(caller, spec.qos_policy_id) or qos.default_of(project_id)
     kind, physical, vni = map(spec.given().get, _PROVIDER)
     values = _values(spec) | segments.columns(kind, physical, vni, spec.mtu)
-    row = making.network(project_id=project_id, zone_hints=hints, qos_policy_id=policy_id, **values)
+    row = allocation.network(project_id=project_id, zone_hints=hints, qos_policy_id=policy_id, **values)
     if row.shared:
         sharing.grant(row, sharing.EVERYBODY, project_id)
     if row.physical_network is None and vni is not None and vni != row.vni:
-        if making.has_vni(vni):
+        if allocation.has_vni(vni):
             raise errors.Conflict(f"provider:segmentation_id: {vni} is in use.", "TunnelIdInUse")
         row.vni = vni
     _set_external(caller, row, spec)
@@ -126,7 +126,7 @@ def update(caller: Caller, id: str, spec: NetworkChanges, *, precondition: Preco
         if "mtu" in values:
             segments.check_mtu(row)
         row.qos_policy_id = qos_policies.resolve(caller, spec.qos_policy_id, row.qos_policy_id)
-        if any(subnet.ip_version == 6 for subnet in making.subnets_of(id)):
+        if any(subnet.ip_version == 6 for subnet in allocation.subnets_of(id)):
             check_mtu_for_ipv6(row)
         row.revision, row.updated_at = row.revision + 1, now()
         row.save()

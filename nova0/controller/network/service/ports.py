@@ -12,7 +12,7 @@ from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, RbacPolicyRow
 from nova0.controller.db.store import commits_first
-from nova0.controller.network import addresses, bindings, making, quotas, resources, revision, sharing
+from nova0.controller.network import addresses, allocation, bindings, quotas, resources, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6, port_extras
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.service import access, networks, port_checks, qos_policies
@@ -107,7 +107,7 @@ def _insert(caller: Caller, network: NetworkRow, spec: PortSpec, known: addresse
     values = spec.given("name", "description", "device_id", "device_owner")
     if spec.mac_address:
         values["mac_address"] = port_checks.free_mac(network.id, spec.mac_address)
-    row = making.port(
+    row = allocation.port(
         network,
         fixed=or_default(spec.fixed_ips, [{}]),
         known=known,
@@ -132,7 +132,9 @@ def update(caller: Caller, id: str, spec: PortChanges, *, precondition: Precondi
     def transaction() -> tuple[list[str], list[Port]]:
         row = access.owned(caller, _find(caller, id), "Port")
         precondition(row)
-        changes = structs.replace(spec, mac_address=making.new_mac(row.network_id)) if spec.mac_address == "" else spec
+        changes = (
+            structs.replace(spec, mac_address=allocation.new_mac(row.network_id)) if spec.mac_address == "" else spec
+        )
         router_ports.check_update(row, changes.given())
         vpns.check_update(row, changes.given())
         before = list(row.security_groups)
@@ -183,7 +185,7 @@ def _apply(caller: Caller, row: PortRow, spec: PortChanges) -> None:
     _apply_extras(caller, network, row, spec)
     if spec.fixed_ips is not None and row.device_owner not in router_ports.OWNERS:
         _readdress(row, spec.fixed_ips)
-    elif other_mac and any(map(ipv6.is_automatic, making.subnets_of(row.network_id))):
+    elif other_mac and any(map(ipv6.is_automatic, allocation.subnets_of(row.network_id))):
         _readdress(row, [{"ip_address": one.ip_address} for one in _fixed(row.id)])
 
 
@@ -203,7 +205,7 @@ def _apply_extras(caller: Caller, network: NetworkRow, row: PortRow, spec: PortC
 
 def _readdress(row: PortRow, fixed: list[dict[str, str]]) -> None:
     """Replace the port's addresses. An entry without an address reuses a current one; SLAAC addresses are derived."""
-    automatic = {subnet.id for subnet in making.subnets_of(row.network_id) if ipv6.is_automatic(subnet)}
+    automatic = {subnet.id for subnet in allocation.subnets_of(row.network_id) if ipv6.is_automatic(subnet)}
     has = _fixed(row.id)
     derived = {one.ip_address: {"subnet_id": one.subnet_id} for one in has if one.subnet_id in automatic}
     named = [normalized(one.get("ip_address", "")) for one in fixed]
@@ -215,7 +217,7 @@ def _readdress(row: PortRow, fixed: list[dict[str, str]]) -> None:
             one["ip_address"] = kept.ip_address
             spare.remove(kept)
     addresses.give_back([row.id])
-    making.give_addresses(row, wanted)
+    allocation.give_addresses(row, wanted)
 
 
 def _fixed(port_id: str) -> list[FixedAddressRow]:

@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.network_tables import NetworkRow, PortRow
-from nova0.controller.network import making, quotas, resources
+from nova0.controller.network import allocation, quotas, resources
 from nova0.controller.network.routing import external, router_ports, routers
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.routing.router_ports import Held
@@ -80,7 +80,7 @@ def insert(caller: Caller, spec: RouterSpec, liveness: Liveness) -> RouterRow:
     project_id = access.owner(caller, spec.project_id, spec.tenant_id)
     quotas.check(resources.ROUTER, project_id)
     hints = spec.availability_zone_hints or []
-    row = RouterRow.create(project_id=project_id, vni=making.next_vni(), zone_hints=hints)
+    row = RouterRow.create(project_id=project_id, vni=allocation.next_vni(), zone_hints=hints)
     _apply(caller, row, spec, liveness)
     routers.saved(row)
     return row

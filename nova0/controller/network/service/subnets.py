@@ -11,7 +11,7 @@ from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
-from nova0.controller.network import addresses, gateway_ports, making, quotas, resources, revision
+from nova0.controller.network import addresses, allocation, gateway_ports, quotas, resources, revision
 from nova0.controller.network.addresses import Range
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.routing import external, routers
@@ -70,7 +70,7 @@ def _of_other_projects(caller: Caller) -> Any:
 def create(caller: Caller, *specs: SubnetSpec) -> list[SubnetRow]:
     def transaction() -> tuple[list[SubnetRow], list[PortRow], list[str]]:
         rows = [insert(caller, spec) for spec in specs]
-        ports = [port for row in rows if ipv6.is_automatic(row) for port in making.give_automatic(row)]
+        ports = [port for row in rows if ipv6.is_automatic(row) for port in allocation.give_automatic(row)]
         return rows, ports, revision.ports_changed(ports)
 
     rows, ports, affected = caller.store.write(transaction)
@@ -152,7 +152,7 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
         row = access.owned(caller, find(caller, id), "Subnet")
         external.subnets_change(row.network_id, caller.context)
         precondition(row)
-        ports = making.take_back(row)
+        ports = allocation.take_back(row)
         row.delete_instance()
         return revision.touch([row.network_id]) + revision.ports_changed(ports), ports
 
@@ -222,7 +222,7 @@ def _check_siblings(row: SubnetRow) -> None:
     """Raise BadRequest if a saved subnet conflicts with another subnet of its network."""
     others = [
         other
-        for other in making.subnets_of(row.network_id)
+        for other in allocation.subnets_of(row.network_id)
         if other.id != row.id and other.ip_version == row.ip_version
     ]
     for other in others:

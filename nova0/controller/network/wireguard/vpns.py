@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
-from nova0.controller.network import groups, making, revision
+from nova0.controller.network import allocation, groups, revision
 from nova0.controller.network.physical import needs
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.routing.candidates import Liveness
@@ -67,7 +67,7 @@ def make(project_id: str, network: NetworkRow, host: str | None, liveness: Liven
     if network.external:
         raise errors.BadRequest(f"network_id: {network.id} is an external network, which a VPN cannot connect to.")
     vpn_id, secured = new_id(), network.port_security_enabled
-    port = making.port(
+    port = allocation.port(
         network,
         fixed=(),
         name="vpn",

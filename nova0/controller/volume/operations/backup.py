@@ -27,7 +27,7 @@ from nova0.controller.volume.backups import backups, blocks, kept, records
 from nova0.controller.volume.operations.copying import Copying, CopyState
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.scheduler import pool_selection
-from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import MAX_PROPERTIES, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 from nova0.disk_image import inspection
 from nova0.disk_image.layout import BadFormat
 from nova0.mesh.errors import FileIncomplete
@@ -36,7 +36,6 @@ from nova0.mesh.streams.offers import fetch_offered
 from nova0.rpcapi.volume import VolumeAPI
 from nova0.system.threads import offload
 
-MAX_PROPERTIES = 128  # The same limit that the API sets for the metadata of a volume.
 OFFER_S = 600.0  # for which a host may be busy with the volume before it fetches
 TABLES_BYTES = 16 << 20  # a qcow2 file has less than this and a hundredth beside its data
 

@@ -7,7 +7,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import debts
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.volume import attachments
 from nova0.controller.volume.migration.targets import RESTS
 from nova0.controller.volume.scheduler import pools
@@ -57,7 +57,7 @@ def refuse_until_notified(volume: VolumeRow) -> None:
     """QEMU sets an image to the size that it is told: a late word of an earlier size would cut it. Raises Conflict."""
     for one in _of_guests(volume):
         telling = OperationRow.where(f"subject = ? AND kind = ? AND state IN {UNFINISHED}", one.server_id, KIND)
-        owed = [debt for debt in debts.of_server(str(one.server_id)) if debt.method == KIND]
+        owed = [debt for debt in deferred_calls.of_server(str(one.server_id)) if debt.method == KIND]
         if any(row.data["attachment_id"] == one.id for row in telling) or any(one.id in d.arguments for d in owed):
             raise Conflict(
                 f"Server {one.server_id} has not yet been notified of the previous resize of volume {volume.id}: "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api import validation as v
+from nova0.controller.formats import validation as v
 
 DESCRIPTION = {"type": ["string", "null"], "maxLength": 255, "pattern": v.WRITTEN}
 HOSTNAME = {"type": "string", "minLength": 2, "maxLength": 63, "pattern": r"[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9]"}

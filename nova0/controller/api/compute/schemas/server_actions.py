@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from nova0.controller.api import validation as v
 from nova0.controller.api.compute.schemas import server
+from nova0.controller.formats import validation as v
 
 _BACKUP_FIELDS = {
     "name": v.TITLE,

@@ -6,7 +6,7 @@ import datetime
 import math
 from functools import lru_cache
 
-from nova0.controller.api.times import seconds_of
+from nova0.controller.formats.times import seconds_of
 
 _EPOCH = datetime.datetime(1970, 1, 1)
 

@@ -1,13 +1,13 @@
 // A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/how-to/teaching.md).
-import { compute, identity, network, nova0, volume } from "../../api.js";
-import { ask, attempt, toast } from "../../dialog.js";
+import { nova0 } from "../../api.js";
+import { ask, toast } from "../../dialog.js";
 import { EXPIRES_AT, expiry } from "../../format.js";
 import { t } from "../../language.js";
 import { holding, servers, useData } from "../../live.js";
-import { html, Shared } from "../../view.js";
-import { buttonsColumn, Card, download, loaded, Menu, Meter, Screen, Table } from "../../widgets.js";
-import { endOf, grant, newPassword, readAccounts, resetPassword, Standing, update } from "./accounts.js";
-import { emptyProject, seedProject } from "./belongings.js";
+import { html } from "../../view.js";
+import { buttonsColumn, Card, download, loaded, Menu, Screen, Table } from "../../widgets.js";
+import { endOf, newPassword, readAccounts, resetPassword, Standing, update } from "./accounts.js";
+import { Operations, startOperation, useOperations } from "../../workflows.js";
 
 const CLASS = "nova0:class";
 const NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}._+@-]{0,63}$/u;
@@ -17,27 +17,6 @@ const SAME = {
   openstack: [`# openstack project create --property ${CLASS}=os101 alice`],
   python: ["for project in cloud.identity.get('/projects').json()['projects']:", `    print(project['name'], project.get('${CLASS}'))`],
 };
-
-const work = new Shared(null); // {label, done, all}
-
-/** `step` for each of `things`, behind a bar, after the dialog has closed. It stops at the first that fails. */
-function start(label, things, step, finish) {
-  if (work.value) throw new Error(t("Wait for this task to finish: {label}", work.value));
-  attempt(() => holding(async () => {
-    try {
-      for (const [done, thing] of things.entries()) {
-        work.set({ label, done, all: things.length });
-        await step(thing);
-      }
-      toast(t("{label}: done.", { label }));
-    } catch (error) {
-      throw new Error(t("{label} stopped: {message} Repeat the action to continue.", { label, message: error.message }));
-    } finally {
-      work.set(null);
-      finish?.();
-    }
-  }))();
-}
 
 /** Reads the list, and shows the accounts for confirmation. Throws if a name is invalid or belongs to somebody else. */
 async function preview(values) {
@@ -66,52 +45,16 @@ async function preview(values) {
   });
 }
 
-/** Returns the attributes of a user or a project. A project expires with the last of its users. */
-function marksOf(name, team) {
-  const times = team.map((one) => one.expires);
-  if (times.every((time) => time === null)) return { [CLASS]: name };
-  return { [CLASS]: name, [EXPIRES_AT]: times.every(Boolean) ? times.toSorted().at(-1) : null };
-}
-
-/** Sets a project's quotas, which are named like the columns of a class list. */
-async function setQuotas(id, { instances, cores, ram, networks, volumes, gigabytes, images, image_mb }) {
-  await compute.put(`/os-quota-sets/${id}`, { quota_set: { instances, cores, ram, force: true } });
-  if (networks !== undefined) await network.put(`/quotas/${id}`, { quota: { network: networks, force: true } });
-  if ((volumes ?? gigabytes) !== undefined) await volume.put(`/os-quota-sets/${id}`, { quota_set: { volumes, gigabytes } });
-  if ((images ?? image_mb) !== undefined) await nova0.put(`/image-quotas/${id}`, { image_count_total: images, image_size_total: image_mb });
-}
-
-function make(values, students, accounts) {
+async function make(values, students, accounts) {
   const defaults = { instances: Number(values.instances), cores: Number(values.cores), ram: Number(values.ram) };
-  const projectIds = new Map();
+  const exists = (name) => accounts.users.some((one) => one.name === name && one.domain_id === "default");
   const passwords = [];
-  const there = (kind, name) => accounts[`${kind}s`].find((one) => one.name === name && one.domain_id === "default");
-  async function put(kind, name, marks, more) {
-    const known = there(kind, name);
-    const made = known ? update(kind, known, marks) : identity.post(`/${kind}s`, { [kind]: { name, domain_id: "default", ...marks, ...more } });
-    return (await made)[kind];
-  }
-  async function prepareProject(name) {
-    const team = students.filter((one) => one.project === name);
-    const { id } = await put("project", name, marksOf(values.name, team));
-    if (!team.some((one) => there("user", one.user)?.default_project_id === id)) await seedProject(id);
-    await setQuotas(id, Object.assign({}, defaults, ...team.map((one) => one.quotas)));
-    projectIds.set(name, id);
-    return id;
-  }
-  async function step(student) {
-    const projectId = projectIds.get(student.project) ?? (await prepareProject(student.project));
-    const password = student.password || newPassword();
-    // A generated password is recorded before its user exists, so that it cannot get lost.
-    if (!student.password && !there("user", student.user)) passwords.push(`${student.user},${student.project},${password}\n`);
-    const marks = { ...marksOf(values.name, [student]), default_project_id: projectId, email: student.email || undefined };
-    const { id } = await put("user", student.user, marks, { password });
-    await grant(projectId, id, accounts.roles.find((one) => one.name === student.role).id);
-    const grants = `/projects/${projectId}/users/${id}/roles`;
-    for (const role of there("user", student.user) ? (await identity.get(grants)).roles : []) {
-      if (role.name !== student.role && ["reader", "member", "manager"].includes(role.name)) await identity.delete(`${grants}/${role.id}`);
-    }
-  }
+  const completed = students.map((student) => {
+    const password = exists(student.user) ? "" : student.password || newPassword();
+    if (password && !student.password) passwords.push(`${student.user},${student.project},${password}\n`);
+    const team = students.filter((one) => one.project === student.project);
+    return { ...student, password, quotas: Object.assign({}, defaults, ...team.map((one) => one.quotas)) };
+  });
   function handOut() {
     if (!passwords.length) return;
     const list = `user,project,password\n${passwords.join("")}`;
@@ -126,7 +69,8 @@ function make(values, students, accounts) {
       run: save,
     });
   }
-  start(t("Creating {name}", values), students, step, handOut);
+  await startOperation("create-class", { name: values.name, students: completed });
+  handOut(); // This does not wait for the operation, because closing the tab would lose the passwords.
 }
 
 function add() {
@@ -148,14 +92,18 @@ function add() {
 }
 
 const everybody = ({ users, projects }) => [...users.map((one) => ["user", one]), ...projects.map((one) => ["project", one])];
-const expire = (when) => ([kind, one]) => update(kind, one, { [EXPIRES_AT]: when });
+
+const expire = (label, members, when) => holding(async () => {
+  for (const [kind, one] of everybody(members)) await update(kind, one, { [EXPIRES_AT]: when });
+  toast(t("{label}: done.", { label }));
+});
 
 function setLastDay(members) {
   ask({
     title: t("Set the last day"),
     fields: [{ name: "day", label: t("Last day"), type: "date", hint: t("Leave this empty for no expiry."), optional: true }],
     confirm: t("Save"),
-    run: ({ day }) => start(t("Set the last day"), everybody(members), expire(endOf(day))),
+    run: ({ day }) => expire(t("Set the last day"), members, endOf(day)),
   });
 }
 
@@ -164,29 +112,21 @@ function expireNow(members) {
     title: t("Expire now"),
     text: t("The students of {name} can no longer sign in, and their servers are stopped. Nothing is deleted.", members),
     danger: true,
-    run: () => start(t("Expire now"), everybody(members), expire(expiry(new Date(Date.now() - 60_000)))),
+    run: () => expire(t("Expire now"), members, expiry(new Date(Date.now() - 60_000))),
   });
 }
 
-function reset(name, projects) {
+function reset(name, projects, target) {
   ask({
     title: t("Reset {name}", { name }),
     text: t("All servers, volumes, images and networks are deleted in these projects: {names}. Each project gets a new network. Users, passwords and quotas are kept.", { names: projects.map((one) => one.name).join(", ") }),
     confirm: t("Reset"),
     danger: true,
-    run: () => start(t("Reset {name}", { name }), projects, async ({ id }) => {
-      await emptyProject(id);
-      await seedProject(id);
-    }),
+    run: () => startOperation("reset", target),
   });
 }
 
 function remove(members) {
-  const steps = [
-    ...everybody(members).map((one) => () => expire(expiry(new Date(0)))(one)), // nobody makes more meanwhile
-    ...members.projects.map(({ id }) => () => emptyProject(id)),
-    ...everybody(members).toReversed().map(([kind, { id }]) => () => identity.delete(`/${kind}s/${id}`)),
-  ];
   ask({
     title: t("Delete this class?"),
     text: t("The users and projects of {name} are deleted, with all their servers, volumes, images and networks.", members),
@@ -195,7 +135,7 @@ function remove(members) {
     danger: true,
     run({ name }) {
       if (name !== members.name) throw new Error(t("The name does not match."));
-      start(t("Deleting {name}", members), steps, (step) => step());
+      return startOperation("purge", { class: members.name });
     },
   });
 }
@@ -209,13 +149,13 @@ function Class({ members, owned }) {
     { title: t("Servers"), cell: (one) => owned.get(one.default_project_id)?.length ?? 0 },
     buttonsColumn((one) => [
       [t("New password"), () => resetPassword(one)],
-      projectOf(one) && [t("Reset"), () => reset(projectOf(one).name, [projectOf(one)])],
+      projectOf(one) && [t("Reset"), () => reset(projectOf(one).name, [projectOf(one)], { project_id: projectOf(one).id })],
     ]),
   ];
   const items = [
     [t("Set the last day"), () => setLastDay(members)],
     [t("Expire now"), () => expireNow(members)],
-    [t("Reset all"), () => reset(members.name, members.projects)],
+    [t("Reset all"), () => reset(members.name, members.projects, { class: members.name })],
     [t("Delete"), () => remove(members)],
   ];
   return html`<${Card} title=${members.name} actions=${html`<${Menu} label=${t("Class actions")} items=${items} />`}>
@@ -233,9 +173,9 @@ function classesOf({ users, projects }) {
 export default function Classes() {
   const state = useData(["identity"], async () => classesOf(await readAccounts()));
   const owned = Map.groupBy(servers.use().data ?? [], (one) => one.tenant_id);
-  const now = work.use();
+  const running = useOperations("create-class", "reset", "purge");
   return html`<${Screen} title=${t("Classes")} actions=${html`<button class="primary" onClick=${add}>${t("Create a class")}</button>`} same=${SAME}>
-    ${now && html`<div class="card"><${Meter} label=${now.label} used=${now.done} limit=${now.all} isProgress /></div>`}
+    <${Operations} of=${running} />
     ${loaded(state, (classes) => classes.length
       ? classes.map((one) => html`<${Class} key=${one.name} members=${one} owned=${owned} />`)
       : html`<p class="empty">${t("No classes yet.")}</p>`)}

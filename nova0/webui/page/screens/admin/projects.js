@@ -1,12 +1,12 @@
-import { identity, session } from "../../api.js";
+import { identity, nova0, session } from "../../api.js";
 import { ask, attempt } from "../../dialog.js";
 import { t } from "../../language.js";
-import { holding, servers, useData } from "../../live.js";
+import { servers, useData } from "../../live.js";
 import { html } from "../../view.js";
 import { buttonsColumn, loaded, Screen, Table } from "../../widgets.js";
 import { editQuotas } from "../quotas.js";
 import { Standing, toggle } from "./accounts.js";
-import { emptyProject, seedProject } from "./belongings.js";
+import { Operations, startOperation, useOperations } from "../../workflows.js";
 
 const SAME = {
   openstack: ["openstack project list", "# openstack project create NAME", "# openstack quota set --instances 4 NAME"],
@@ -19,7 +19,10 @@ function add() {
     title: t("Add a project"),
     text: t("The project gets a network, and security group rules that allow SSH and ping."),
     fields: [{ name: "name", label: t("Name") }, { name: "description", label: t("Description"), optional: true }],
-    run: async (values) => seedProject((await identity.post("/projects", { project: { ...values, domain_id: "default" } })).project.id),
+    async run(values) {
+      const { project } = await identity.post("/projects", { project: { ...values, domain_id: "default" } });
+      await nova0.post(`/projects/${project.id}/default-network`);
+    },
   });
 }
 
@@ -30,19 +33,17 @@ function remove(project) {
     fields: [{ name: "name", label: t("Type the name to confirm") }],
     confirm: t("Delete"),
     danger: true,
-    run: ({ name }) => holding(async () => {
+    run({ name }) {
       if (name !== project.name) throw new Error(t("The name does not match."));
-      const children = await identity.list("/projects", "projects", { parent_id: project.id });
-      if (children.length || project.options?.immutable) throw new Error(t("The project is immutable or has subprojects. Nothing was deleted."));
-      await emptyProject(project.id);
-      await identity.delete(`/projects/${project.id}`);
-    }),
+      return startOperation("purge", { project_id: project.id });
+    },
   });
 }
 
 export default function Projects() {
   const state = useData(["identity"], () => identity.list("/projects", "projects"));
   const owned = Map.groupBy(servers.use().data ?? [], (one) => one.tenant_id);
+  const purges = useOperations("purge");
   const isCurrent = (one) => one.id === session.value?.project.id;
   const columns = [
     { title: t("Name"), cell: (one) => one.name },
@@ -56,6 +57,7 @@ export default function Projects() {
     ]),
   ];
   return html`<${Screen} title=${t("Projects")} actions=${html`<button class="primary" onClick=${add}>${t("Add a project")}</button>`} same=${SAME}>
+    <${Operations} of=${purges} />
     ${loaded(state, (rows) => html`<${Table} label=${t("Projects")} columns=${columns} rows=${rows} />`)}
   <//>`;
 }

@@ -99,10 +99,10 @@ function setPassword([server]) {
   });
 }
 
-export const movesLive = (server) => ["ACTIVE", "PAUSED"].includes(server.status);
+const movesLive = (server) => ["ACTIVE", "PAUSED"].includes(server.status);
 
 /** Without a `host` the scheduler chooses. */
-export function startMove(server, host = null) {
+function startMove(server, host = null) {
   return movesLive(server) ? act(server, "os-migrateLive", { host, block_migration: "auto" }) : act(server, "migrate", { host });
 }
 

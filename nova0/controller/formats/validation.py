@@ -14,9 +14,9 @@ from typing import Any
 import jsonschema
 from jsonschema.exceptions import ValidationError
 
-from nova0.controller.api import keywords
-from nova0.controller.api.times import seconds_of
 from nova0.controller.errors import ApiError
+from nova0.controller.formats import keywords
+from nova0.controller.formats.times import seconds_of
 
 FORMATS = jsonschema.FormatChecker(formats=())
 _MEANT = {"name": "it must contain only printable characters, without leading or trailing whitespace"}

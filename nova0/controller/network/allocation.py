@@ -1,4 +1,4 @@
-"""Making networks and ports: ids on the wire (VNI, MAC) and the rows. Inside a store closure."""
+"""Allocates VNIs and MAC addresses, and creates the rows of networks and ports. Call it inside a transaction."""
 
 from __future__ import annotations
 

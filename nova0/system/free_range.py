@@ -7,8 +7,6 @@ import struct
 from collections.abc import Iterable
 from pathlib import Path
 
-from nova0.cli.failure import Failure
-
 Network = ipaddress.IPv4Network
 CANDIDATES = [
     *(Network(f"10.{second}.0.0/24") for second in range(80, 250)),
@@ -17,16 +15,10 @@ CANDIDATES = [
 ]
 
 
-def choose(taken: Iterable[Network]) -> Network:
-    """The first candidate that overlaps nothing taken. Failure when there is none."""
+def find(taken: Iterable[Network]) -> Network | None:
+    """Return the first candidate that overlaps none of these ranges. A default route is ignored."""
     taken = [network for network in taken if network.prefixlen > 0]
-    for candidate in CANDIDATES:
-        if not any(candidate.overlaps(network) for network in taken):
-            return candidate
-    raise Failure(
-        "all private IP ranges are already routed on this machine: create a network with `openstack --os-cloud nova0 "
-        "network create NAME`"
-    )
+    return next((one for one in CANDIDATES if not any(map(one.overlaps, taken))), None)
 
 
 def routed_here(table: Path = Path("/proc/net/route"), resolver: Path = Path("/etc/resolv.conf")) -> list[Network]:

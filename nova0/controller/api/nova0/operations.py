@@ -1,0 +1,120 @@
+"""Starts, shows and cancels long operations. See docs/reference/api-extensions.md."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from nova0.controller.api.compute.views.times import seconds_z
+from nova0.controller.api.http import bodies
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import BadRequest
+from nova0.controller.formats import validation as v
+from nova0.controller.identity import class_list
+from nova0.controller.identity.class_list import QUOTAS, Student
+from nova0.controller.network.service import default_network
+from nova0.controller.workflows import service
+from nova0.controller.workflows.base import Progress
+
+_TARGET = v.obj({"project_id": v.NAME, "class": v.NAME})
+_STUDENT = {
+    "user": v.NAME,
+    "project": v.NAME,
+    "role": {"enum": list(class_list.ROLES)},
+    "email": v.TEXT,
+    "password": v.TEXT,
+    "expires": v.or_null(v.TEXT),
+    "quotas": v.obj({name: {"type": "integer", "minimum": -1, "maximum": 2**31 - 1} for name in QUOTAS}),
+}
+_STUDENTS = {"type": "array", "minItems": 1, "maxItems": class_list.MAX_ROWS, "items": v.obj(_STUDENT, [*_STUDENT])}
+_CLASS = v.obj({"name": v.NAME, "students": _STUDENTS}, ["name", "students"])
+_CLASS_VALUES = 2 + class_list.MAX_ROWS * (1 + len(_STUDENT) + len(QUOTAS))
+_OPERATION = {
+    "id": str,
+    "kind": str,
+    "subject": str,
+    "status": str,
+    "stage": str,
+    "done": int,
+    "total": int,
+    "results": list,
+    "error": (str, None),
+    "created_at": str,
+}
+starts = partial(route, "POST", needs="admin", success=202, returns={"operation": _OPERATION})
+
+
+class _Class(msgspec.Struct, forbid_unknown_fields=True):
+    name: str
+    students: list[dict[str, Any]]
+
+
+@route("GET", "/operations", query={"running": v.BOOLEAN}, query_strict="2.1", returns={"operations": [_OPERATION]})
+def index(request: Request) -> dict[str, Any]:
+    return {
+        "operations": [_view(row) for row in service.recent(request, running=v.truth(request.query.get("running")))]
+    }
+
+
+@route("GET", "/operations/<id>", returns={"operation": _OPERATION})
+def show(request: Request, id: str) -> dict[str, Any]:
+    return {"operation": _view(service.get(request, id))}
+
+
+@route("POST", "/operations/<id>/cancel", needs="member", success=202, raw=True)
+def cancel(request: Request, id: str) -> None:
+    service.cancel(request, id)
+
+
+@starts("/operations/drain", body=v.obj({"host": v.NAME, "restart": {"type": "boolean"}}, ["host"]))
+def drain(request: Request) -> dict[str, Any]:
+    return {"operation": _view(service.drain(request, **request.body))}
+
+
+@starts("/operations/purge", body=_TARGET)
+def purge(request: Request) -> dict[str, Any]:
+    row = service.purge(request, project_id=request.body.get("project_id"), class_name=request.body.get("class"))
+    return {"operation": _view(row)}
+
+
+@starts("/operations/reset", body=_TARGET)
+def reset(request: Request) -> dict[str, Any]:
+    row = service.reset(request, project_id=request.body.get("project_id"), class_name=request.body.get("class"))
+    return {"operation": _view(row)}
+
+
+@starts("/operations/create-class", raw=True, takes=_CLASS, also=(408, 413, 415))
+def create_class(request: Request) -> dict[str, Any]:
+    try:  # A large class has more values than other bodies may, so it is read only after the role check.
+        body = msgspec.convert(bodies.read_json(request.environ, max_values=_CLASS_VALUES), _Class)
+        students = msgspec.convert(body.students, list[Student])
+    except msgspec.ValidationError as error:
+        raise BadRequest(f"Invalid input: {error!s:.200}.") from None
+    if unknown := {key for one in body.students for key in one} - _STUDENT.keys():
+        raise BadRequest(f"students: {min(unknown)!r:.80} is not an attribute of a student.")
+    return {"operation": _view(service.create_class(request, body.name, students))}
+
+
+@route("POST", "/projects/<project_id>/default-network", needs="admin", success=204, raw=True)
+def create_default_network(request: Request, project_id: str) -> None:
+    default_network.ensure(request, project_id)
+
+
+def _view(row: OperationRow) -> dict[str, Any]:
+    progress = Progress.of(row.data)
+    return {
+        "id": row.uuid,
+        "kind": row.kind,
+        "subject": progress.label,
+        "status": "running" if row.state in UNFINISHED else row.state,
+        "stage": progress.stage,
+        "done": progress.done,
+        "total": progress.total,
+        "results": msgspec.to_builtins(progress.results),
+        "error": row.error,
+        "created_at": seconds_z(row.created_at),
+    }

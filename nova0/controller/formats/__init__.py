@@ -1,0 +1,1 @@
+"""Schema validation and time formats, which both the APIs and the services use."""

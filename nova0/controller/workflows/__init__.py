@@ -1,0 +1,1 @@
+"""Long operations that combine several services, and that clients can follow and cancel."""

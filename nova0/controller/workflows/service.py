@@ -1,0 +1,155 @@
+"""Starts, lists and cancels workflows."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.conductor import cancellation, kinds
+from nova0.controller.db.identity_tables import ProjectRow, UserRow
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
+from nova0.controller.hosts import compute_services
+from nova0.controller.identity import attributes, class_list
+from nova0.controller.identity.class_list import CLASS, Student
+from nova0.controller.identity.credentials import Vault
+from nova0.controller.identity.rows import get_row
+from nova0.controller.volume.scheduler import pools
+from nova0.controller.volume.type_tables import VolumeServiceRow
+from nova0.controller.workflows.base import SUBJECT_KIND, Workflow
+from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
+from nova0.controller.workflows.drain import Drain, DrainState
+from nova0.controller.workflows.purge import Purge, PurgeState, Reset
+
+DRAIN_REASON = "nova0 drain"
+MAX_LISTED = 200
+
+
+@service_call("compute GET /operations", needs="reader", resource="operation")
+def recent(caller: Caller, *, running: bool = False) -> list[OperationRow]:
+    """Return the newest workflows that the caller may see."""
+    query = _visible(caller).order_by(OperationRow.id.desc()).limit(MAX_LISTED)
+    return caller.store.read(lambda: list(query.where(OperationRow.state.in_(UNFINISHED)) if running else query))
+
+
+@service_call("compute GET /operations/{id}", needs="reader", resource="operation")
+def get(caller: Caller, id: str) -> OperationRow:
+    row: OperationRow | None = caller.store.read(lambda: _visible(caller).where(OperationRow.uuid == id).first())
+    if row is None:
+        raise NotFound.of("Operation", id)
+    return row
+
+
+@service_call("compute POST /operations/{id}/cancel", needs="member", resource="operation")
+def cancel(caller: Caller, id: str) -> None:
+    get(caller, id)
+    caller.store.write(lambda: cancellation.cancel(id, "the operation was cancelled"))
+
+
+@service_call("compute POST /operations/drain", needs="admin", resource="host")
+@transactional
+def drain(caller: Caller, host: str, *, restart: bool = False) -> OperationRow:
+    """Disable the host and its pools, and start to empty it. Return the same drain if it is already running."""
+    row, is_alive = compute_services.host_of_binary(host, "nova-compute"), caller.services.hosts.is_alive
+    if row.forced_down or not is_alive(host):
+        raise Conflict(f"{host} is down or fenced: start it, or if it is dead see `nova0 evacuate-host --help`")
+    if not row.disabled:
+        compute_services.set_status(row, disabled=True, reason=DRAIN_REASON, forced_down=None)
+    for pool in pools.everything(is_alive):
+        if pool.host == host and not pool.disabled:
+            VolumeServiceRow.put(name=pool.service, disabled_reason=DRAIN_REASON)
+    for running in _unfinished(f"host:{host}"):
+        if Drain.state_of(running).restart == restart and not running.cancel:
+            return running
+    return Drain.record(caller.context, f"host:{host}", DrainState(label=host, restart=restart))
+
+
+@service_call("compute POST /operations/purge", needs="admin", resource="project")
+@transactional
+def purge(caller: Caller, *, project_id: str | None = None, class_name: str | None = None) -> OperationRow:
+    """Start to delete a project or a class with all of its resources."""
+    subject, state = _target(caller, project_id, class_name)
+    if caller.context.project_id in state.project_ids or caller.context.user_id in state.user_ids:
+        raise Conflict("You cannot purge the project or the user that you are signed in with. Nothing was deleted.")
+    for id in state.project_ids:
+        project = ProjectRow.known("id", id)
+        attributes.check_deletable(project, "project")
+        if ProjectRow.where("parent_id = ? LIMIT 1", id):
+            raise Conflict(f"The project {project.name} has subprojects: delete them first. Nothing was deleted.")
+    return _running(Purge, subject) or Purge.record(caller.context, subject, state)
+
+
+@service_call("compute POST /operations/reset", needs="admin", resource="project")
+@transactional
+def reset(caller: Caller, *, project_id: str | None = None, class_name: str | None = None) -> OperationRow:
+    """Start to delete the resources of a project or a class. The accounts and quotas remain."""
+    subject, state = _target(caller, project_id, class_name)
+    return _running(Reset, subject) or Reset.record(caller.context, subject, state)
+
+
+@service_call("compute POST /operations/create-class", needs="admin", resource="class")
+def create_class(caller: Caller, name: str, students: list[Student]) -> OperationRow:
+    """Start to create or update the accounts of a class. Existing users keep their passwords."""
+    _require_own_admin_role(caller)
+    try:
+        class_list.check(name, students)
+    except ValueError as error:
+        raise BadRequest(f"{error}. Nothing was created.") from None
+    secret = Vault(caller.services.state_dir).sealed(msgspec.json.encode(students).decode())
+
+    def record() -> OperationRow:
+        _running(None, f"class:{name}")
+        for one in students:
+            find_account(ProjectRow, one.project, name)
+            if not find_account(UserRow, one.user, name) and not one.password:
+                raise BadRequest(f"password: the new user {one.user} needs one. Nothing was created.")
+        state = ClassState(label=name, total=len(students), secret=secret)
+        return CreateClass.record(caller.context, f"class:{name}", state)
+
+    return caller.store.write(record)
+
+
+def _visible(caller: Caller) -> Any:
+    query = OperationRow.select().where(OperationRow.subject_kind == SUBJECT_KIND)
+    if caller.context.is_admin:
+        return query
+    shown = [name for name, kind in kinds.known().items() if issubclass(kind, Workflow) and not kind.admin_only]
+    return query.where(OperationRow.kind.in_(shown), OperationRow.project_id == caller.project_id)
+
+
+def _unfinished(subject: str) -> list[OperationRow]:
+    return OperationRow.where(f"subject = ? AND state IN {UNFINISHED}", subject)
+
+
+def _running(kind: type[Workflow[Any]] | None, subject: str) -> OperationRow | None:
+    """Return the subject's unfinished workflow of this kind. Raise Conflict if another kind is running."""
+    for row in _unfinished(subject):
+        if kind is None or row.kind != kind.kind:
+            raise Conflict(f"The operation {row.kind} is still running: see `nova0 operation wait {row.uuid}`.")
+        return row
+    return None
+
+
+def _target(caller: Caller, project_id: str | None, class_name: str | None) -> tuple[str, PurgeState]:
+    _require_own_admin_role(caller)
+    if project_id and not class_name:
+        project = get_row(ProjectRow, project_id, "project")
+        return f"project:{project.id}", PurgeState(label=project.name, project_ids=[project.id])
+    if project_id or not class_name:
+        raise BadRequest("Specify either project_id or class.")
+    tables: tuple[Any, ...] = (ProjectRow, UserRow)
+    project_ids, user_ids = (
+        [row.id for row in table.where("domain_id = 'default'") if row.extra.get(CLASS) == class_name]
+        for table in tables
+    )
+    if not project_ids and not user_ids:
+        raise NotFound.of("Class", class_name)
+    return f"class:{class_name}", PurgeState(label=class_name, project_ids=project_ids, user_ids=user_ids)
+
+
+def _require_own_admin_role(caller: Caller) -> None:
+    """Refuse a role from policy_file, so that a wildcard for Compute calls gives no control over other services."""
+    if caller.identity and "admin" not in caller.identity.effective_roles:
+        raise Forbidden("This operation needs the admin role. A custom role cannot grant it.")

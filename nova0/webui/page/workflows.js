@@ -1,0 +1,42 @@
+// Long operations run on the controller. The web UI only starts, shows and cancels them.
+import { nova0 } from "./api.js";
+import { attempt, toast } from "./dialog.js";
+import { t } from "./language.js";
+import { operationEnded, useData } from "./live.js";
+import { html } from "./view.js";
+import { Meter } from "./widgets.js";
+
+const LABELS = {
+  drain: (name) => t("Drain {name}", { name }),
+  purge: (name) => t("Deleting {name}", { name }),
+  reset: (name) => t("Reset {name}", { name }),
+  "create-class": (name) => t("Creating {name}", { name }),
+};
+const labelOf = (operation) => LABELS[operation.kind](operation.subject);
+
+/** Starts an operation and returns when it is recorded. A toast reports its end if the tab is still open. */
+export async function startOperation(kind, body, success) {
+  const { operation } = await nova0.post(`/operations/${kind}`, body);
+  attempt(async () => {
+    const { status, error, results } = await operationEnded(operation.id);
+    const reasons = results.filter((one) => one.error).map((one) => `${one.name}: ${one.error}`);
+    if (status === "failed") throw new Error([error, ...reasons].join("\n"));
+    if (status === "done") toast(success ?? t("{label}: done.", { label: labelOf(operation) }));
+  })();
+}
+
+/** Returns the running operations of these kinds, whichever client started them. */
+export function useOperations(...kinds) {
+  const { data = [] } = useData(["operations"], () => nova0.list("/operations", "operations", { running: true }));
+  return data.filter((one) => kinds.includes(one.kind));
+}
+
+export function Operations({ of }) {
+  return of.map((one) => html`<div class="card" key=${one.id}>
+    <${Meter} label=${labelOf(one)} used=${one.done} limit=${one.total} isProgress />
+    <div class="heading">
+      <small>${one.stage}</small>
+      <div class="buttons"><button onClick=${attempt(() => nova0.post(`/operations/${one.id}/cancel`))}>${t("Cancel")}</button></div>
+    </div>
+  </div>`);
+}
