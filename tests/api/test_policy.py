@@ -1,5 +1,6 @@
 """Roles of the operator's own, with the sample file."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ from network_requests import make_external, make_floating
 
 from nova0.config import CONF
 from nova0.controller.api.application import add_shared
+from nova0.controller.identity.policy import WORKFLOW_CALLS
 
 SAMPLE = Path(__file__).parents[2] / "conf/policy.toml.sample"
 
@@ -100,3 +102,14 @@ def test_no_file_shows_credentials_or_lets_a_role_promote_itself(cloud, load, tm
     assert (
         local.put(f"/identity/v3/projects/{local.project_id}/users/{local.user_id}/roles/{manager}").status_code == 403
     )
+
+
+def test_a_role_gets_a_workflow_through_its_parts_but_not_through_a_compute_wildcard(cloud, load, tmp_path):
+    parts, file = json.dumps(sorted(set().union(*WORKFLOW_CALLS.values()))), tmp_path / "policy.toml"
+    file.write_text(f'[parts]\neverywhere = true\ncalls = {parts}\n[wide]\neverywhere = true\ncalls = ["compute *"]')
+    load(file)
+    user, wide, url = holder(cloud, "parts", "demo"), holder(cloud, "wide", "to-purge"), "/nova0/v1/operations"
+    assert wide.post(f"{url}/drain", {"host": "unknown"}).status_code == 404
+    assert wide.post(f"{url}/purge", {"project_id": cloud.demo.project_id}).status_code == 403
+    id = user.post(f"{url}/purge", {"project_id": wide.project_id}).json()["operation"]["id"]
+    assert [one.get(f"{url}/{id}").status_code for one in (user, cloud.demo)] == [200, 404]

@@ -21,6 +21,27 @@ from nova0.controller.identity.assignments import implied
 from nova0.system import user_text
 
 _OF_A_PROJECT = ("public", "any", "reader", "member", "manager")  # what a call may need, and stay within one
+_DELETIONS = {
+    "compute POST /servers/{id}/action forceDelete",
+    "volume DELETE /volumes/{id}",
+    "image DELETE /images/{id}",
+    "network DELETE /networks/{id}",
+}
+# A workflow uses several services. A role gets it by name or through its main calls, not by a Compute wildcard.
+WORKFLOW_CALLS = {
+    "compute POST /operations/drain": {
+        "compute PUT /os-services/disable-log-reason",
+        "compute POST /servers/{id}/action os-migrateLive",
+    },
+    "compute POST /operations/create-class": {
+        "identity POST /users",
+        "identity PUT /projects/{id}/users/{id}/roles/{id}",
+    },
+    "compute POST /operations/purge": _DELETIONS | {"identity DELETE /projects/{id}", "identity DELETE /users/{id}"},
+    "compute POST /operations/reset": _DELETIONS,
+    "compute POST /projects/{id}/default-network": {"network POST /networks", "network POST /security-group-rules"},
+}
+_FOLLOWING_CALLS = ("compute GET /operations/{id}", "compute POST /operations/{id}/cancel")
 
 declare(
     [
@@ -70,6 +91,7 @@ class Policy:
             role = msgspec.convert(table, _Role)
         except msgspec.ValidationError as error:
             raise ValueError(f"[{name}]: {error}") from None
+        granted: set[str] = set()
         for pattern in role.calls:
             fitting = [call for call in calls if fnmatch.fnmatchcase(call, pattern)]
             if not fitting:
@@ -77,5 +99,13 @@ class Policy:
             allowed = [call for call in fitting if role.everywhere or calls[call] in _OF_A_PROJECT]
             if not allowed:
                 raise ValueError(f"[{name}]: {pattern!r} matches an admin-only call and needs everywhere = true")
-            for call in allowed:
-                self._grants.setdefault(call, {})[name.lower()] = role.everywhere
+            granted |= {
+                call for call in allowed if call not in WORKFLOW_CALLS or "/operations" in pattern or call == pattern
+            }
+        if role.everywhere:
+            granted |= {call for call, parts in WORKFLOW_CALLS.items() if parts <= granted}
+        if granted & WORKFLOW_CALLS.keys():
+            for call in _FOLLOWING_CALLS:
+                self._grants.setdefault(call, {})[name.lower()] = False
+        for call in granted:
+            self._grants.setdefault(call, {})[name.lower()] = role.everywhere

@@ -10,7 +10,7 @@ from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.conductor import cancellation, kinds
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
-from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
+from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.hosts import compute_services
 from nova0.controller.identity import attributes, class_list
 from nova0.controller.identity.class_list import CLASS, Student
@@ -92,7 +92,6 @@ def reset(caller: Caller, *, project_id: str | None = None, class_name: str | No
 @service_call("compute POST /operations/create-class", needs="admin", resource="class")
 def create_class(caller: Caller, name: str, students: list[Student]) -> OperationRow:
     """Start to create or update the accounts of a class. Existing users keep their passwords."""
-    _require_own_admin_role(caller)
     try:
         class_list.check(name, students)
     except ValueError as error:
@@ -116,7 +115,8 @@ def _visible(caller: Caller) -> Any:
     if caller.context.is_admin:
         return query
     shown = [name for name, kind in kinds.known().items() if issubclass(kind, Workflow) and not kind.admin_only]
-    return query.where(OperationRow.kind.in_(shown), OperationRow.project_id == caller.project_id)
+    is_own = OperationRow.user_id == caller.context.user_id
+    return query.where(OperationRow.kind.in_(shown) | is_own, OperationRow.project_id == caller.project_id)
 
 
 def _unfinished(subject: str) -> list[OperationRow]:
@@ -133,7 +133,6 @@ def _running(kind: type[Workflow[Any]] | None, subject: str) -> OperationRow | N
 
 
 def _target(caller: Caller, project_id: str | None, class_name: str | None) -> tuple[str, PurgeState]:
-    _require_own_admin_role(caller)
     if project_id and not class_name:
         project = get_row(ProjectRow, project_id, "project")
         return f"project:{project.id}", PurgeState(label=project.name, project_ids=[project.id])
@@ -147,9 +146,3 @@ def _target(caller: Caller, project_id: str | None, class_name: str | None) -> t
     if not project_ids and not user_ids:
         raise NotFound.of("Class", class_name)
     return f"class:{class_name}", PurgeState(label=class_name, project_ids=project_ids, user_ids=user_ids)
-
-
-def _require_own_admin_role(caller: Caller) -> None:
-    """Refuse a role from policy_file, so that a wildcard for Compute calls gives no control over other services."""
-    if caller.identity and "admin" not in caller.identity.effective_roles:
-        raise Forbidden("This operation needs the admin role. A custom role cannot grant it.")
