@@ -6,6 +6,7 @@ The layers themselves are held by import-linter in scripts/lint.
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -61,6 +62,18 @@ def test_no_modules_import_each_other_in_a_circle():
     names = {module_name(path) for path in files}
     graph = {module_name(path): imported(path, names) - {module_name(path)} for path in files}
     assert [" -> ".join(circle) for circle in circles(graph)] == []
+
+
+def test_no_api_module_opens_a_write_transaction_or_forges_a_request():
+    api = REPO / "nova0/controller/api"
+    forbidden = re.compile(
+        r"store\.write\b|\btransactional\b|(?<![\w.])(?<!class )Request\("
+        r"|(?<![\w.])(?:dataclasses\.)?replace\(\s*request,"
+    )
+    found = [
+        (str(path.relative_to(api)), use) for path in api.rglob("*.py") for use in forbidden.findall(path.read_text())
+    ]
+    assert found == [("service.py", "Request(")]  # The dispatcher builds the only request.
 
 
 def test_a_circle_would_be_found():

@@ -30,8 +30,8 @@ from nova0.controller.db.sql.connection import DATABASE  # noqa: E402
 from nova0.controller.errors import ApiError  # noqa: E402
 from nova0.controller.network import (  # noqa: E402
     addresses,
+    allocation,
     facade,
-    making,
     server_ports,
 )
 from nova0.controller.network.views import carried_by  # noqa: E402
@@ -63,7 +63,7 @@ def store(opened):
 def network(cidr="10.1.0.0/24", project_id="p", **values):
     from ipaddress import IPv4Network
 
-    row = making.network(name="net", project_id=project_id, **values)
+    row = allocation.network(name="net", project_id=project_id, **values)
     SubnetRow.create(
         network_id=row.id,
         project_id=project_id,
@@ -113,7 +113,7 @@ def test_a_port_carries_the_default_groups_rules(store):
 def test_release_frees_everything_and_keeps_a_users_own_port(store):
     def closure():
         net, vm = network("10.2.0.0/29"), server()
-        mine = making.port(net, project_id="p")
+        mine = allocation.port(net, project_id="p")
         facade.allocate(vm, [{"port": mine.id}, {"uuid": net.id}])
         facade.bind(vm.uuid, "lab1")
         return net, vm, mine
@@ -139,7 +139,7 @@ def test_a_used_up_network_says_so_and_leaves_nothing_behind(store):
 def test_hosts_know_every_address_of_a_port_in_its_order(store):
     def closure():
         net, vm = network(), server()
-        port = making.port(net, project_id="p", fixed=[{"ip_address": one} for one in ["10.1.0.9", None]])
+        port = allocation.port(net, project_id="p", fixed=[{"ip_address": one} for one in ["10.1.0.9", None]])
         facade.allocate(vm, [{"port": port.id}])
         facade.bind(vm.uuid, "lab1")
         return net, vm
@@ -211,9 +211,9 @@ def test_a_port_is_active_only_once_wired(store):
 def test_requests_are_checked_in_neutrons_words(store):
     def closure():
         net, other = network(), network("10.9.0.0/24", project_id="theirs")
-        bare = making.network(name="bare", project_id="p")
-        port = making.port(net, project_id="p")
-        used = making.port(net, project_id="p", device_id="somebody")
+        bare = allocation.network(name="bare", project_id="p")
+        port = allocation.port(net, project_id="p")
+        used = allocation.port(net, project_id="p", device_id="somebody")
         return net, other, bare, port, used
 
     net, other, bare, port, used = store.write(closure)
@@ -250,7 +250,7 @@ def test_ports_made_together_get_an_address_each(store):
 
     def closure():
         net, known = network(), {}
-        return [making.port(net, project_id="p", known=known).id for _ in range(3)]
+        return [allocation.port(net, project_id="p", known=known).id for _ in range(3)]
 
     ids = store.write(closure)
     given = store.read(lambda: {row.port_id: row.ip_address for row in FixedAddressRow.select()})
@@ -260,7 +260,7 @@ def test_ports_made_together_get_an_address_each(store):
 def test_a_port_that_a_server_has_is_no_other_servers(store):
     def closure():
         net = network()
-        return making.port(net, project_id="p"), server("one"), server("two")
+        return allocation.port(net, project_id="p"), server("one"), server("two")
 
     port, one, two = store.write(closure)
     store.write(lambda: server_ports.allocate(one, [{"port": port.id}]))
@@ -271,17 +271,17 @@ def test_a_port_that_a_server_has_is_no_other_servers(store):
 
 def test_a_number_on_the_wire_that_is_in_use_is_passed_over(store):
     """As after the last number, when they begin again."""
-    first = store.write(lambda: making.network(project_id="p"))
+    first = store.write(lambda: allocation.network(project_id="p"))
     store.write(lambda: FactRow.update(value=first.vni).where(FactRow.name == "next_vni").execute())
-    assert store.write(lambda: making.network(project_id="p")).vni == first.vni + 1
+    assert store.write(lambda: allocation.network(project_id="p")).vni == first.vni + 1
 
 
 def test_numbers_on_the_wire_are_not_used_again_at_once(store):
-    first = store.write(lambda: making.network(project_id="p"))
+    first = store.write(lambda: allocation.network(project_id="p"))
     store.write(first.delete_instance)
-    second = store.write(lambda: making.network(project_id="p"))
+    second = store.write(lambda: allocation.network(project_id="p"))
     assert second.vni == first.vni + 1
-    assert second.gateway_mac == making.gateway_mac(second.id) != first.gateway_mac
+    assert second.gateway_mac == allocation.gateway_mac(second.id) != first.gateway_mac
 
 
 def carrying(group):
@@ -291,8 +291,8 @@ def carrying(group):
 def test_ports_are_found_by_their_groups_whatever_is_done_to_them(store):
     def closure():
         net = network()
-        one = making.port(net, project_id="p", security_groups=["g1", "g2"])
-        two = making.port(net, project_id="p", security_groups=["g2", "g2"])
+        one = allocation.port(net, project_id="p", security_groups=["g1", "g2"])
+        two = allocation.port(net, project_id="p", security_groups=["g2", "g2"])
         assert (carrying("g1"), carrying("g2")) == ({one.id}, {one.id, two.id})
         one.security_groups = ["g3"]
         one.save()
