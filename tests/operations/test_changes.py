@@ -7,11 +7,14 @@ from functools import partial
 
 import pytest
 
-from nova0.controller.changes import batch, feed, statements
+from nova0.controller.changes import batch, feed
 from nova0.controller.conductor import operation, reports
+from nova0.controller.db.base_table import declared
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic
+from nova0.controller.network import server_ports
 from nova0.host.compute.host_metrics import HostMetrics
 from nova0.host.operations import prepare
 from tests.listening import PATH, Listener
@@ -130,19 +133,31 @@ def test_a_batch_is_bounded_and_who_falls_behind_reads_everything(world):
     }
 
 
-def test_without_listeners_no_statement_is_watched(world, monkeypatch):
+def test_without_listeners_tables_publish_nothing(world, monkeypatch):
     monkeypatch.setattr(feed, "IDLE_S", 0.0)
     world.services.changes.after(None)
-    wait_until(lambda: world.only(*HOSTS) or world.store.write(lambda: DATABASE.watcher) is None)
+    wait_until(lambda: world.only(*HOSTS) or not world.store.publishes_changes)
 
 
-def test_what_is_asked_of_each_table_fits_its_columns(world):
+def test_the_publications_of_each_table_fit_its_columns_and_need_no_extra_statement(world):
     def closure(table):
-        name = DATABASE.execute_sql(f'SELECT * FROM "{table}" LIMIT 0').description[0][0]
-        statements.watch(DATABASE.send, f'UPDATE "{table}" SET "{name}" = "{name}" WHERE FALSE', None)
+        field, before = table._meta.sorted_fields[0], DATABASE.statements
+        table.update({field: field}).where(field != field).execute()
+        return DATABASE.statements - before
 
-    for table in statements.TABLES:
-        world.store.write(partial(closure, table))
+    with listen(world.users.demo):
+        for table in declared():
+            assert world.store.write(partial(closure, table)) == 1
+
+
+def test_a_write_that_bypasses_publication_fails_in_tests(world, monkeypatch):
+    def closure():
+        with monkeypatch.context() as patch:
+            patch.setattr(PortRow, "write", DATABASE.execute_sql)
+            server_ports.activate("unknown")
+
+    with pytest.raises(AssertionError, match="to publish this change"):
+        world.store.write(closure)
 
 
 def progress_shown(world, listener, server, done):

@@ -1,1 +1,1 @@
-"""Which things a client must read again: found in what the store writes, and gathered for the event stream."""
+"""Publishes which resources clients must read again, and collects these changes for the event stream."""

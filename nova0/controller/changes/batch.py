@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import TypeVar
+from typing import Literal, TypeVar, get_args
 
 K = TypeVar("K")
-KINDS = (
+Kind = Literal[
     "servers",
     "images",
     "networks",
@@ -18,7 +18,8 @@ KINDS = (
     "hosts",
     "metrics",
     "operations",
-)
+]
+KINDS: tuple[str, ...] = get_args(Kind)
 EVERYONE, ADMINS = "*", "!"  # audiences, beside the id of a project or user
 MOST_IDS = 100
 MOST_ENTRIES = 256  # of a batch; past them everyone reads that kind again
@@ -26,7 +27,7 @@ MOST_ENTRIES = 256  # of a batch; past them everyone reads that kind again
 Ids = set[str] | None  # None: all of the kind
 
 
-def change(kind: str, audience: str, id: str = "") -> str:
+def change(kind: Kind, audience: str, id: str = "") -> str:
     """As a value of `Topic.CHANGES`. Without an id it is about all of the kind."""
     return f"{kind} {id} {audience}"
 

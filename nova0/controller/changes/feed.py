@@ -8,14 +8,13 @@ from typing import Protocol
 
 from gevent.lock import Semaphore
 
-from nova0.controller.changes import statements
 from nova0.controller.changes.batch import Batch
 from nova0.controller.db.store import Store, Topic
 from nova0.system.threads import Mailbox
 
 KEPT = 32  # batches; who is further behind reads everything again
 ASK_S = 0.1  # between two questions of one process
-IDLE_S = 10.0  # without a question, until the store is watched no more
+IDLE_S = 10.0  # without a question, until tables stop publishing
 
 
 class Source(Protocol):
@@ -49,10 +48,10 @@ class Changes:
         store.subscribe(Topic.CHANGES, lambda value: self._mailbox.post(value) if self._until else None)
 
     def after(self, number: int | None) -> tuple[int, list[Batch]]:
-        was_watching, self._until = self._until, time.monotonic() + IDLE_S
-        if not was_watching:
-            self._store.watch(statements.watch)
-            self._store.maintain(lambda: None)  # a transaction that began unwatched has ended
+        was_publishing, self._until = self._until, time.monotonic() + IDLE_S
+        if not was_publishing:
+            self._store.publishes_changes = True
+            self._store.maintain(lambda: None)  # Wait for a transaction that began without publishing.
             self._open.note(None)
         if self._open:
             self._recent.add(self._open)
@@ -70,7 +69,7 @@ class Changes:
     def _is_wanted(self) -> bool:
         if self._until and time.monotonic() > self._until:
             self._until = 0.0
-            self._store.watch(None)
+            self._store.publishes_changes = False
         return bool(self._until)
 
 

@@ -10,7 +10,8 @@ from typing import Any
 import msgspec
 from peewee import fn
 
-from nova0.controller.changes.batch import ADMINS, change
+from nova0.controller.changes.batch import ADMINS
+from nova0.controller.changes.publication import publish
 from nova0.controller.compute.server_actions import system_context
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.db.base_table import now
@@ -62,7 +63,7 @@ def host_reported(state: HostState) -> Reported:
     if any(known.state.get(name) != columns["state"][name] for name in capacity.FIELDS):
         columns["generation"] = known.generation + 1
     if known.state | {"metrics": None} != reported | {"metrics": None}:  # its load shows nowhere, and is never still
-        notify(Topic.CHANGES, change("hosts", ADMINS))
+        publish("hosts", ADMINS)
     HostRow.change({"host": state.host}, **{name: new for name, new in columns.items() if getattr(known, name) != new})
     return Reported.SAME if same else Reported.CHANGED
 

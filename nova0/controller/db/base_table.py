@@ -6,25 +6,65 @@ import logging
 import math
 import time
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cache, lru_cache
-from typing import Any, Self, cast
+from typing import Any, ClassVar, Self, cast
 
 import msgspec
 import peewee
 
-from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.changes.publication import Publication, publish_rows
+from nova0.controller.db.sql.connection import DATABASE, CurrentConnection, Result
+from nova0.controller.db.store import changes_wanted
 from nova0.system import plugins
 
 LOG = logging.getLogger(__name__)
 
 
+class _TableDatabase(CurrentConnection):
+    """Runs the writes that peewee builds, including `save` and `delete_instance`, through `Table.write`."""
+
+    def execute(self, query: Any) -> Any:
+        if not isinstance(query, peewee.Insert | peewee.Update | peewee.Delete):
+            return DATABASE.execute(query)
+        write: Any = query
+        return write.model.write(
+            *write.sql(),
+            updated=[field.name for field in write._update] if isinstance(query, peewee.Update) else (),
+            deleting=isinstance(query, peewee.Delete),
+            returning=bool(write._returning),
+        )
+
+
 class Table(peewee.Model):
     """Root of all tables. Times are seconds since the epoch (UTC), as floats."""
 
+    publishes: ClassVar[tuple[Publication, ...]] = ()
+
     class Meta:
-        database = DATABASE
+        database = _TableDatabase()
         legacy_table_names = False
+
+    @classmethod
+    def write(
+        cls,
+        sql: str,
+        values: Sequence[Any],
+        *,
+        updated: Collection[str] = (),
+        deleting: bool = False,
+        returning: bool = False,
+    ) -> Result:
+        """Run a statement that writes this table, and publish the changes in `publishes` after the commit.
+
+        Handwritten SQL for a table that publishes must use this method. `updated` names the columns that an UPDATE
+        sets. `returning` says that the statement ends with a RETURNING clause.
+        """
+        publications = [one for one in cls.publishes if one.applies(updated, deleting)] if changes_wanted() else []
+        if not publications:
+            return cast(Result, DATABASE.execute_sql(sql, values))
+        sql += (", " if returning else " RETURNING ") + ", ".join(one.returned_columns(updated) for one in publications)
+        return publish_rows(publications, DATABASE.execute_sql(sql, values))
 
     @classmethod
     def one(cls, column: str, value: Any) -> Self | None:
@@ -68,7 +108,9 @@ class Table(peewee.Model):
             values.pop(meta.primary_key.name, None)
         returning = numbered and meta.database.returning_clause
         written = _insert(cls, tuple(values)) + (f' RETURNING "{meta.primary_key.column_name}"' if returning else "")
-        done = meta.database.execute_sql(written, [meta.fields[name].db_value(value) for name, value in values.items()])
+        done = cls.write(
+            written, [meta.fields[name].db_value(value) for name, value in values.items()], returning=returning
+        )
         if numbered:
             row._pk = done.fetchone()[0] if returning else done.lastrowid
         row._dirty.clear()
@@ -90,7 +132,7 @@ class Table(peewee.Model):
         nulls = tuple(name for name, value in where.items() if value is None)
         known = {name: value for name, value in where.items() if value is not None}
         values = [meta.fields[name].db_value(value) for name, value in (*columns.items(), *known.items())]
-        return int(meta.database.execute_sql(_update(cls, tuple(columns), tuple(known), nulls), values).rowcount)
+        return cls.write(_update(cls, tuple(columns), tuple(known), nulls), values, updated=columns).rowcount
 
     @classmethod
     def known(cls, column: str, value: Any) -> Self:

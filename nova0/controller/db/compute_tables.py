@@ -7,6 +7,7 @@ from typing import Any, Self
 import msgspec
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
+from nova0.controller.changes.publication import TO_ADMINS, TO_EVERYONE, Publication, everyone_if, of_server
 from nova0.controller.db.base_table import JsonField, StructField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
 from nova0.objects.devices import FirmwareState
@@ -34,6 +35,8 @@ class FlavorRow(Table):
     created_at = FloatField(default=now)
     deleted_at = FloatField(null=True, index=True)
 
+    publishes = (Publication("flavors", TO_EVERYONE),)
+
     class Meta:
         table_name = "flavor"
 
@@ -46,6 +49,8 @@ class KeypairRow(Table):
     public_key = TextField()
     fingerprint = CharField()
     created_at = FloatField(default=now)
+
+    publishes = (Publication("keypairs", "user_id"),)
 
     class Meta:
         table_name = "keypair"
@@ -112,6 +117,8 @@ class InstanceRow(Table):
     shelved_image_id = CharField(null=True)
     encrypted_password = TextField(null=True)  # base64
     bandwidth = JsonField(null=True, of=dict)  # see `notifications/usage.py`
+
+    publishes = (Publication("servers", id="uuid", ignored_columns=("bandwidth",), on_delete=False),)
 
     class Meta:
         table_name = "instance"
@@ -225,6 +232,8 @@ class MigrationRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    publishes = (Publication("hosts", TO_ADMINS, on_delete=False),)
+
     class Meta:
         table_name = "migration"
 
@@ -278,6 +287,8 @@ class FaultRow(Table):
     host = CharField(null=True)
     created_at = FloatField(default=now)
 
+    publishes = (of_server("instance_fault.instance_uuid", on_delete=False),)
+
     class Meta:
         table_name = "instance_fault"
 
@@ -296,6 +307,8 @@ class ActionRow(Table):
     finish_time = FloatField(null=True)
     updated_at = FloatField(null=True)
 
+    publishes = (of_server("instance_action.instance_uuid", on_delete=False),)
+
     class Meta:
         table_name = "instance_action"
         indexes = ((("instance_uuid", "id"), False), (("request_id", "instance_uuid"), False))
@@ -313,6 +326,13 @@ class ActionEventRow(Table):
     host = CharField(null=True)
     details = TextField(null=True)
     traceback = TextField(null=True)
+
+    publishes = (
+        of_server(
+            "(SELECT instance_uuid FROM instance_action WHERE instance_action.id = instance_action_event.action_id)",
+            on_delete=False,
+        ),
+    )
 
     class Meta:
         table_name = "instance_action_event"
@@ -346,6 +366,11 @@ class HostRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    publishes = (
+        # `conductor.reports` publishes the relevant changes of `state`.
+        Publication("hosts", TO_ADMINS, ignored_columns=("state", "updated_at", "self_fence", "lease_renewed_at")),
+    )
+
     class Meta:
         table_name = "host"
 
@@ -378,6 +403,8 @@ class AggregateRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
 
+    publishes = (Publication("hosts", TO_ADMINS),)
+
     class Meta:
         table_name = "aggregate"
 
@@ -405,6 +432,8 @@ class QuotaRow(Table):
     resource = CharField()
     hard_limit = IntegerField()
 
+    publishes = (Publication("quotas", everyone_if("project_id = 'default'")),)
+
     class Meta:
         table_name = "quota"
         indexes = ((("project_id", "resource"), True),)
@@ -418,6 +447,8 @@ class UserQuotaRow(Table):
     user_id = CharField()
     resource = CharField()
     hard_limit = IntegerField()
+
+    publishes = (Publication("quotas"),)
 
     class Meta:
         table_name = "user_quota"

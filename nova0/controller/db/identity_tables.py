@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peewee import AutoField, BooleanField, CharField, FloatField, IntegerField, TextField
 
+from nova0.controller.changes.publication import TO_ADMINS, Publication, everyone_if
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
 
@@ -16,6 +17,8 @@ class DomainRow(Table):
     tags = JsonField(default=list)
     extra = JsonField(default=dict)  # attributes under names of the caller's
     options = JsonField(default=dict)
+
+    publishes = (Publication("identity", TO_ADMINS),)
 
     class Meta:
         table_name = "domain"
@@ -32,6 +35,8 @@ class ProjectRow(Table):
     created_at = FloatField(default=now)
     extra = JsonField(default=dict)  # attributes under names of the caller's
     options = JsonField(default=dict)
+
+    publishes = (Publication("identity", TO_ADMINS),)
 
     class Meta:
         table_name = "project"
@@ -58,6 +63,8 @@ class UserRow(Table):
     extra = JsonField(default=dict)  # attributes under names of the caller's
     options = JsonField(default=dict)
 
+    publishes = (Publication("identity", TO_ADMINS, ignored_columns=("failed_log_ins", "failed_at")),)
+
     class Meta:
         table_name = "user"
         indexes = ((("domain_id", "name"), True),)
@@ -70,6 +77,8 @@ class GroupRow(Table):
     description = TextField(default="")
     extra = JsonField(default=dict)
 
+    publishes = (Publication("identity", TO_ADMINS),)
+
     class Meta:
         table_name = "user_group"
         indexes = ((("domain_id", "name"), True),)
@@ -79,6 +88,8 @@ class MembershipRow(Table):
     id = AutoField()
     user_id = CharField()
     group_id = CharField(index=True)
+
+    publishes = (Publication("identity", TO_ADMINS),)
 
     class Meta:
         table_name = "group_membership"
@@ -92,6 +103,8 @@ class RoleRow(Table):
     description = TextField(null=True)
     extra = JsonField(default=dict)  # attributes under names of the caller's
     options = JsonField(default=dict)
+
+    publishes = (Publication("identity", TO_ADMINS),)
 
     class Meta:
         table_name = "role"
@@ -120,6 +133,8 @@ class AssignmentRow(Table):
     target_id = CharField(index=True)
     role_id = CharField()
     inherited = BooleanField(default=False)  # it holds on all projects below the target, and not on that
+
+    publishes = (Publication("identity", TO_ADMINS),)
 
     class Meta:
         table_name = "role_assignment"
@@ -248,6 +263,8 @@ class LimitRow(Table):
     resource_name = CharField()
     value = IntegerField()
     description = TextField(null=True)
+
+    publishes = (Publication("quotas", everyone_if("owner_type != 'project'", "owner_id")),)
 
     class Meta:
         table_name = "unified_limit"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField, TextField
 
+from nova0.controller.changes.publication import TO_ADMINS, Publication, everyone_if
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
 
@@ -38,6 +39,19 @@ class ImageRow(Table):
         """The image stores that have its bytes."""
         return str(self.stores).split(",") if self.status in ("active", "deactivated") else []
 
+    publishes = (
+        Publication(
+            "images",
+            everyone_if(
+                "visibility IN ('public', 'community') "
+                "OR EXISTS (SELECT 1 FROM image_member WHERE image_member.image_id = image.id)",
+                f"coalesce(owner, {TO_ADMINS})",
+            ),
+            visibility_column="visibility",
+            on_delete=False,
+        ),
+    )
+
     class Meta:
         table_name = "image"
 
@@ -52,6 +66,11 @@ class ImageMemberRow(Table):
     status = CharField(default="pending")
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
+
+    publishes = (
+        Publication("images", "member_id"),
+        Publication("images", "(SELECT owner FROM image WHERE image.id = image_member.image_id)"),
+    )
 
     class Meta:
         table_name = "image_member"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
+from nova0.controller.changes.publication import Publication, everyone_if, of_server
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
 
@@ -34,6 +35,14 @@ class NetworkRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    publishes = (
+        Publication(
+            "networks",
+            everyone_if("EXISTS (SELECT 1 FROM rbac_policy WHERE object_id = network.id)"),
+            ignored_columns=("revision", "updated_at"),
+        ),
+    )
+
     class Meta:
         table_name = "network"
         indexes = ((("physical_network", "vlan"), True),)
@@ -50,6 +59,12 @@ class RbacPolicyRow(Table):
     object_id = CharField()
     target_tenant = CharField()
     action = CharField(default="access_as_shared")
+
+    publishes = (
+        Publication("networks"),
+        # The target "*" is also the audience EVERYONE.
+        Publication("networks", "target_tenant"),
+    )
 
     class Meta:
         table_name = "rbac_policy"
@@ -101,6 +116,10 @@ class SubnetRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    publishes = (
+        Publication("networks", everyone_if("EXISTS (SELECT 1 FROM rbac_policy WHERE object_id = subnet.network_id)")),
+    )
+
     class Meta:
         table_name = "subnet"
 
@@ -141,6 +160,11 @@ class PortRow(Table):
         if network_is_up is None:
             network_is_up = NetworkRow.known("id", self.network_id).admin_state_up
         return "ACTIVE" if self.admin_state_up and network_is_up else "DOWN"
+
+    publishes = (
+        Publication("networks"),
+        of_server("port.device_id"),
+    )
 
     class Meta:
         table_name = "port"
@@ -243,6 +267,8 @@ class SecurityGroupRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    publishes = (Publication("networks"),)
+
     class Meta:
         table_name = "security_group"
 
@@ -263,6 +289,8 @@ class SecurityGroupRuleRow(Table):
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
+
+    publishes = (Publication("networks"),)
 
     class Meta:
         table_name = "security_group_rule"

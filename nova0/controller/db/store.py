@@ -24,7 +24,7 @@ from typing import Any, ClassVar, TypeVar
 import peewee
 
 from nova0.controller.db.migrations import runner
-from nova0.controller.db.sql.connection import Connection, Watcher
+from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.steady_clock import SteadyClock
 from nova0.system.threads import Job, Precedence, Worker
 
@@ -97,6 +97,12 @@ def notify(topic: Topic, value: str | None = None) -> None:
     after_commit(partial(_running.get()[0].publish, topic, value))
 
 
+def changes_wanted() -> bool:
+    """Return whether this is a transaction whose changes may have listeners."""
+    running = _running.get(None)
+    return running is not None and running[0].publishes_changes
+
+
 def commits_first() -> None:
     """In a closure of `read`, between two of many rows: leave the interpreter to a commit that is under way."""
     store, job = _running.get()
@@ -116,6 +122,7 @@ class Store(ABC):
         self.shown = writing.shown
         self.clock: SteadyClock
         self.commits = Precedence()
+        self.publishes_changes = False  # True while the event stream may have listeners.
         self._after: list[Callable[[], None]] = []
         self._subscribers: dict[Topic, list[Callable[[str | None], None]]] = {topic: [] for topic in Topic}
         self._mark = 0
@@ -154,10 +161,6 @@ class Store(ABC):
     def on_commit(self, callback: Callable[[], None]) -> None:
         """`callback()` on the writing thread after every commit of this process that wrote: set a flag, no more."""
         self._after.append(callback)
-
-    def watch(self, watcher: Watcher | None) -> None:
-        """From now on the statements of this process's writes go through it; None: through nothing."""
-        self._connections[0].watcher = watcher
 
     def subscribe(self, topic: Topic, callback: Callable[[str | None], None]) -> None:
         """`callback(value)` on any thread; a read that is asked for afterwards sees the change."""

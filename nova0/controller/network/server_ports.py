@@ -8,7 +8,6 @@ from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow, SecurityGroupRow
-from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.groups import ids_of
 from nova0.controller.network.requested import usable
@@ -127,7 +126,7 @@ def affected_networks(instance_uuid: str) -> list[str]:
 
 def activate(instance_uuid: str) -> None:
     """Its host has wired its ports."""
-    DATABASE.execute_sql(_WIRED, (now(), instance_uuid))
+    PortRow.write(_WIRED, (now(), instance_uuid))
 
 
 def release(instance_uuid: str, port_id: str | None = None) -> None:

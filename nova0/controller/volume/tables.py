@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField, TextField
 
+from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 
 MAX_PROPERTIES = 128  # This limits metadata items, extra specs and QoS keys.
@@ -37,6 +38,8 @@ class VolumeRow(Table):
     key_id = CharField(null=True)  # None: it is not encrypted
     name_id = CharField(null=True)  # what its pool calls it, once it was migrated
     migration_status = CharField(null=True)  # migrating, completing, success, error; or target:ID, see `migration`
+
+    publishes = (Publication("volumes", id="id", ignored_columns=("generation",)),)
 
     class Meta:
         table_name = "volume"
@@ -79,6 +82,8 @@ class VolumeSnapshotRow(Table):
     updated_at = FloatField(null=True)
     plan_id = CharField(null=True)  # the backup plan that made it, and deletes it
 
+    publishes = (Publication("volumes", id="volume_id"),)
+
     class Meta:
         table_name = "volume_snapshot"
 
@@ -109,6 +114,8 @@ class VolumeBackupRow(Table):
     data_at = FloatField(default=now)  # the moment whose bytes it has
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
+
+    publishes = (Publication("volumes", id="volume_id"),)
 
     class Meta:
         table_name = "volume_backup"

@@ -16,7 +16,6 @@ from typing import Any, cast
 import gevent
 from gevent.event import AsyncResult, Event
 
-from nova0.controller.changes import statements
 from nova0.controller.changes.batch import Batch
 from nova0.controller.changes.feed import Source
 from nova0.controller.compute.long_poll import LongPoll
@@ -174,7 +173,7 @@ def _pass_changes_on(channel: Channel, store: Store) -> None:
             gevent.spawn_later(CHANGES_S, send)
         batch.note(value)
 
-    store.watch(statements.watch)
+    store.publishes_changes = True
     store.subscribe(Topic.CHANGES, Mailbox(note).post)
 
 

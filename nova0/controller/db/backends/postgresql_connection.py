@@ -145,7 +145,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
                 f"the database encoding {encoding} is not supported", "createdb --encoding UTF8 --template template0"
             )
 
-    def send(self, sql: str, params: Any) -> Result:
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
         self.statements += 1
         try:
             self.connection().timeout_s = self.timeout_s

@@ -68,7 +68,7 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         address = f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}"
         super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False)
 
-    def send(self, sql: str, params: Any) -> Result:
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
         self.statements += 1
         connection = self.connection()
         with peewee.__exception_wrapper__:  # type: ignore[attr-defined]

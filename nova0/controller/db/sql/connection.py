@@ -33,9 +33,6 @@ class Result:
         """Nothing is held."""
 
 
-Watcher = Callable[[Callable[[str, Any], Result], str, Any], Result]  # takes `Connection.send` and its arguments
-
-
 class Connection(peewee.Database, ABC):
     """Blocking, for one thread; it connects at its first statement. Values are marked `?` on both databases.
 
@@ -46,15 +43,10 @@ class Connection(peewee.Database, ABC):
     string_agg: ClassVar[str]  # its name of that aggregate function
     shown: str
     statements = 0
-    watcher: Watcher | None = None
-
-    def execute_sql(self, sql: str, params: Any = None) -> Any:
-        watcher = self.watcher  # another thread sets it
-        return self.send(sql, params) if watcher is None else watcher(self.send, sql, params)
 
     @abstractmethod
-    def send(self, sql: str, params: Any) -> Result:
-        """One statement, as it is."""
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
+        """Run one statement and return its `Result`."""
 
     @abstractmethod
     def begin_reading(self) -> None:
@@ -139,9 +131,9 @@ _UNBOUND = _Unbound(None, thread_safe=False)
 _current: ContextVar[peewee.Database] = ContextVar("connection", default=_UNBOUND)
 
 
-class _Current:
+class CurrentConnection:
     def __getattr__(self, name: str) -> Any:
         return getattr(_current.get(), name)
 
 
-DATABASE: Any = _Current()  # the connection of the closure that is running
+DATABASE: Any = CurrentConnection()  # the connection of the closure that is running

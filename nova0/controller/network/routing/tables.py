@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from peewee import BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
+from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
 
@@ -29,6 +30,8 @@ class RouterRow(Table):
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
+
+    publishes = (Publication("networks"),)
 
     class Meta:
         table_name = "router"
@@ -76,6 +79,15 @@ class FloatingIpRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 
+    publishes = (
+        Publication("networks"),
+        # After a disassociation the server is unknown, so the change covers all servers of the project.
+        Publication(
+            "servers",
+            id="(SELECT uuid FROM instance JOIN port ON port.device_id = uuid WHERE port.id = floating_ip.port_id)",
+        ),
+    )
+
     class Meta:
         table_name = "floating_ip"
 
@@ -92,6 +104,8 @@ class ForwardingRow(Table):
     port_id = CharField(index=True)
     fixed_ip = CharField()
     internal_port = IntegerField()
+
+    publishes = (Publication("networks"),)
 
     class Meta:
         table_name = "port_forwarding"

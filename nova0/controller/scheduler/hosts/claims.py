@@ -42,7 +42,7 @@ def claim(uuid: str, host: str, taken: Taken, limits: dict[str, float], purpose:
     most = (limits["vcpus"], limits["memory_mb"], limits["disk_gb"])
     room = (value for pair in zip(numbers, most, strict=True) for value in pair)
     used = HostRow.resources_used.db_value(resources)
-    if DATABASE.execute_sql(_TAKE, (*numbers, used, host, *room)).rowcount != 1:
+    if HostRow.write(_TAKE, (*numbers, used, host, *room)).rowcount != 1:
         raise ClaimLost(host)
     _create(uuid, host, taken, purpose)
 
