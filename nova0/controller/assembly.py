@@ -27,7 +27,7 @@ from nova0.controller.hosts.auto_evacuation import AutoEvacuation
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
-from nova0.controller.image import imports, storage
+from nova0.controller.image import storage
 from nova0.controller.network.routing import changes as routers
 from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
@@ -119,7 +119,6 @@ class Controller:
         """For who puts other contents into the store: work under way is dropped, and hosts are read again after it."""
         with self.engine.paused(), self.upkeep.removing:
             self.removals.stop()
-            imports.end_all()
             yield
             self.scheduler.host_states.start_over()
 

@@ -16,7 +16,9 @@ from test_image_quotas import project as project
 
 from nova0.config import CONF
 from nova0.controller import tls
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import download, storage
+from nova0.controller.workflows import import_image
 from tests.disk_images import qcow2
 from tests.waiting import wait_until
 
@@ -74,7 +76,7 @@ def web(options, monkeypatch):
         try:
             sock = made.tls.wrap_socket(sock, server_side=True) if made.tls else sock
             made.requests.append(sock.recv(65536))
-            answer = answers[int(made.requests[-1].split()[1][1:])]
+            answer = answers[int(made.requests[-1].split()[1][1:].partition(b"?")[0])]
             for piece in [answer] if isinstance(answer, bytes) else answer:
                 sock.sendall(piece)
                 gevent.sleep(0)
@@ -322,3 +324,66 @@ def test_what_pauses_the_controller_for_a_reset_ends_an_import(cloud, web):
         assert not left_on_disk(cloud, image)
     assert web.closed.wait(5)
     cloud.demo.delete(f"{V2}/images/{image['id']}")
+
+
+def operation_of(http):
+    """Return the path of the project's newest operation."""
+    return "/nova0/v1/operations/" + http.get("/nova0/v1/operations").json()["operations"][0]["id"]
+
+
+def wait_for(http, path, **expected):
+    wait_until(lambda: expected.items() <= http.get(path).json()["operation"].items(), f"the operation has {expected}")
+
+
+def stalled(http, web):
+    """Start a download that stalls after 3 of 9 bytes. Return the image and the path of its operation."""
+    image = make(http)
+    assert begin(http, image, web.url([OK + b"Content-Length: 9\r\n\r\nabc"]) + "?token=hunter2").ok
+    path = operation_of(http)
+    wait_for(http, path, stage="fetching", done=3, total=9)
+    return image, path
+
+
+def test_only_its_project_sees_and_cancels_an_import(cloud, project, web, caplog):
+    image, path = stalled(project, web)
+    assert [cloud.stranger.get(path).status_code, cloud.stranger.post(f"{path}/cancel", {}).status_code] == [404, 404]
+    assert cloud.stranger.get("/nova0/v1/operations").json() == {"operations": []}
+    stored = cloud.services.store.read(lambda: [row.data for row in OperationRow.select()])
+    assert project.post(f"{path}/cancel", {}).status_code == 202
+    wait_for(project, path, status="cancelled")
+    assert ended(project, image)["message"] == "The import was cancelled."
+    assert (show(project, image)["status"], left_on_disk(cloud, image)) == ("queued", [])
+    assert "hunter2" not in f"{stored} {project.get(path).text} {caplog.text}"
+
+
+def test_a_staged_import_continues_after_the_engine_restarts(cloud, project, monkeypatch):
+    image = make(project)
+    assert stage(project, image).ok
+    monkeypatch.setattr(storage.inspection, "inspect", lambda *_: gevent.sleep(60))
+    assert begin(project, image).ok
+    wait_for(project, operation_of(project), stage="storing")
+    with cloud.controller.paused():
+        monkeypatch.undo()
+    wait_for(project, operation_of(project), status="done", done=len(DATA))
+    assert project.get(f"{V2}/images/{image['id']}/file").content == DATA
+
+
+def test_an_import_waits_for_a_free_slot(cloud, project, web, monkeypatch):
+    monkeypatch.setattr(import_image, "MAX_CONCURRENT", 1)
+    monkeypatch.setattr(import_image, "RETRY_INTERVAL_S", 0.05)
+    (first, path), second = stalled(project, web), make(project)
+    assert begin(project, second, web.url()).ok
+    waiting = OperationRow.select().where(OperationRow.subject == f"image:{second['id']}", OperationRow.not_before > 0)
+    wait_until(lambda: cloud.services.store.read(waiting.exists), "the second import is postponed")
+    assert project.delete(f"{V2}/images/{first['id']}").ok
+    wait_for(project, path, error="The import failed: the image was deleted")
+    assert ended(project, second)["status"] == "success"
+
+
+def test_an_import_of_an_earlier_release_has_no_operation_and_fails(cloud, project, web):
+    image, _ = stalled(project, web)
+    with cloud.controller.paused():
+        cloud.services.store.write(OperationRow.delete().where(OperationRow.subject == f"image:{image['id']}").execute)
+    cloud.controller.upkeep.once()
+    assert "interrupted" in ended(project, image)["message"]
+    assert show(project, image)["status"] == "queued"

@@ -1,4 +1,4 @@
-"""An import whose process is killed is not left `importing`."""
+"""An import whose process is killed continues."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ from tests.waiting import wait_until
 
 
 @pytest.mark.parametrize("workers", [pytest.param(0, marks=pytest.mark.long), 2])
-def test_the_image_is_queued_again_and_its_task_says_why(tmp_path, workers):
+def test_an_import_survives_its_api_worker_and_the_controller(tmp_path, workers):
     cloud = Cloud(tmp_path, hosts=0)
 
     def call(method, path, **more):
@@ -26,12 +26,17 @@ def test_the_image_is_queued_again_and_its_task_says_why(tmp_path, workers):
         method = {"name": "web-download", "uri": f"http://127.0.0.1:{port}/"}
         assert call("POST", f"{image}/import", json={"method": method}).status_code == 202
         with web.accept()[0] as sending:
+            sending.recv(65536)
             sending.sendall(b"HTTP/1.1 200 OK\r\n\r\nabc")
             wait_until(lambda: list(files.glob("*.part")), "bytes come")
             kill()
-        wait_until(lambda: call("GET", image).json()["status"] == "queued", "it is queued")
+        if kill is kill_controller:
+            with web.accept()[0] as sending:
+                sending.recv(65536)
+                sending.sendall(b"HTTP/1.1 200 OK\r\n\r\nabc")
+        wait_until(lambda: call("GET", image).json()["status"] == "active", "it is active")
         [task] = call("GET", f"{image}/tasks").json()["tasks"]
-        assert (task["status"], "interrupted" in task["message"]) == ("failure", True)
+        assert (task["status"], call("GET", f"{image}/file").content) == ("success", b"abc")
         wait_until(lambda: not list(files.glob("*.*")), "nothing is left of it")
 
     def kill_workers():
@@ -46,6 +51,7 @@ def test_the_image_is_queued_again_and_its_task_says_why(tmp_path, workers):
         cloud.controller.start()
 
     with socket.create_server(("127.0.0.1", 0)) as web:
+        web.settimeout(30)
         port, files = web.getsockname()[1], cloud.controller.state / "images"
         cloud.controller.options |= {
             "NOVA0_API__API_WORKERS": str(workers),

@@ -1,8 +1,7 @@
-"""Imports: an image takes its bytes from its stage, a URL or another of its image stores, in the background of the
-process that was asked.
+"""The tasks of image imports, and the transfer of data from the stage, a URL or another image store.
 
-That process locks a file from before the task is in the store until after it has ended there. So a task that is
-processing and whose file is free has lost its process, and `sweep` fails it.
+`workflows/import_image.py` runs each import. A transfer holds a lock file that is removed with the image, so it notices
+a deletion without reading the database.
 """
 
 from __future__ import annotations
@@ -12,26 +11,28 @@ import logging
 import os
 import time
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from functools import partial
+from itertools import chain
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
-from gevent.pool import Group
+import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.image_tables import ImageRow, ImageTaskRow
-from nova0.controller.db.store import CommitUnknown, Store, StoreUnavailable
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.db.store import Store
 from nova0.controller.image import cache, catalogue, download, storage
 from nova0.controller.image.copies import Copies
 from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.image.stores.http import HttpStore
 from nova0.controller.quota import images as quota
 from nova0.controller.services import Services
-from nova0.disk_image.layout import BadFormat
+from nova0.disk_image import layout
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
@@ -44,14 +45,26 @@ declare(
     group="image",
 )
 
-_running = Group()
-
 
 class ImportFailed(Exception):
     """The message is for the user's eyes."""
 
 
-_FAILURES = (ImportFailed, download.DownloadFailed, BadFormat, quota.OverLimit, storage.StorageFull, ImageStoreFailed)
+class UnknownFormat(ImportFailed):
+    """The format of a download could not be detected."""
+
+    def __init__(self) -> None:
+        super().__init__("the file is compressed or is not a disk image")
+
+
+FAILURES = (
+    ImportFailed,
+    download.DownloadFailed,
+    layout.BadFormat,
+    quota.OverLimit,
+    storage.StorageFull,
+    ImageStoreFailed,
+)
 
 
 class Digest(NamedTuple):
@@ -61,7 +74,7 @@ class Digest(NamedTuple):
     value: str
 
 
-class Wanted(NamedTuple):
+class Wanted(msgspec.Struct, frozen=True):
     """No `url`: the staged bytes, or with `is_copy` those that an active image has."""
 
     stores: list[str]
@@ -69,56 +82,45 @@ class Wanted(NamedTuple):
     url: str | None = None
     digest: Digest | None = None
     is_copy: bool = False
+    checksums: tuple[str, ...] = ()  # SHA-256 or SHA-512 sums in hex. Unlike `digest`, they are not recorded.
+    detect_format: bool = False  # Whether the data determines disk_format and min_disk.
+    delete_on_failure: bool = False
 
 
-def start(
-    services: Services,
-    context: RequestContext,
-    image_id: str,
-    awaiting: Callable[[], ImageRow],
-    *,
-    kind: str,
-    given: dict[str, Any],
-    wanted: Wanted,
-) -> None:
-    """Begin a task of that type and input. `awaiting` gives the image inside a store closure, or raises where it may
-    not be imported. Raises OverLimit."""
-    task_id = new_id()
-
-    def begin() -> ImageRow:
-        image = awaiting()
-        if under_way(image.owner or "") >= CONF.image.imports_per_project:
-            raise quota.OverLimit(
-                f"Project {image.owner} has {CONF.image.imports_per_project} imports in progress "
-                "(imports_per_project). Retry when one has finished."
-            )
-        if not wanted.url:  # its size is known, and counts once already
-            quota.bytes_more(image.owner or "", (image.size or 0) * (len(wanted.stores) - (not wanted.is_copy)))
-        for old in list(tasks_of(image_id))[: 1 - TASKS_KEPT]:
-            old.delete_instance()
-        ImageTaskRow.create(
-            id=task_id,
-            image_id=image_id,
-            type=kind,
-            input=given,
-            owner=image.owner or "",
-            user_id=context.user_id,
-            request_id=context.request_id,
+def create_task(context: RequestContext, image: ImageRow, kind: str, given: dict[str, Any], wanted: Wanted) -> str:
+    """Create a task with this type and input inside a transaction, and return its ID. Raise OverLimit."""
+    if under_way(image.owner or "") >= CONF.image.imports_per_project:
+        raise quota.OverLimit(
+            f"Project {image.owner} has {CONF.image.imports_per_project} imports in progress "
+            "(imports_per_project). Retry when one has finished."
         )
-        _mark(image, wanted.stores, [], status=image.status if wanted.is_copy else "importing")
-        return image
+    if not wanted.url:  # its size is known, and counts once already
+        quota.bytes_more(image.owner or "", (image.size or 0) * (len(wanted.stores) - (not wanted.is_copy)))
+    for old in list(tasks_of(image.id))[: 1 - TASKS_KEPT]:
+        old.delete_instance()
+    task_id = new_id()
+    ImageTaskRow.create(
+        id=task_id,
+        image_id=image.id,
+        type=kind,
+        input=given,
+        owner=image.owner or "",
+        user_id=context.user_id,
+        request_id=context.request_id,
+    )
+    _mark(image, wanted.stores, [], status=image.status if wanted.is_copy else "importing")
+    return task_id
 
-    services.store.read(awaiting)  # no file is made for a stranger
-    storage.make_folder(services.state_dir)
-    with ExitStack() as stack:
-        lock = stack.enter_context(storage.held(_lock_file(services.state_dir, image_id, task_id)))
-        image = services.store.write(begin)
-        _running.spawn(_Import(services, image, task_id, wanted, lock).run, stack.pop_all())
+
+def subject_of(image_id: str) -> str:
+    """Return the subject of the operations that import this image."""
+    return f"image:{image_id}"
 
 
-def end_all() -> None:
-    """Those of this process end where they are, as in a crash."""
-    _running.kill()
+def image_of(task_id: str) -> ImageRow | None:
+    """Return the task's image inside a transaction, or None if the task has ended or the image was deleted."""
+    task = _processing().where(ImageTaskRow.id == task_id).first()
+    return ImageRow.known("id", task.image_id) if task else None
 
 
 def tasks_of(image_id: str) -> Any:
@@ -137,19 +139,43 @@ def under_way(project_id: str) -> int:
 
 
 def sweep(store: Store, state_dir: Path) -> bool:
-    """Fail the imports whose process is gone. Whether others go on."""
+    """Fail the tasks that have no operation, such as those of an earlier release. Return whether any is locked."""
+
+    def orphans() -> list[ImageTaskRow]:
+        running = f"subject = ? AND state IN {UNFINISHED}"
+        return [task for task in list(_processing()) if not OperationRow.where(running, subject_of(task.image_id))]
+
     others = False
-    for task in store.read(lambda: list(_processing())):
+    for task in store.read(orphans):
         try:
-            with storage.held(_lock_file(state_dir, task.image_id, task.id)):
-                _fail(store, state_dir, task.image_id, task.id, INTERRUPTED)
+            with storage.held(lock_file(state_dir, task.image_id, task.id)):
+                discard_data(store, state_dir, task.id, INTERRUPTED)
+                store.write(partial(fail_task, task.id, INTERRUPTED))
         except storage.UploadBusy:
             others = True
     return others
 
 
-class _Import:
-    def __init__(self, services: Services, image: ImageRow, task_id: str, wanted: Wanted, lock: int) -> None:
+class Supervisor(Protocol):
+    """The operation that runs a transfer."""
+
+    def raise_if_interrupted(self) -> None:
+        """Raise an exception if the import was cancelled. This method must not block."""
+
+    def report(self, stage: str, done: int, total: int) -> None:
+        """Record the progress in bytes. A total of 0 means that the size is unknown."""
+
+    def commit_success(self, commit: Callable[[], None]) -> None:
+        """Run the final transaction, or raise an exception if the import was cancelled."""
+
+
+class Transfer:
+    """One attempt to import an image. `lock` is the descriptor of the task's lock file."""
+
+    def __init__(
+        self, services: Services, image: ImageRow, task_id: str, *, wanted: Wanted, lock: int, supervisor: Supervisor
+    ) -> None:
+        self._supervisor, self._format = supervisor, image.disk_format or ""
         self._store, self._state_dir, self._uploads = services.store, services.state_dir, services.uploads
         self._image, self._task_id, self._wanted, self._lock = image, task_id, wanted, lock
         self._digest = wanted.digest
@@ -160,27 +186,28 @@ class _Import:
             self._store, self._state_dir, image.id, wanted.stores, wanted.all_must_succeed, self._watch, counted
         )
 
-    def run(self, holding: ExitStack) -> None:
-        image = self._image
-        with holding, suppress(StoreUnavailable):  # then `sweep` ends it
-            try:
-                return self._copy() if self._wanted.is_copy else self._receive()
-            except _FAILURES as error:
-                message = f"The import failed: {error}"
-            except CommitUnknown:
-                raise  # the image may be active
-            except (storage.ImageGone, storage.UploadBusy, StoreUnavailable):
-                message = INTERRUPTED
-            except Exception:
-                LOG.exception("image %s: import %s failed", image.id, self._task_id)
-                message = "The import failed unexpectedly. Search the controller's log for this task's id."
-            _fail(self._store, self._state_dir, image.id, self._task_id, message)
+    def run(self) -> None:
+        """Transfer the data and mark the task as successful. Raise one of FAILURES, ImageGone or UploadBusy."""
+        if self._wanted.is_copy:
+            return self._copy()
+        url = self._wanted.url
+        with self._downloaded(url) if url else self._staged() as (source, length):
+            pieces = self._reported("fetching" if url else "reading", source, length or 0)
+            if self._wanted.detect_format:
+                self._format, pieces = _detect_format(pieces)
+            saving, keep = nullcontext(self._format), self._copies.keep
+            return storage.receive(
+                self._state_dir, self._image.id, pieces, length, saving=saving, done=self._done, keep=keep
+            )
 
-    def _receive(self) -> None:
-        image, url = self._image, self._wanted.url
-        with self._downloaded(url) if url else self._staged() as (pieces, length):
-            saving, keep = nullcontext(image.disk_format or ""), self._copies.keep
-            storage.receive(self._state_dir, image.id, pieces, length, saving=saving, done=self._done, keep=keep)
+    def _reported(self, stage: str, pieces: Iterator[bytes], total: int) -> Iterator[bytes]:
+        done = 0
+        for piece in pieces:
+            done += len(piece)
+            self._supervisor.raise_if_interrupted()
+            self._supervisor.report(stage, done, total)
+            yield piece
+        self._supervisor.report("storing", done, done)
 
     def _copy(self) -> None:
         def closure(reached: list[str]) -> None:
@@ -188,9 +215,10 @@ class _Import:
             quota.bytes_more(image.owner or "", (image.size or 0) * len(reached))
             catalogue.list_stores(image.id, [*image.stored_in(), *reached])
 
+        self._supervisor.report("copying", 0, self._image.size or 0)
         try:
             with self._copies.put(cache.file_of(self._state_dir, self._image, self._watch)) as reached:
-                self._store.write(partial(closure, reached))
+                self._supervisor.commit_success(partial(closure, reached))
         except FileNotFoundError:
             raise ImportFailed("the image data is missing on this controller") from None
 
@@ -207,8 +235,12 @@ class _Import:
         owner = self._image.owner or ""
         with download.opened(url, self._watch) as (pieces, length):
             counted = self._uploads.watched(owner, pieces, lambda: self._store.read(lambda: quota.room(owner)), length)
+            checked = _verified(counted, self._digest, "os_hash_value") if self._digest else counted
+            for value in self._wanted.checksums:
+                digest = Digest("sha512" if len(value) == 128 else "sha256", value.lower())
+                checked = _verified(checked, digest, f"the checksum {value}")
             try:
-                yield _verified(counted, self._digest) if self._digest else counted, length
+                yield checked, length
             finally:
                 counted.close()
 
@@ -219,39 +251,58 @@ class _Import:
             pieces = storage.send(self._state_dir, name.name, 0, self._image.size or 0)
         except FileNotFoundError:
             raise ImportFailed("the staged data is not on this controller; stage it again") from None
-        name.unlink(missing_ok=True)  # they are open, and go however this ends
         yield pieces, self._image.size
 
     def _watch(self) -> None:
+        self._supervisor.raise_if_interrupted()
         if not os.fstat(self._lock).st_nlink:  # it went with its image
             raise storage.ImageGone
         if time.monotonic() > self._deadline:
             raise ImportFailed(f"it took more than {CONF.image.import_timeout_s} s (import_timeout_s)")
 
     def _done(self, received: storage.Received) -> None:
+        detected: dict[str, Any] = {}
+        if self._wanted.detect_format:
+            if self._format == "raw" and received.size % 512:
+                raise UnknownFormat
+            size = 0 if self._format == "iso" else received.virtual_size or received.size
+            detected = {"disk_format": self._format, "min_disk": max(self._image.min_disk, -(-size // layout.GIB))}
+
         def closure() -> None:
             location = self._wanted.url if HttpStore.name in received.stores else None
-            image = self._succeeded(received.stores, location=location, size=None)  # staged bytes do not count twice
+            # The size is reset so that staged data does not count twice.
+            image = self._succeeded(received.stores, location=location, size=None, **detected)
             quota.bytes_more(image.owner or "", received.size * len(received.stores))
             catalogue.activate(image.id, received)
             if self._digest:
                 ImageRow.change({"id": image.id}, hash_algo=self._digest.algorithm, hash_value=self._digest.value)
 
-        self._store.write(closure)
+        self._supervisor.commit_success(closure)
 
 
-def _verified(pieces: Iterator[bytes], digest: Digest) -> Iterator[bytes]:
+def _detect_format(pieces: Iterator[bytes]) -> tuple[str, Iterator[bytes]]:
+    """Return qcow2, iso or raw, and an iterator over all of the data. Raise UnknownFormat."""
+    head = b""
+    while len(head) < layout.HEAD_BYTES and (piece := next(pieces, b"")):
+        head += piece
+    found = layout.detect(head[: layout.HEAD_BYTES])
+    if found == "raw" and (layout.packed(head) or b"\0" not in head[:512]):
+        raise UnknownFormat
+    return found if found in ("qcow2", "iso") else "raw", chain([head], pieces)
+
+
+def _verified(pieces: Iterator[bytes], digest: Digest, expected: str) -> Iterator[bytes]:
     hashed = hashlib.new(digest.algorithm)
     for piece in pieces:
         hashed.update(piece)
         yield piece
     if hashed.hexdigest() != digest.value:
         raise ImportFailed(
-            f"the {digest.algorithm} of the image data is {hashed.hexdigest()}, which does not match os_hash_value"
+            f"the {digest.algorithm} of the image data is {hashed.hexdigest()}, which does not match {expected}"
         )
 
 
-def _lock_file(state_dir: Path, image_id: str, task_id: str) -> Path:
+def lock_file(state_dir: Path, image_id: str, task_id: str) -> Path:
     return storage.path(state_dir, f"{image_id}.{task_id}")
 
 
@@ -269,22 +320,19 @@ def _mark(image: ImageRow, importing: list[str], failed: list[str], **columns: A
     ImageRow.change({"id": image.id}, properties=image.properties | marks, updated_at=now(), **columns)
 
 
-def _fail(store: Store, state_dir: Path, image_id: str, task_id: str, message: str) -> None:
-    """With the task's lock held: unless it has ended, the image is queued again, and nothing of its bytes stays. One
-    that was to be copied stays as it was."""
+def discard_data(store: Store, state_dir: Path, task_id: str, message: str) -> None:
+    """Log why an unfinished task fails, and remove its data. An image that was being copied keeps its data."""
+    if image := store.read(lambda: image_of(task_id)):
+        LOG.warning("image %s: task %s: %s", image.id, task_id, message)
+        if image.status == "importing":
+            offload(storage.remove_bytes, state_dir, image.id)
 
-    def closure() -> None:
-        if _end(task_id, status="failure", message=message):
-            image = ImageRow.known("id", image_id)
-            emptied: dict[str, Any] = {"status": "queued", "size": None} if image.status == "importing" else {}
-            _mark(image, [], image.properties.get(_IMPORTING, "").split(","), **emptied)
 
-    def status() -> str | None:
-        is_open = _processing().where(ImageTaskRow.id == task_id).exists()
-        return ImageRow.known("id", image_id).status if is_open else None
-
-    if found := store.read(status):
-        LOG.warning("image %s: task %s: %s", image_id, task_id, message)
-        if found == "importing":
-            offload(storage.remove_bytes, state_dir, image_id)
-        store.write(closure)
+def fail_task(task_id: str, message: str, *, delete_image: bool = False) -> None:
+    """Fail an unfinished task inside a transaction, after `discard_data`. An importing image is queued again."""
+    if image := image_of(task_id):
+        _end(task_id, status="failure", message=message)
+        emptied: dict[str, Any] = {"status": "queued", "size": None} if image.status == "importing" else {}
+        _mark(image, [], image.properties.get(_IMPORTING, "").split(","), **emptied)
+        if delete_image and emptied and not image.protected:
+            catalogue.delete(image.id)

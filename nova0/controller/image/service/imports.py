@@ -9,10 +9,12 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.image_tables import ImageRow, ImageTaskRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import access, download, imports
 from nova0.controller.image.service import stores
 from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.http import HttpStore
+from nova0.controller.workflows.import_image import ImportImage
 
 _REMEDIES = {
     "web-download": " To enable it, the operator must set download_hosts.",
@@ -37,8 +39,11 @@ def start(
     all_stores: bool = False,
     all_must_succeed: bool = True,
     original_request: dict[str, Any] | None = None,
-) -> None:
-    """Start an import in the background. `original_request` is only recorded in the task's input."""
+    checksums: Sequence[str] = (),
+    detect_format: bool = False,
+    delete_on_failure: bool = False,
+) -> OperationRow:
+    """Start an import and return its operation. `original_request` is only recorded in the task's input."""
     if method not in methods():
         remedy = _REMEDIES.get(method, "")
         raise errors.BadRequest(
@@ -59,14 +64,20 @@ def start(
     current = caller.store.read(image).stored_in()
     if all_stores:
         names = [one for one in names if one not in current]
-    wanted = imports.Wanted(names, all_must_succeed, url, is_copy=is_copy)
+    wanted = imports.Wanted(
+        names,
+        all_must_succeed,
+        url,
+        is_copy=is_copy,
+        checksums=tuple(checksums),
+        detect_format=detect_format,
+        delete_on_failure=delete_on_failure,
+    )
     if wanted.all_must_succeed:
         stores.check(caller, names)
     given = {"image_id": image_id, "import_req": original_request or {}, "backend": names}
-    imports.start(
-        caller.services,
-        caller.context,
-        image_id,
+    return ImportImage.start(
+        caller,
         image_without_copies,
         kind="api_image_import",
         given=given,
@@ -89,10 +100,8 @@ def add_location(caller: Caller, image_id: str, url: str, digest: imports.Digest
     _check_url("url", url)
     name = HttpStore.name if HttpStore.is_enabled() else enabled.default()
     stores.check(caller, [name])
-    imports.start(
-        caller.services,
-        caller.context,
-        image_id,
+    ImportImage.start(
+        caller,
         lambda: _get_importable(caller, image_id, "queued"),
         kind="location_import",
         given={"image_id": image_id, "loc_url": url, "validation_data": validation},

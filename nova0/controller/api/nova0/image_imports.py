@@ -1,0 +1,29 @@
+"""Starts a web-download import with options that the Image API lacks. See docs/reference/api-extensions.md."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from nova0.controller.api.nova0.operations import _OPERATION, _view
+from nova0.controller.api.request import Request
+from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
+from nova0.controller.image import download
+from nova0.controller.image.service import imports
+
+_CHECKSUM = {"type": "string", "maxLength": 128, "pattern": "([a-fA-F0-9]{64}){1,2}"}
+_IMPORT = v.obj(
+    {
+        "image_id": v.NAME,
+        "uri": {"type": "string", "minLength": 1, "maxLength": download.URL_MOST},
+        "checksums": {"type": "array", "maxItems": 2, "items": _CHECKSUM},
+        "detect_format": {"type": "boolean"},
+        "delete_on_failure": {"type": "boolean"},
+    },
+    ["image_id", "uri"],
+)
+
+
+@route("POST", "/operations/import-image", needs="member", success=202, body=_IMPORT, returns={"operation": _OPERATION})
+def start(request: Request) -> dict[str, Any]:
+    return {"operation": _view(imports.start(request, method="web-download", **request.body))}
