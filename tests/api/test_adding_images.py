@@ -19,6 +19,9 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from served import PASSWORD
+from test_image_import import OK
+from test_image_import import options as options
+from test_image_import import web as web
 
 from nova0.cli.cloud import clouds
 from nova0.cli.cloud.cloud import Cloud
@@ -332,3 +335,21 @@ def test_an_image_without_a_checksum_does_not_leave_https(add, mirror, tmp_path,
 def test_a_pipe_is_no_file_and_is_not_waited_for(nova0, tmp_path):
     os.mkfifo(tmp_path / "pipe.img")
     assert "is not a regular file" in nova0("image", "add", str(tmp_path / "pipe.img"), code=1)
+
+
+def test_the_controller_downloads_a_url_if_it_can(cloud, nova0, web, options):
+    data = qcow2()
+    url, checksum = web.url(OK + b"\r\n" + data), hashlib.sha256(data).hexdigest()
+
+    def downloaders(name, *arguments):
+        web.requests.clear()
+        image = json.loads(nova0("image", "add", *arguments, "--name", name, "--json"))
+        assert (image["status"], image["disk_format"], image["min_disk"]) == ("active", "qcow2", 1)
+        assert len(cloud.admin.get(f"/image/v2/images?name={name}").json()["images"]) == 1
+        return ["controller" if b"User-Agent: nova0" in request else "client" for request in web.requests]
+
+    assert "does not match the checksum" in nova0("image", "add", url, "--name=remote", "--sha256", "0" * 64, code=1)
+    assert downloaders("remote", url, "--sha256", checksum) == ["controller"]
+    assert downloaders("compressed", web.url(OK + b"\r\n" + gzip.compress(data))) == ["controller", "client"]
+    options(download_hosts=["mirror.test"])
+    assert downloaders("refused", url) == ["client"]

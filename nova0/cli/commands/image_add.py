@@ -3,7 +3,8 @@
 A short name (see `--list`) refers to a distribution's latest cloud image. The image is downloaded from the
 distribution's site, or from the image_mirror option, and verified against the checksums published there. gzip and xz
 files are decompressed. The image is created only if its checksum matches and it is a disk or ISO that hosts can boot.
-An interrupted run leaves nothing behind.
+If the download_hosts option allows the site, the controller downloads an uncompressed image itself, and continues when
+this command is interrupted. Otherwise, an interrupted run leaves nothing behind.
 
 Example:
     $ nova0 image add debian/12

@@ -2,6 +2,8 @@
 
 What is fetched lies in a file without a name, so that nothing of it stays however this ends. The cloud hears of an
 image only when its bytes are known to be right; an upload that fails takes its image away again.
+
+If the controller may download the URL, it does this work in an operation that continues without the client.
 """
 
 from __future__ import annotations
@@ -24,8 +26,9 @@ from urllib.parse import unquote, urlsplit
 
 import requests
 
+from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud, NotFound
-from nova0.cli.failure import Failure
+from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
 from nova0.cli.servers import distributions, servers
 from nova0.disk_image import inspection, layout
@@ -104,19 +107,58 @@ def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> di
     if not source.name:
         raise Failure(f"{source.place} has no file name: use --name", code=2)
     refuse_taken(cloud, source.name)
+    body = {
+        "name": source.name,
+        "container_format": "bare",
+        "min_ram": source.min_ram_mb,
+        "visibility": "public" if public else "shared",
+        **source.properties,
+    }
+    if _controller_may_download(cloud, source) and (image := _import_on_controller(cloud, source, body, progress)):
+        return image
     with ending_by_signals(), _opened(source, progress) as offered, _unpacked(offered, source, progress) as file:
         progress.stage("inspecting")
         disk_format, virtual_size = _look(file, source)
-        body = {
-            "name": source.name,
-            "disk_format": disk_format,
-            "container_format": "bare",
-            "min_disk": 0 if disk_format == "iso" else -(-virtual_size // layout.GIB),
-            "min_ram": source.min_ram_mb,
-            "visibility": "public" if public else "shared",
-            **source.properties,
-        }
-        return _upload(cloud, body, file, progress)
+        min_disk = 0 if disk_format == "iso" else -(-virtual_size // layout.GIB)
+        return _upload(cloud, {"disk_format": disk_format, "min_disk": min_disk, **body}, file, progress)
+
+
+def _controller_may_download(cloud: Cloud, source: Source) -> bool:
+    """Return whether to offer the URL to the controller, which accepts no passwords and decompresses nothing."""
+    if not source.is_remote:
+        return False
+    url = urlsplit(source.place)
+    if "@" in url.netloc or url.path.lower().endswith((".gz", ".xz")):
+        return False
+    try:
+        return "web-download" in cloud.get("image", "/info/import")["import-methods"]["value"]
+    except Failure:
+        return False
+
+
+def _import_on_controller(
+    cloud: Cloud, source: Source, body: dict[str, Any], progress: Progress
+) -> dict[str, Any] | None:
+    """Import the URL and return the image. Return None, leaving no image, if the client must download the file."""
+    request = {"uri": source.place, "checksums": source.checksums, "detect_format": True, "delete_on_failure": True}
+    try:
+        with ending_by_signals(), _new_image(cloud, {"disk_format": "raw", **body}) as image_id:
+            operation_id = workflows.start(cloud, "import-image", {"image_id": image_id, **request})["id"]
+    except Failure:  # The controller refuses this URL, or is too old to have the operation.
+        refuse_taken(cloud, source.name)  # The empty image remains if its deletion failed.
+        return None
+    hint = f"the import continues; see `nova0 operation wait {operation_id}` or `nova0 operation cancel --help`"
+    try:
+        for operation in workflows.states(cloud, operation_id):
+            progress.stage(operation["stage"], _amount(operation["done"], operation["total"]))
+    except KeyboardInterrupt:
+        raise Failure(f"interrupted: {hint}", code=130) from None
+    except NoCloud as error:
+        raise Failure(f"{error.message}. When the controller is back, {hint}") from None
+    if operation["status"] == "failed" and any(one["outcome"] == "not downloaded" for one in operation["results"]):
+        return None
+    workflows.check(cloud, operation)
+    return dict(cloud.get("image", f"/images/{image_id}"))
 
 
 def refuse_taken(cloud: Cloud, name: str) -> None:
@@ -367,12 +409,18 @@ class _Body:
 
 
 def _upload(cloud: Cloud, body: dict[str, Any], file: BinaryIO, progress: Progress) -> dict[str, Any]:
+    with _new_image(cloud, body) as image_id:
+        cloud.put_bytes(f"/images/{image_id}/file", _Body(file, progress))
+        return dict(cloud.get("image", f"/images/{image_id}"))
+
+
+@contextmanager
+def _new_image(cloud: Cloud, body: dict[str, Any]) -> Iterator[str]:
+    """Create an empty image and yield its ID. Delete the image if the block raises an exception."""
     image_id = str(uuid.uuid4())  # known before the cloud knows it: an interrupt may come at any moment
     try:
         cloud.post("image", "/images", {"id": image_id, **body})
-        cloud.put_bytes(f"/images/{image_id}/file", _Body(file, progress))
-        image: dict[str, Any] = cloud.get("image", f"/images/{image_id}")
-        return image
+        yield image_id
     except BaseException as error:
         with _signals(signal.SIG_IGN):  # this much is still done
             try:

@@ -1,10 +1,11 @@
-import { address, image, may, refusal, session, unanswered, unlessGone } from "../api.js";
+import { address, image, may, nova0, refusal, session, unanswered, unlessGone } from "../api.js";
 import { ask, attempt, toast } from "../dialog.js";
 import { bytes, byName, nameOf, time } from "../format.js";
 import { t } from "../language.js";
 import { holding, useData } from "../live.js";
 import { html, Shared, useRef, useState } from "../view.js";
 import { Badge, buttonsColumn, loaded, Meter, Screen, Table } from "../widgets.js";
+import { useOperations } from "../workflows.js";
 import { isDisk, isOwn, marked } from "./server/choices.js";
 
 const SAME = {
@@ -100,6 +101,14 @@ function Drop() {
     </div>`)}`;
 }
 
+/** Shows the running imports, whichever client started them. */
+function Imports() {
+  return useOperations("import-image").map((one) => html`<div class="card" key=${one.id}>
+    ${one.total ? html`<${Meter} label=${one.subject} used=${one.done} limit=${one.total} show=${bytes} isProgress />` : html`<p>${one.subject}: ${bytes(one.done)}</p>`}
+    <div class="buttons"><button onClick=${attempt(() => nova0.post(`/operations/${one.id}/cancel`))}>${t("Cancel")}</button></div>
+  </div>`);
+}
+
 function remove(one) {
   ask({ title: t("Delete this image?"), text: marked(one), confirm: t("Delete"), danger: true, run: () => image.delete(`/images/${one.id}`) });
 }
@@ -147,7 +156,7 @@ export default function Images() {
   ];
   const actions = may("member") && html`<button onClick=${attempt(addByAddress)}>${t("Import from URL")}</button>`;
   return html`<${Screen} title=${t("Images")} actions=${actions} same=${SAME}>
-    ${may("member") && html`<${Drop} />`}
+    ${may("member") && html`<${Drop} /><${Imports} />`}
     ${loaded(state, (rows) => html`<${Table} label=${t("Images")} columns=${columns} rows=${rows} empty=${t("No images yet.")} />`)}
   <//>`;
 }
