@@ -71,7 +71,7 @@ setup(
             "jinja2",
             "jsonpatch",
         ],
-        "lint": ["ruff>=0.6", "mypy>=1.11", "import-linter>=2.1", "types-requests", "types-PyYAML"],
+        "lint": ["ruff>=0.6", "mypy>=1.11", "import-linter>=2.18", "types-requests", "types-PyYAML"],
     },
     entry_points={
         "console_scripts": ["nova0=nova0.cli.main:main"],

@@ -53,6 +53,18 @@ def failure(cloud, http, url=None, image=None):
     return task["message"]
 
 
+@pytest.fixture(autouse=True)
+def loopback_only(monkeypatch):
+    """Keep downloads on the test's own servers even if an address check is broken."""
+    connect = socket.create_connection
+
+    def guarded(address, *args, **kwargs):
+        assert address[0] in ("127.0.0.1", "localhost"), f"the download tried to connect to {address}"
+        return connect(address, *args, **kwargs)
+
+    monkeypatch.setattr(socket, "create_connection", guarded)
+
+
 @pytest.fixture
 def options():
     names = set()

@@ -77,7 +77,7 @@ def test_a_drain_moves_each_server_once_despite_a_crash(world, number):
 def test_a_purge_deletes_everything_of_one_project_despite_a_crash(world, number):
     project, other = new_project(world), world.boot()
     server, _, _ = populate(world, project)
-    assert world.act(server, "lock").status == 202
+    assert world.request("POST", f"/v2.1/servers/{server}/action", {"lock": None}).ok
     crashed = crash_at_commit(world, number)
     operation = ended(world, start(world, "purge", {"project_id": project}))
     assert crashed() and operation["status"] == "done", operation

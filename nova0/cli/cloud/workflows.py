@@ -74,6 +74,8 @@ def results(cloud: Cloud, operation: Operation, *, quiet: bool = False) -> Itera
 
 
 def amount(operation: Operation) -> str:
+    if operation["kind"] == "import-image" and operation["total"]:  # It counts bytes.
+        return f"{operation['done'] / operation['total']:.0%}"
     return f"{operation['done']} of {operation['total']}" if operation["total"] else ""
 
 

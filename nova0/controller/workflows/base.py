@@ -92,7 +92,7 @@ class Workflow(Operation[StateT]):
     def caller(self) -> Caller:
         """An administrator who acts in the name of the user who started the workflow."""
         row, services = self.row, self.context.services
-        assert services is not None
+        assert services is not None and self.admin_only
         context = RequestContext(
             request_id=row.request_id,
             user_id=row.user_id,

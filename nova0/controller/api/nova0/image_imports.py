@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api.nova0.operations import _OPERATION, _view
+from nova0.controller.api.nova0.operations import OPERATION, view
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.formats import validation as v
@@ -24,6 +24,6 @@ _IMPORT = v.obj(
 )
 
 
-@route("POST", "/operations/import-image", needs="member", success=202, body=_IMPORT, returns={"operation": _OPERATION})
+@route("POST", "/operations/import-image", needs="member", success=202, body=_IMPORT, returns={"operation": OPERATION})
 def start(request: Request) -> dict[str, Any]:
-    return {"operation": _view(imports.start(request, method="web-download", **request.body))}
+    return {"operation": view(imports.start(request, method="web-download", **request.body))}

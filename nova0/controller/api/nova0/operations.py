@@ -33,7 +33,7 @@ _STUDENT = {
 _STUDENTS = {"type": "array", "minItems": 1, "maxItems": class_list.MAX_ROWS, "items": v.obj(_STUDENT, [*_STUDENT])}
 _CLASS = v.obj({"name": v.NAME, "students": _STUDENTS}, ["name", "students"])
 _CLASS_VALUES = 2 + class_list.MAX_ROWS * (1 + len(_STUDENT) + len(QUOTAS))
-_OPERATION = {
+OPERATION = {
     "id": str,
     "kind": str,
     "subject": str,
@@ -45,7 +45,7 @@ _OPERATION = {
     "error": (str, None),
     "created_at": str,
 }
-starts = partial(route, "POST", needs="admin", success=202, returns={"operation": _OPERATION})
+starts = partial(route, "POST", needs="admin", success=202, returns={"operation": OPERATION})
 
 
 class _Class(msgspec.Struct, forbid_unknown_fields=True):
@@ -53,16 +53,14 @@ class _Class(msgspec.Struct, forbid_unknown_fields=True):
     students: list[dict[str, Any]]
 
 
-@route("GET", "/operations", query={"running": v.BOOLEAN}, query_strict="2.1", returns={"operations": [_OPERATION]})
+@route("GET", "/operations", query={"running": v.BOOLEAN}, query_strict="2.1", returns={"operations": [OPERATION]})
 def index(request: Request) -> dict[str, Any]:
-    return {
-        "operations": [_view(row) for row in service.recent(request, running=v.truth(request.query.get("running")))]
-    }
+    return {"operations": [view(row) for row in service.recent(request, running=v.truth(request.query.get("running")))]}
 
 
-@route("GET", "/operations/<id>", returns={"operation": _OPERATION})
+@route("GET", "/operations/<id>", returns={"operation": OPERATION})
 def show(request: Request, id: str) -> dict[str, Any]:
-    return {"operation": _view(service.get(request, id))}
+    return {"operation": view(service.get(request, id))}
 
 
 @route("POST", "/operations/<id>/cancel", needs="member", success=202, raw=True)
@@ -72,19 +70,19 @@ def cancel(request: Request, id: str) -> None:
 
 @starts("/operations/drain", body=v.obj({"host": v.NAME, "restart": {"type": "boolean"}}, ["host"]))
 def drain(request: Request) -> dict[str, Any]:
-    return {"operation": _view(service.drain(request, **request.body))}
+    return {"operation": view(service.drain(request, **request.body))}
 
 
 @starts("/operations/purge", body=_TARGET)
 def purge(request: Request) -> dict[str, Any]:
     row = service.purge(request, project_id=request.body.get("project_id"), class_name=request.body.get("class"))
-    return {"operation": _view(row)}
+    return {"operation": view(row)}
 
 
 @starts("/operations/reset", body=_TARGET)
 def reset(request: Request) -> dict[str, Any]:
     row = service.reset(request, project_id=request.body.get("project_id"), class_name=request.body.get("class"))
-    return {"operation": _view(row)}
+    return {"operation": view(row)}
 
 
 @starts("/operations/create-class", raw=True, takes=_CLASS, also=(408, 413, 415))
@@ -96,7 +94,7 @@ def create_class(request: Request) -> dict[str, Any]:
         raise BadRequest(f"Invalid input: {error!s:.200}.") from None
     if unknown := {key for one in body.students for key in one} - _STUDENT.keys():
         raise BadRequest(f"students: {min(unknown)!r:.80} is not an attribute of a student.")
-    return {"operation": _view(service.create_class(request, body.name, students))}
+    return {"operation": view(service.create_class(request, body.name, students))}
 
 
 @route("POST", "/projects/<project_id>/default-network", needs="admin", success=204, raw=True)
@@ -104,7 +102,7 @@ def create_default_network(request: Request, project_id: str) -> None:
     default_network.ensure(request, project_id)
 
 
-def _view(row: OperationRow) -> dict[str, Any]:
+def view(row: OperationRow) -> dict[str, Any]:
     progress = Progress.of(row.data)
     return {
         "id": row.uuid,
