@@ -6,13 +6,14 @@ from typing import Any
 
 from peewee import CharField, FloatField, IntegerField, TextField
 
-from nova0.controller.api import validation as v
-from nova0.controller.api.network import if_match, limits, listing
+from nova0.controller.api.network import if_match, listing
 from nova0.controller.api.network.resources import Resource
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
+from nova0.controller.formats import validation as v
+from nova0.controller.network import quotas
 
 
 class WidgetRow(Table):
@@ -69,7 +70,7 @@ def create(request: Request) -> dict[str, Any]:
 
     def one(item: dict[str, Any]) -> dict[str, Any]:
         project_id = listing.owner(request, item)
-        limits.check(RESOURCE, project_id)
+        quotas.check(RESOURCE, project_id)
         values = {key: item[key] for key in _CHANGEABLE if key in item}
         return view(WidgetRow.create(project_id=project_id, **values))
 

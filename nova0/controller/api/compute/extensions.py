@@ -55,14 +55,9 @@ _ALIASES = {
     "os-used-limits": "UsedLimits",
     "os-user-data": "UserData",
 }
-_EXTENSIONS_RESPONSE = {
-    "extensions": [
-        {"alias": object, "name": object, "description": str, "namespace": str, "updated": str, "links": list}
-    ]
-}
-_EXTENSION_RESPONSE = {
-    "extension": {"alias": object, "name": object, "description": str, "namespace": str, "updated": str, "links": list}
-}
+_FIELDS = {"alias": object, "name": object, "description": str, "namespace": str, "updated": str, "links": list}
+_EXTENSIONS_RESPONSE = {"extensions": [_FIELDS]}
+_EXTENSION_RESPONSE = {"extension": _FIELDS}
 
 
 @route("GET", "/extensions", needs="any", returns=_EXTENSIONS_RESPONSE)

@@ -22,7 +22,7 @@ _DEVICE = {"type": ["string", "null"], "maxLength": 255, "pattern": r"/dev/x?[a-
 _NEW = {"volumeId": v.UUID, "device": _DEVICE}
 _GOES_WITH_IT = {"delete_on_termination": v.BOOLEAN}
 _SHOWN = _NEW | _GOES_WITH_IT | {"tag": v.or_null(schemas.TAG), "serverId": v.UUID, "id": v.UUID}
-_ATTACH_RESPONSE = {"2.1": {200: {"volumeAttachment": dict}}, "2.101": {202: None}}
+_ATTACH_RESPONSE = {200: {"volumeAttachment": dict}, 202: None}
 
 
 def _body(fields: dict[str, Any]) -> dict[str, Any]:

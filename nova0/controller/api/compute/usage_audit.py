@@ -14,36 +14,21 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.notifications import usage
 
-_INSTANCE_USAGE_AUDIT_LOGS_RESPONSE = {
-    "instance_usage_audit_logs": {
-        "period_beginning": object,
-        "period_ending": object,
-        "num_hosts": object,
-        "num_hosts_done": object,
-        "num_hosts_running": object,
-        "num_hosts_not_run": object,
-        "hosts_not_run": object,
-        "total_instances": object,
-        "total_errors": int,
-        "overall_status": str,
-        "log": dict,
-    }
+_FIELDS = {
+    "period_beginning": object,
+    "period_ending": object,
+    "num_hosts": object,
+    "num_hosts_done": object,
+    "num_hosts_running": object,
+    "num_hosts_not_run": object,
+    "hosts_not_run": object,
+    "total_instances": object,
+    "total_errors": int,
+    "overall_status": str,
+    "log": dict,
 }
-_INSTANCE_USAGE_AUDIT_LOG_RESPONSE = {
-    "instance_usage_audit_log": {
-        "period_beginning": object,
-        "period_ending": object,
-        "num_hosts": object,
-        "num_hosts_done": object,
-        "num_hosts_running": object,
-        "num_hosts_not_run": object,
-        "hosts_not_run": object,
-        "total_instances": object,
-        "total_errors": int,
-        "overall_status": str,
-        "log": dict,
-    }
-}
+_INSTANCE_USAGE_AUDIT_LOGS_RESPONSE = {"instance_usage_audit_logs": _FIELDS}
+_INSTANCE_USAGE_AUDIT_LOG_RESPONSE = {"instance_usage_audit_log": _FIELDS}
 
 
 @route("GET", "/os-instance_usage_audit_log", needs="admin", returns=_INSTANCE_USAGE_AUDIT_LOGS_RESPONSE)

@@ -14,13 +14,7 @@ from nova0.controller.image.service import members as service
 
 _ADD = v.obj({"member": v.NAME}, ["member"])
 _DECIDE = v.obj({"status": {"enum": ["pending", "accepted", "rejected"]}, "member": v.NAME}, ["status"])
-_MEMBERS_RESPONSE = {
-    "members": [
-        {"image_id": object, "member_id": object, "status": object, "created_at": str, "updated_at": str, "schema": str}
-    ],
-    "schema": str,
-}
-_SHOW_RESPONSE = {
+_FIELDS = {
     "image_id": object,
     "member_id": object,
     "status": object,
@@ -28,6 +22,8 @@ _SHOW_RESPONSE = {
     "updated_at": str,
     "schema": str,
 }
+_MEMBERS_RESPONSE = {"members": [_FIELDS], "schema": str}
+_SHOW_RESPONSE = _FIELDS
 
 
 def view(row: ImageMemberRow) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from nova0.system import cooperative
 PAGE = 100
 STATUS = {"type": "string", "enum": ["pending", "processing", "success", "failure"]}
 _FILTERS = {"type": v.TEXT, "status": STATUS}
-_SHOW_RESPONSE = {
+_FIELDS = {
     "id": object,
     "type": object,
     "status": object,
@@ -36,27 +36,8 @@ _SHOW_RESPONSE = {
     "message": object,
     "expires_at": None,
 }
-_TASKS_RESPONSE = {
-    "tasks": [
-        {
-            "id": object,
-            "type": object,
-            "status": object,
-            "owner": object,
-            "created_at": object,
-            "updated_at": object,
-            "self": object,
-            "schema": object,
-            "image_id": object,
-            "user_id": object,
-            "request_id": object,
-            "input": object,
-            "result": ({"image_id": object}, None),
-            "message": object,
-            "expires_at": None,
-        }
-    ]
-}
+_SHOW_RESPONSE = _FIELDS
+_TASKS_RESPONSE = {"tasks": [_FIELDS]}
 
 
 def _brief(row: ImageTaskRow) -> dict[str, Any]:
