@@ -6,6 +6,7 @@ does not answer), in turns with plain `virsh create` of the same guest.
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import re
@@ -287,6 +288,7 @@ def write(figures: dict[str, str]) -> None:
 
 
 if __name__ == "__main__":
+    argparse.ArgumentParser(description=__doc__).parse_args()
     write(fake())
     if os.geteuid() == 0 and shutil.which("virsh"):
         write(real())
