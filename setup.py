@@ -37,7 +37,6 @@ setup(
         "pycdlib>=1.14",
         "ifaddr>=0.2",
         "requests>=2.31",
-        "h11>=0.16",
         "wsproto>=1.2",
         "prometheus_client>=0.20",
         "PyYAML>=6",

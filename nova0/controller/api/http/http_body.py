@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import BinaryIO
 
 import gevent
-import h11
-
-from nova0.controller.api.http.http_head import Head, is_strict
 
 ASIDE_MOST_BYTES = 16 * 1024  # chunk extensions and trailers of one body together
 TURN_AFTER = 64  # reads; then others have a turn, for a client that sends fast never makes us wait
+
+_SIZE = re.compile(rb"([0-9A-Fa-f]{1,15})[ \t]*(;[^\x00-\x08\x0a-\x1f\x7f]*)?\r\n")
+_TRAILER = re.compile(rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+:[^\x00-\x08\x0a-\x1f\x7f]*\r\n")
 
 
 class BadBody(OSError):
@@ -21,10 +22,10 @@ class BadBody(OSError):
 class Body:
     """`wsgi.input` of one request. `go_on` tells a client that waits for "100 Continue" to send."""
 
-    def __init__(self, source: BinaryIO, head: Head, go_on: Callable[[], None] | None) -> None:
-        length, chunked, self._parser = head.length, head.chunked, head.parser
+    def __init__(self, source: BinaryIO, length: int | None, chunked: bool, go_on: Callable[[], None] | None) -> None:
         self._source, self._chunked, self._go_on = source, chunked, go_on
         self._left = 0 if chunked else length or 0  # of the body, or of the present chunk
+        self._between = False  # a chunk is over, its line's end is still to be read
         self._aside = ASIDE_MOST_BYTES
         self._reads = 0
         self.done = not chunked and not length
@@ -58,10 +59,8 @@ class Body:
             self.broken = True
             raise
         self._left -= len(piece)
-        if self._chunked:
-            self._parse(piece)
-        else:
-            self.done = not self._left
+        if not self._left:
+            self._between, self.done = self._chunked, not self._chunked
         self._take_turns()
         return bytes(piece)
 
@@ -69,34 +68,26 @@ class Body:
         """pywsgi calls this after each request; what is left to read is the handler's to decide."""
 
     def _next_chunk(self) -> bool:
-        """Read up to the data of the next chunk, or return False at the end of the body.
+        """Read a chunk's size; False after the last one and its trailers."""
+        if self._between and self._source.read(2) != b"\r\n":
+            raise BadBody("a chunk is longer than its declared size")
+        self._between = False
+        found = _SIZE.fullmatch(self._line())
+        if not found:
+            raise BadBody("a chunk size is invalid")
+        self._spend(len(found[2] or b""))
+        self._left = int(found[1], 16)
+        if self._left:
+            return True
+        while (line := self._line()) != b"\r\n":
+            if not _TRAILER.fullmatch(line):
+                raise BadBody("a trailer is invalid")
+            self._spend(len(line))
+        return False
 
-        The framing goes to h11 line by line, so that nothing of the next request is read.
-        """
-        in_trailers = False
-        while True:
-            self._take_turns()
-            line = self._source.readline(self._aside + 32)
-            if not is_strict(line):
-                raise BadBody("a chunk header or a trailer is invalid")
-            size, mark, extension = line[:-2].partition(b";")
-            if mark and not in_trailers:  # RFC 9112 allows whitespace before an extension, but h11 does not.
-                line = size.rstrip() + mark + extension + b"\r\n"
-            if isinstance(self._parse(line), h11.EndOfMessage):
-                return False
-            self._spend(len(line if in_trailers else mark + extension))
-            if size and not in_trailers:
-                self._left = int(size, 16)
-                if self._left:
-                    return True
-                in_trailers = True
-
-    def _parse(self, data: bytes) -> object:
-        self._parser.receive_data(data)
-        try:
-            return self._parser.next_event()
-        except h11.RemoteProtocolError as error:
-            raise BadBody(str(error).partition(":")[0]) from None
+    def _line(self) -> bytes:
+        self._take_turns()
+        return self._source.readline(self._aside + 32)
 
     def _spend(self, count: int) -> None:
         self._aside -= count

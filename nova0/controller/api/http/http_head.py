@@ -1,6 +1,7 @@
-"""Reads the head of an HTTP request with h11, and refuses the ambiguous forms that h11 tolerates.
+"""The head of an HTTP request, read by the letter: what two readers could take in two ways is refused.
 
-A proxy and this server must agree on where a request ends (RFC 9112, 6.3), or requests can be smuggled.
+Which bytes end a body must not be a matter of opinion (RFC 9112, 6.3), or one client's bytes become another's
+request at a proxy.
 """
 
 from __future__ import annotations
@@ -8,19 +9,19 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 from typing import BinaryIO
-from urllib.parse import quote, urlsplit
-
-import h11
+from urllib.parse import urlsplit
 
 LINE_MOST_BYTES = 8191  # the request line; from 8192 on gevent would refuse it, without saying why
 HEAD_MOST_BYTES = 32 * 1024  # all header fields together
 FIELDS_MOST = 100
 LENGTH_MOST_DIGITS = 19
 
-_STRICT_LINE = re.compile(rb"(?![ \t])[\t -~\x80-\xff]*\r\n")
-_REQUEST_LINE = re.compile(r".* HTTP/[0-9]\.[0-9]\r\n")
+_TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+_NOT_IN_TARGET = re.compile(r"[\x00-\x20\x7f#]")
+_VERSION = re.compile(r"HTTP/[0-9]\.[0-9]")
 _NAME_AND_PORT = re.compile(r"(?:[A-Za-z0-9\-._~%!$&'()*+,;=]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]{0,5})?")
-_ONCE = {b"host", b"content-length", b"transfer-encoding", b"content-type", b"expect"}
+_ONCE = ("host", "content-length", "transfer-encoding", "content-type", "expect")
 
 
 class BadRequest(Exception):
@@ -40,70 +41,59 @@ class Head:
     path: str
     query: str
     version: str
-    parser: h11.Connection
     fields: list[tuple[str, str]] = field(default_factory=list)
     length: int | None = None
     chunked: bool = False
     keep: bool = True
     asks_to_go_on: bool = False  # Expect: 100-continue
+    authority: str | None = None  # of an absolute target: it counts, and not the header Host
 
     def get(self, name: str) -> str | None:
         """The first value under that name (lower case)."""
         return next((value for known, value in self.fields if known == name), None)
 
 
-def is_strict(line: bytes) -> bool:
-    """Return whether a line ends in CRLF, has no control characters and does not continue the previous line."""
-    return _STRICT_LINE.fullmatch(line) is not None
-
-
 def read_head(request_line: str, lines: BinaryIO) -> Head:
-    """Parse the request line and the header fields that follow it in `lines`. Raise BadRequest or OSError."""
-    parser = h11.Connection(h11.SERVER)
-    parser.receive_data(_checked_request_line(request_line))
-    block, once = _read_fields(lines)
-    _check_framing(once.get(b"content-length"), once.get(b"transfer-encoding"), request_line.endswith("1.1\r\n"))
-    parser.receive_data(block)
-    try:
-        request = parser.next_event()
-    except h11.RemoteProtocolError as error:  # After the colon, h11 quotes the line, which may contain a token.
-        raise BadRequest(400, f"The request is malformed: {str(error).partition(':')[0]}.") from None
-    assert isinstance(request, h11.Request)
-    method, target, version = request.method.decode(), request.target.decode(), "HTTP/" + request.http_version.decode()
-    fields = [(name.decode().lower(), value.decode("latin-1")) for name, value in request.headers.raw_items()]
-    if b"host" in once and not _is_authority(once[b"host"]):
-        raise BadRequest(400, "The Host header must be a name or address with an optional port.")
-    if "#" in target:
-        raise BadRequest(400, "The request target has characters that must be percent-encoded.")
-    if target == "*" and method == "OPTIONS":
-        target = "/"
-    elif not target.startswith("/"):
-        authority, target = _absolute(target)
-        fields = [(name, authority if name == "host" else value) for name, value in fields]
-    path, _, query = target.partition("?")
-    length = int(once[b"content-length"]) if b"content-length" in once else None
-    head = Head(method, path, query, version, parser, fields, length, chunked=b"transfer-encoding" in once)
-    options = [word.strip().lower() for name, value in fields if name == "connection" for word in value.split(",")]
-    head.keep = version == "HTTP/1.1" and "close" not in options
-    if b"expect" in once and version == "HTTP/1.1":
-        if once[b"expect"].lower() != "100-continue":
+    """The head that begins with `request_line`; its fields come from `lines`. Raises BadRequest, OSError."""
+    head = _request_line(request_line)
+    head.fields = _fields(lines)
+    once = {name: [value for known, value in head.fields if known == name] for name in _ONCE}
+    for name, values in once.items():
+        if len(values) > 1:
+            raise BadRequest(400, f"The header {name} must not be sent more than once.")
+    _host(head, once["host"])
+    _framing(head, once["content-length"], once["transfer-encoding"])
+    words = [word.strip().lower() for known, value in head.fields if known == "connection" for word in value.split(",")]
+    head.keep = head.version == "HTTP/1.1" and "close" not in words
+    if once["expect"] and head.version == "HTTP/1.1":
+        if once["expect"][0].lower() != "100-continue":
             raise BadRequest(417, "The header Expect can only be 100-continue.")
-        head.asks_to_go_on = head.chunked or bool(length)
+        head.asks_to_go_on = head.chunked or bool(head.length)
     return head
 
 
-def _checked_request_line(line: str) -> bytes:
-    """Refuse other protocols before any headers are awaited, and percent-encode the non-ASCII bytes of the target."""
+def _request_line(line: str) -> Head:
     if len(line) >= LINE_MOST_BYTES and not line.endswith("\n"):
         raise BadRequest(414, f"The request line, including path and query, must not exceed {LINE_MOST_BYTES} bytes.")
-    if not _REQUEST_LINE.fullmatch(line):
-        raise BadRequest(400, "The request line must be METHOD TARGET HTTP/1.1, followed by CRLF.")
-    if line[-5:-2] not in ("1.1", "1.0"):
+    if not line.endswith("\r\n"):
+        raise BadRequest(400, "The request line must end in CRLF.")
+    words = line[:-2].split(" ")
+    if len(words) != 3 or not _TOKEN.fullmatch(words[0]):
+        raise BadRequest(400, "The request line must be METHOD TARGET VERSION.")
+    method, target, version = words
+    if not _VERSION.fullmatch(version):
+        raise BadRequest(400, "The version in the request line must be HTTP/1.1 or HTTP/1.0.")
+    if version not in ("HTTP/1.1", "HTTP/1.0"):
         raise BadRequest(505, "Only HTTP/1.1 and HTTP/1.0 are supported.")
-    if not line.isascii():
-        method, space, rest = line.partition(" ")
-        line = method + space + quote(rest.encode("latin-1"), safe=bytes(range(128)))
-    return line.encode("latin-1")
+    if not target or _NOT_IN_TARGET.search(target):
+        raise BadRequest(400, "The request target has characters that must be percent-encoded.")
+    if target == "*" and method == "OPTIONS":
+        target = "/"
+    authority = None
+    if not target.startswith("/"):
+        authority, target = _absolute(target)
+    path, _, query = target.partition("?")
+    return Head(method, path, query, version, authority=authority)
 
 
 def _absolute(target: str) -> tuple[str, str]:
@@ -128,36 +118,50 @@ def _is_authority(text: str) -> bool:
     return port is None or port > 0
 
 
-def _read_fields(lines: BinaryIO) -> tuple[bytes, dict[bytes, str]]:
-    """Return the raw header block and the values of the fields that may occur only once, which h11 would merge."""
-    block: list[bytes] = []
-    once: dict[bytes, str] = {}
+def _fields(lines: BinaryIO) -> list[tuple[str, str]]:
+    found: list[tuple[str, str]] = []
     left = HEAD_MOST_BYTES
     while True:
-        line = lines.readline(left + 1)
-        left -= len(line)
-        if left < 0 or len(block) > FIELDS_MOST:
+        raw = lines.readline(left + 1)
+        left -= len(raw)
+        if left < 0 or len(found) > FIELDS_MOST:
             raise BadRequest(431, f"Headers must not exceed {HEAD_MOST_BYTES} bytes or {FIELDS_MOST} fields.")
-        block.append(line)
-        if line == b"\r\n":
-            return b"".join(block), once
-        if not is_strict(line):
-            raise BadRequest(400, "A header line must end in CRLF, and have no leading space or control character.")
-        name, _, value = line.partition(b":")
-        if (name := name.lower()) in once:
-            raise BadRequest(400, f"The header {name.decode()} must not be sent more than once.")
-        if name in _ONCE:
-            once[name] = value.strip().decode("latin-1")
+        if raw == b"\r\n":
+            return found
+        if not raw.endswith(b"\r\n"):
+            raise BadRequest(400, "A header line must end in CRLF.")
+        line = raw[:-2].decode("latin-1")
+        name, colon, value = line.partition(":")
+        if not colon or not _TOKEN.fullmatch(name):
+            raise BadRequest(400, "A header line must be NAME: VALUE, without a space before the colon or the name.")
+        if _CONTROL.search(value):
+            raise BadRequest(400, f"The header {name} has a control character.")
+        found.append((name.lower(), value.strip(" \t")))
 
 
-def _check_framing(length: str | None, coding: str | None, is_http_1_1: bool) -> None:
-    if coding is not None:
-        if length is not None:
+def _host(head: Head, sent: list[str]) -> None:
+    """Exactly one good Host in HTTP/1.1; that of an absolute target counts in its place."""
+    if not sent and head.version == "HTTP/1.1":
+        raise BadRequest(400, "An HTTP/1.1 request requires a Host header.")
+    if sent and not _is_authority(sent[0]):
+        raise BadRequest(400, "The Host header must be a name or address with an optional port.")
+    if head.authority is not None:
+        head.fields = [(name, head.authority if name == "host" else value) for name, value in head.fields]
+
+
+def _framing(head: Head, lengths: list[str], codings: list[str]) -> None:
+    if codings:
+        if lengths:
             raise BadRequest(400, "Content-Length and Transfer-Encoding contradict each other: send one.")
-        if not is_http_1_1:
+        if head.version != "HTTP/1.1":
             raise BadRequest(400, "HTTP/1.0 does not support Transfer-Encoding.")
-        if coding.lower() != "chunked":
-            known = {word.strip() for word in coding.lower().split(",")} <= {"chunked", "identity", ""}
+        words = [word.strip().lower() for word in codings[0].split(",")]
+        if words != ["chunked"]:
+            known = set(words) <= {"chunked", "identity", ""}
             raise BadRequest(400 if known else 501, "Transfer-Encoding must have the single value chunked.")
-    elif length is not None and not (length.isascii() and length.isdigit() and len(length) <= LENGTH_MOST_DIGITS):
-        raise BadRequest(400, f"Content-Length must be a number of up to {LENGTH_MOST_DIGITS} digits.")
+        head.chunked = True
+    elif lengths:
+        text = lengths[0]
+        if not text.isascii() or not text.isdigit() or len(text) > LENGTH_MOST_DIGITS:
+            raise BadRequest(400, f"Content-Length must be a number of up to {LENGTH_MOST_DIGITS} digits.")
+        head.length = int(text)

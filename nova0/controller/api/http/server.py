@@ -122,7 +122,7 @@ class _Handler(WSGIHandler):
                 value = environ[key] + ("; " if key == "HTTP_COOKIE" else ",") + value
             environ[key] = value
         go_on = self._go_on if head.asks_to_go_on else None
-        self.wsgi_input = Body(self.rfile, head, go_on)
+        self.wsgi_input = Body(self.rfile, head.length, head.chunked, go_on)
         environ["wsgi.input"], environ["wsgi.input_terminated"] = self.wsgi_input, True
         return dict(environ)
 
