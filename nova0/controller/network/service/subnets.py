@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from copy import copy
 from ipaddress import ip_address, ip_network
 from typing import Any, TypeVar
 
-from msgspec import UNSET, UnsetType, structs
+from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
@@ -168,7 +169,7 @@ def _notify(caller: Caller, network_ids: list[str], readdressed: list[PortRow]) 
 
 def _canonical(spec: S) -> S:
     """Return a copy with the gateway and the pools in their stored form."""
-    found = structs.replace(spec)
+    found = copy(spec)
     if isinstance(spec.gateway_ip, str):
         found.gateway_ip = addresses.canonical("gateway_ip", spec.gateway_ip)
     if spec.allocation_pools is not None:
