@@ -1,4 +1,4 @@
-"""What CONTRIBUTING.md promises of an attribute of a server: four lines, and no migration. Tried on a copy."""
+"""Follows the recipe for a server attribute in CONTRIBUTING.md on a copy of the source. It needs no migration."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ API = "controller/api/compute"
 LINES = [  # the file, the beginning of a line in it, the new line above that one
     ("objects/instance.py", "    config_drive: bool", '    color: Word = "grey"'),
     (f"{API}/schemas/server.py", '        "min_count":', '        "color": {"enum": ["grey", "crimson"]},'),
-    (f"{API}/server_create.py", "            wanted_host=", '            color=body.get("color", "grey"),'),
+    ("controller/compute/create.py", "    wanted_host: str", '    color: str = "grey"'),
+    ("controller/compute/create.py", "            wanted_host=", "            color=wanted.color,"),
+    (f"{API}/server_create.py", "        wanted_host=", '        color=body.get("color", "grey"),'),
     (f"{API}/views/server.py", '    view["config_drive"]', '    view["color"] = spec.color'),
 ]
 
