@@ -25,6 +25,7 @@ def test_a_pasted_table_is_previewed_and_then_applied(cloud, visit):
     with tab.page.expect_download() as download:
         tab.answer()
     assert download.value.path().read_text().startswith("\ufeffuser,project,password\nzoë,blue,")
+    expect(tab.page.locator(".toasts")).to_contain_text("Creating pasted: done.", timeout=120_000)
     project, user = named("projects", "blue")[0]["id"], named("users", "yan")[0]["id"]
     assert cloud.ask("GET", f"/identity/v3/projects/{project}/users/{user}/roles")["roles"][0]["name"] == "reader"
     assert cloud.ask("GET", f"/v2.1/os-quota-sets/{project}")["quota_set"]["ram"] == 2048

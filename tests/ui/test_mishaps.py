@@ -35,17 +35,20 @@ def held(tab, pattern: str, after: int = 0) -> list:
 
 def test_work_ends_with_its_session_and_the_page_follows_what_becomes_of_the_next(cloud, visit):
     tab = visit()
-    waiting = held(tab, "/identity/v3/projects$", after=1)
+    for number in range(3):
+        cloud.ask("POST", "/identity/v3/projects", {"project": {"name": f"early-{number}", "nova0:class": "early"}})
+    waiting = held(tab, "/identity/v3/projects/[^/]+$", after=1)
     tab.go("classes")
-    tab.do("Create a class", {"name": "early", "count": "3"})
-    tab.answer()  # This confirms the preview.
+    tab.click("Expire now")  # The browser sends one request for each student.
+    tab.answer()
     wait_until(lambda: tab.page.title() and waiting, "the second student's turn", timeout_s=90)
+    tab.click("Close", tab.dialog)
     tab.page.get_by_label("Project").select_option(label="demo")
     expect(tab.page.locator(".toasts")).to_contain_text("is still running")
     expect(tab.page.get_by_label("Project").locator(":checked")).to_have_text("admin")
 
     tab.click("Sign out", tab.page.locator("header"))
-    with tab.page.expect_event("requestfailed", lambda request: request.url.endswith("/projects")):
+    with tab.page.expect_event("requestfailed", lambda request: request.method == "PATCH"):
         tab.answer()
     expect(tab.page.get_by_role("button", name="Sign in")).to_be_visible()
     assert "early" not in tab.page.content()
