@@ -15,10 +15,10 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 import uuid
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -57,6 +57,13 @@ class Cloud:
         self.image = self._get("/image/v2/images?name=tiny")["images"][0]["id"]
         self.network = self._get("/network/v2.0/networks?name=private")["networks"][0]["id"]
 
+    def use_large_network(self) -> None:
+        """Boot later servers on a /22 network, because the default network has only 253 addresses."""
+        networks = f"{self.url}/network/v2.0"
+        self.network = self.session.post(f"{networks}/networks", json={"network": {}}).json()["network"]["id"]
+        subnet = {"network_id": self.network, "ip_version": 4, "cidr": "10.200.0.0/22"}
+        self.session.post(f"{networks}/subnets", json={"subnet": subnet}).raise_for_status()
+
     def boot(self, name: str) -> str:
         server = {
             "name": name,
@@ -81,29 +88,16 @@ class Cloud:
         return took
 
     def crowd(self, number: int) -> float:
-        """Boots per second with several clients at once, until the last is ACTIVE."""
+        """Return the boots per second of concurrent clients, until the last is ACTIVE. Exit if a boot fails."""
         began = time.monotonic()
-        names = iter(range(number))
-        hand = threading.Lock()
-
-        def client() -> None:
-            session, self_ = requests.Session(), self
-            session.headers.update(self.session.headers)
-            while True:
-                with hand:
-                    n = next(names, None)
-                if n is None:
-                    return
-                self_.boot(f"crowd{n}")
-
-        threads = [threading.Thread(target=client) for _ in range(AT_ONCE)]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
+        with ThreadPoolExecutor(AT_ONCE) as clients:
+            list(clients.map(self.boot, (f"crowd{n}" for n in range(number))))
         while self._get("/v2.1/servers?status=BUILD&limit=1")["servers"]:
             time.sleep(0.02)  # polling, as a client does
-        return number / (time.monotonic() - began)
+        took = time.monotonic() - began
+        if failed := self._get("/v2.1/servers/detail?status=ERROR&limit=1")["servers"]:
+            raise SystemExit(f"a boot failed: {failed[0]['fault']['message']}")
+        return number / took
 
     def clear(self) -> None:
         while servers := self._get("/v2.1/servers?limit=1000")["servers"]:
@@ -171,11 +165,13 @@ class Cloud:
         body["auth"]["identity"]["password"]["user"] = {"name": "admin", "domain": {"id": "default"}, "password": admin}
         body["auth"]["scope"]["project"]["name"] = "admin"
         token = requests.post(f"{self.url}/identity/v3/auth/tokens", json=body, timeout=30).headers["X-Subject-Token"]
-        unlimited = {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
         mine = answer.json()["token"]["project"]["id"]
-        requests.put(
-            f"{self.url}/v2.1/os-quota-sets/{mine}", json=unlimited, headers={"X-Auth-Token": token}, timeout=30
-        )
+        for path, unlimited in (
+            ("v2.1/os-quota-sets", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}),
+            ("network/v2.0/quotas", {"quota": {"port": -1}}),
+        ):
+            headers = {"X-Auth-Token": token}
+            requests.put(f"{self.url}/{path}/{mine}", json=unlimited, headers=headers, timeout=30).raise_for_status()
 
     def _get(self, path: str) -> Any:
         return self.session.get(self.url + path).json()
@@ -201,12 +197,14 @@ def cloud(*words: str) -> Iterator[Cloud]:
 
 
 def fake() -> dict[str, str]:
+    os.environ["NOVA0_FAKE__VCPUS"] = str(BOOTS + CROWD)  # The default host is too small for these servers.
     firsts = []
     for _ in range(UPS - 1):
         with cloud("--fake") as made:
             firsts.append(made.first_call_s)
     with cloud("--fake") as made:
         firsts.append(made.first_call_s)
+        made.use_large_network()
         made.active_after("warm")
         idle, listing = made.idle(), made.list_s()
         times = [made.active_after(f"one{n}") for n in range(BOOTS)]
