@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.compute import instances, preconditions, server_actions
+from nova0.controller.compute.operations.live_migrate import LiveMigrate
 from nova0.controller.conductor import cancellation, instance_actions
 from nova0.controller.conductor.kinds import Rule
 from nova0.controller.db.compute_tables import MigrationRow
@@ -40,10 +41,11 @@ def abort(caller: Caller, server_id: str, migration_id: str, *, also_queued: boo
         raise BadRequest(f"Migration {migration_id} is {migration.status}: abort it with microversion 2.65.")
     _record_request(caller, migration, MigrationWish.ABORT, "live_migration_cancel")
     for operation in server_actions.unfinished(migration.instance_uuid):
-        if operation.data.get("migration") != migration.uuid:
+        state = LiveMigrate.state_of(operation) if operation.kind == LiveMigrate.kind else None
+        if state is None or state.migration_id != migration.uuid:
             continue
         forced = migration.wish == MigrationWish.FORCE_COMPLETE or (migration.progress or {}).get("by_post_copy")
-        if forced and operation.data.get("post_copy"):
+        if forced and state.post_copy:
             raise Conflict(f"Migration {migration_id} is past its point of no return: it has switched to post-copy.")
         if not operation.past_return:
             cancellation.cancel(operation.uuid, "it was aborted")
