@@ -20,6 +20,11 @@ class Status(StrEnum):
     # where release 0.1.0 would not understand it, such a peer is DOWN.
     INCOMPATIBLE = "incompatible"
 
+    @property
+    def phrase(self) -> str:
+        """Return the words that follow a node's name in a message, such as "is down" or "has left"."""
+        return "has left" if self is Status.LEFT else f"is {self}"
+
 
 class Member(msgspec.Struct, kw_only=True):
     """One node of the cluster as seen from here."""

@@ -154,7 +154,7 @@ def test_with_a_wrong_server_alone_the_caller_is_told_so_at_once(lab, timed):
     lab.hostile("member of before")
     lab.controller_node.stop()
     wait_until(lambda: lab.host.roster.peers["lab0/controller"].status is Status.LEFT)
-    with pytest.raises(Unreachable, match="lab0/controller is left"):
+    with pytest.raises(Unreachable, match="lab0/controller has left"):
         lab.host.stub(ConductorAPI).instances_after(0)
     del lab.host.roster.peers["lab0/controller"]
     lab.host.roster.version += 1
@@ -200,7 +200,7 @@ def test_threat_an_announcement_displaces_no_known_server(lab):
         lab.controller_node.roster.hint(forged)
     lab.host.stop()
     wait_until(lambda: lab.controller_node.roster.peers["lab1/host"].status is Status.LEFT)
-    with pytest.raises(Unreachable, match="lab1/host is left"):
+    with pytest.raises(Unreachable, match="lab1/host has left"):
         lab.controller_node.stub(NetworkAPI, "lab1").connect(UUID, "10.0.0.1", 22)
 
 

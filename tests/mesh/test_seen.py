@@ -144,7 +144,7 @@ def test_the_graph_shows_links_and_who_does_not_answer(three, tmp_path):
     assert picture.startswith("digraph mesh {") and '"lab0/controller" -> "lab1/host" [dir=both];' in picture
     other.stop()
     seen = {node["node"]: node for node in nova0.json("mesh", "graph")["nodes"]}
-    assert seen["lab2/host"]["answers"] is False and "lab2/host is left" in seen["lab2/host"]["error"]
+    assert seen["lab2/host"]["answers"] is False and "lab2/host has left" in seen["lab2/host"]["error"]
     assert "lab2/host (host): unreachable: " in nova0("mesh", "graph")
     assert "unreachable" in nova0("mesh", "graph", "--dot")
 

@@ -442,7 +442,7 @@ def _verdict(peer: Peer, link: Link, pending: Pending, now: float) -> MeshError 
         if link.fatal is not None:
             return link.fatal
         if peer.status in (Status.DOWN, Status.LEFT) or now - pending.started_at > DIAL_S:
-            return Unreachable(f"{peer.node} is {peer.status}: {peer.detail or link.trouble}; not started")
+            return Unreachable(f"{peer.node} {peer.status.phrase}: {peer.detail or link.trouble}; not started")
     elif now - pending.heard_at > pending.idle_s:
         return CallTimeout(peer.node)
     return None

@@ -271,7 +271,7 @@ class SignerRotation:
             chain = self._again(certificate)
             # Each process that is up takes it by itself: one that only followed the disk would still show the
             # old certificate when its signer is dropped.
-            why = "" if any(p.status is Status.UP for p in peers) else f"{peers[0].node} is {peers[0].status}"
+            why = "" if any(p.status is Status.UP for p in peers) else f"{peers[0].node} {peers[0].status.phrase}"
             for peer in [p for p in peers if p.status is Status.UP] or peers[:1]:
                 try:
                     self._call_client.ask_node(peer, "reissued", chain=chain)

@@ -69,7 +69,7 @@ class StreamSockets:
     def peer_changed(self, peer: Peer) -> None:
         """Its status is another: with one that is down or has left, nothing is open any more."""
         if peer.status in (Status.DOWN, Status.LEFT):
-            self.cut(peer.node, f"{peer.node} is {peer.status}{': ' if peer.detail else ''}{peer.detail}")
+            self.cut(peer.node, f"{peer.node} {peer.status.phrase}{': ' if peer.detail else ''}{peer.detail}")
 
     def evict(self, peers: list[Peer], users: set[str]) -> None:
         """Their streams ended when they left; cut what connections they, or those keys, still hold."""
@@ -194,7 +194,7 @@ class StreamSockets:
 
 def _alive(peer: Peer) -> None:
     if peer.status in (Status.DOWN, Status.LEFT):
-        raise Unreachable(f"{peer.node} is {peer.status}: {peer.detail or 'shut down cleanly'}: cannot open a stream")
+        raise Unreachable(f"{peer.node} {peer.status.phrase}: {peer.detail or 'shut down cleanly'}: cannot open a stream")
 
 
 class _Accepted:
