@@ -60,7 +60,7 @@ def commits(count):
     return [pytest.param(n, marks=() if n % 8 == 3 else pytest.mark.full) for n in range(1, count + 1)]
 
 
-@pytest.mark.parametrize("number", commits(24))
+@pytest.mark.parametrize("number", commits(40))
 def test_a_drain_moves_each_server_once_despite_a_crash(world, number):
     running, stopped = servers_on_lab1(world, 2)
     world.do(stopped, "os-stop")
@@ -73,7 +73,7 @@ def test_a_drain_moves_each_server_once_despite_a_crash(world, number):
 
 
 @pytest.mark.postgresql
-@pytest.mark.parametrize("number", commits(20))
+@pytest.mark.parametrize("number", commits(24))
 def test_a_purge_deletes_everything_of_one_project_despite_a_crash(world, number):
     project, other = new_project(world), world.boot()
     server, _, _ = populate(world, project)
@@ -87,7 +87,7 @@ def test_a_purge_deletes_everything_of_one_project_despite_a_crash(world, number
     assert (world.show(server)["status"], world.show(other)["status"]) == ("gone", "ACTIVE")
 
 
-@pytest.mark.parametrize("number", commits(12))
+@pytest.mark.parametrize("number", commits(11))
 def test_a_class_is_complete_despite_a_crash_and_keeps_no_password(world, number):
     name, crashed = f"class{number}", crash_at_commit(world, number)
     team = [student(f"{name}-{n}", project=name, quotas={"instances": 3}) for n in range(2)]
