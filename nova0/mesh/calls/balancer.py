@@ -103,5 +103,7 @@ def _alive(peer: Peer, where: str = "") -> Peer:
     if peer.incompatible:
         raise ProtocolMismatch(f"{where or peer.node}: {peer.detail}")
     if peer.status in (Status.DOWN, Status.LEFT):
-        raise Unreachable(f"{where or peer.node}: {peer.node} {peer.status.phrase}: {peer.detail or 'shut down cleanly'}")
+        raise Unreachable(
+            f"{where or peer.node}: {peer.node} {peer.status.phrase}: {peer.detail or 'shut down cleanly'}"
+        )
     return peer

@@ -194,7 +194,9 @@ class StreamSockets:
 
 def _alive(peer: Peer) -> None:
     if peer.status in (Status.DOWN, Status.LEFT):
-        raise Unreachable(f"{peer.node} {peer.status.phrase}: {peer.detail or 'shut down cleanly'}: cannot open a stream")
+        raise Unreachable(
+            f"{peer.node} {peer.status.phrase}: {peer.detail or 'shut down cleanly'}: cannot open a stream"
+        )
 
 
 class _Accepted:
