@@ -11,10 +11,12 @@ from typing import Any
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import FlavorRow
+from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.objects import fields
 from nova0.objects.flavor import Flavor
 
+CUSTOM_BY_DEFAULT = "custom_flavors"  # Only a cloud that was created with custom flavors has this fact.
 SEEDS = (  # id, name, vcpus, memory MiB, root GiB: Nova's usual set, with two for small machines
     ("42", "m1.nano", 1, 64, 1),
     ("84", "m1.micro", 1, 128, 1),
@@ -30,6 +32,7 @@ def seed_flavors() -> list[str]:
     """Make the usual flavors where no flavor ever was; returns the names made."""
     if FlavorRow.select(FlavorRow.id).first() is not None:
         return []
+    FactRow.put(name=CUSTOM_BY_DEFAULT, value=True)
     for flavor_id, name, vcpus, memory_mb, root_gb in SEEDS:
         FlavorRow.create(flavor_id=flavor_id, name=name, vcpus=vcpus, memory_mb=memory_mb, root_gb=root_gb)
     return [seed[1] for seed in SEEDS]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.compute import custom_flavors
 from nova0.controller.db.compute_tables import (
     BackupPlanRow,
     InstanceRow,
@@ -104,6 +105,7 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
     _delete(project_id, *(table.project_id for table in owned))
     ImageMemberRow.delete().where(ImageMemberRow.member_id == project_id).execute()
     _delete(project_id, RbacPolicyRow.target_tenant)
+    custom_flavors.delete_all(project_id)
     grants(project_id)
     UserRow.update(default_project_id=None).where(UserRow.default_project_id == project_id).execute()
     ProjectRow.delete().where(ProjectRow.id == project_id).execute()

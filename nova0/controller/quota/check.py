@@ -38,6 +38,13 @@ def more(project_id: str, user_id: str, wanted: dict[str, int]) -> None:
         )
 
 
+def server_size(project_id: str, user_id: str, *, vcpus: int, memory_mb: int) -> None:
+    """Raise Forbidden if a server of this size exceeds the quota even without any other server."""
+    for quota in (limits.limits_of(project_id), limits.of_user(project_id, user_id)):
+        for name, requested, _, limit in exceeded(quota, {"cores": vcpus, "ram": memory_mb}):
+            raise OverComputeQuota(f"Quota exceeded for {name}: Requested {requested}, but the limit is {limit}")
+
+
 def metadata_items(project_id: str, count: int) -> None:
     for over in exceeded(limits.limits_of(project_id), {"metadata_items": count}):
         raise OverComputeQuota(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import extra_specs, flavors
+from nova0.controller.compute import custom_flavors, extra_specs, flavors
 from nova0.controller.db.compute_tables import FlavorRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import BadRequest
@@ -33,6 +33,14 @@ def create(
     sizes = dict(vcpus=vcpus, memory_mb=memory_mb, root_gb=root_gb, ephemeral_gb=ephemeral_gb, swap_mb=swap_mb)
     labels = dict(flavor_id=flavor_id, name=name, description=description)
     return flavors.create({**sizes, **labels, "rxtx_factor": rxtx_factor, "is_public": is_public})
+
+
+@service_call("compute POST /custom-flavors", needs="member", resource="flavor")
+@transactional
+def of_size(caller: Caller, *, vcpus: int, memory_mb: int, root_gb: int) -> FlavorRow:
+    """Return a flavor of this size for the caller's project, and create a private one if none exists."""
+    caller.project_id  # noqa: B018 - It raises if the caller has no project.
+    return custom_flavors.find_or_create(caller.context, vcpus=vcpus, memory_mb=memory_mb, root_gb=root_gb)
 
 
 @service_call("compute PUT /flavors/{id}", needs="admin", resource="flavor")
