@@ -134,6 +134,7 @@ def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
             raise CannotBuild(f"the packages do not contain {sources[0]}")
         guest.file(target, source.read_bytes(), 0o755)
         _libraries(guest, tree, source)
+    guest.link("sbin/mkfs.ext4", "mke2fs")
     for stage, wanted in (("early", drivers.EARLY), ("late", drivers.LATE)):
         order = drivers.load_order(modules, tuple(one for one in wanted if arch == "amd64" or one not in drivers.X86))
         for module in order:
