@@ -1,5 +1,7 @@
 """List the project's volumes or volume snapshots.
 
+Administrators, and users on the controller's machine, also see the host and pool of each volume.
+
 Example:
     $ nova0 volume list
     NAME   STATUS     SIZE    TYPE         SERVER  AGE
@@ -14,29 +16,45 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--snapshots", action="store_true", help="list snapshots instead of volumes")
+    parser.add_argument("--all", action="store_true", help="list those of all projects (admin only)")
 
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
     from nova0.cli.output import age, show_json, show_table
     from nova0.cli.servers import host_view
     from nova0.cli.volumes.volumes import SERVICE, name_of
 
     cloud, key = Cloud.of(args), "snapshots" if args.snapshots else "volumes"
-    found = list(cloud.pages(SERVICE, f"/{key}/detail", key, sort="name:asc"))
+    viewer = host_view.with_host_names(cloud) if args.all or not args.json else cloud
+    if args.all and not viewer.is_admin:
+        raise Failure("--all requires the admin role: set OS_CLOUD=nova0-admin on the controller")
+    scope = {"all_tenants": "true"} if args.all or viewer is not cloud else {}
+    scope |= {"project_id": cloud.project_id} if scope and not args.all else {}
+    found = list(viewer.pages(SERVICE, f"/{key}/detail", key, sort="name:asc", **scope))
     if args.json:
         show_json(found)
         return 0
     service, others = (SERVICE, "volumes") if args.snapshots else ("compute", "servers")
-    names = {one["id"]: name_of(one) for one in cloud.pages(service, f"/{others}", others)}
+    names = {one["id"]: name_of(one) for one in viewer.pages(service, f"/{others}", others, **scope)}
+    projects = {one["id"]: one["name"] for one in viewer.get("identity", "/projects")["projects"]} if args.all else {}
+    has_hosts = viewer.is_admin and not args.snapshots
     rows = []
     for one in found:
         ids = [one["volume_id"]] if args.snapshots else [each["server_id"] or "-" for each in one["attachments"]]
         kind = f"{one.get('volume_type')}{' (encrypted)' if one.get('encrypted') else ''}"
         more = [*([] if args.snapshots else [kind]), ", ".join(names.get(id, id) for id in ids) or "-"]
+        if has_hosts:
+            host, _, pool = (one["os-vol-host-attr:host"] or "-@-").partition("#")[0].partition("@")
+            more += [host, pool]
+        if args.all:
+            owner = one.get("os-vol-tenant-attr:tenant_id") or one["os-extended-snapshot-attributes:project_id"]
+            more.append(projects.get(owner, owner))
         made = age(host_view.age_s(one["created_at"].partition(".")[0] + "Z"))
         rows.append([name_of(one), one["status"], f"{one['size']} GiB", *more, made])
-    columns = ["NAME", "STATUS", "SIZE", *(["VOLUME"] if args.snapshots else ["TYPE", "SERVER"]), "AGE"]
+    columns = ["NAME", "STATUS", "SIZE", *(["VOLUME"] if args.snapshots else ["TYPE", "SERVER"])]
+    columns += [*(["HOST", "POOL"] if has_hosts else []), *(["PROJECT"] if args.all else []), "AGE"]
     making = "snapshot VOLUME" if args.snapshots else "create NAME 10"
     show_table(columns, rows, empty=f"no {key}: create one with `nova0 volume {making}`")
     return 0
