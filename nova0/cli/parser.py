@@ -12,7 +12,8 @@ from nova0.cli import near, terminal
 from nova0.cli.table import wrapped
 
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
-    "Basic commands": "up launch ps list ssh ui page expose log start stop restart rm image volume vpn",
+    "Basic commands": "up launch ps list show shell exec cp ssh ui page expose log start stop restart rm image "
+    "volume vpn",
     "Consoles": "console vnc screenshot",
     "Server management": "resize rebuild rescue unrescue cdrom snapshot shelve unshelve backup-plan expire import "
     "export",

@@ -29,6 +29,7 @@ from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.cli.servers import adding_images, distributions
 from nova0.controller import tls
+from nova0.controller.compute.flavors import seed_flavors
 from tests.disk_images import qcow2
 
 NOVA0 = [sys.executable, "-m", "nova0.cli.main"]
@@ -353,3 +354,15 @@ def test_the_controller_downloads_a_url_if_it_can(cloud, nova0, web, options):
     assert downloaders("compressed", web.url(OK + b"\r\n" + gzip.compress(data))) == ["controller", "client"]
     options(download_hosts=["mirror.test"])
     assert downloaders("refused", url) == ["client"]
+
+
+def test_launch_downloads_a_missing_distribution_after_checking_its_arguments(cloud, nova0, mirror, monkeypatch):
+    cloud.services.store.write(seed_flavors)
+    folder, url = mirror
+    lay_out(folder, "debian/11", sha512sum)
+    monkeypatch.setitem(nova0.environment, "NOVA0_IMAGE_MIRROR", url)
+    launch = ("launch", "debian/11", "web", "--no-wait", "--network", "none")
+    assert "no flavor" in nova0(*launch, "--flavor", "typo", code=1) and "debian/11" not in names(cloud)
+    assert "fetching" in nova0(*launch, "--memory", "640M", "--disk", "5G")
+    assert json.loads(nova0("show", "web", "--json"))["image"] == "debian/11"
+    assert "needs at least --disk 3G" in nova0(*launch, "--disk", "2G", code=1)

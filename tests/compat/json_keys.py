@@ -19,6 +19,7 @@ import traceback
 from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Any
+from unittest import mock
 
 from nova0.cli import compat, main
 from tests.compat.interface import Interface
@@ -167,6 +168,7 @@ def _servers(cli: Scenario) -> None:
         net trace web db --port 22
         expose web 80
         expose
+        show web
         expose web 80 --rm
         schedule explain web
         schedule explain --flavor m1.tiny
@@ -180,9 +182,19 @@ def _servers(cli: Scenario) -> None:
         cdrom web --eject
         rm imported
     """)
+    _logins(cli)
     cli.run("undrain lab2")
     cli.run("vpn demo --client laptop", codes=(1,))  # The VPN is stored, but a fake host cannot run it.
     cli.json("vpn demo --list")
+
+
+def _logins(cli: Scenario) -> None:
+    """Run the SSH commands with a stand-in for ssh, because a simulated server has no guest."""
+    from nova0.cli.servers import secure_shell
+
+    with mock.patch.object(secure_shell, "command_line", return_value=["true"]):
+        cli.each("shell web\ncp disk.raw web:")
+        cli.collect("exec", json.loads(cli.run("exec --json web uname")))
 
 
 def _volumes(cli: Scenario) -> None:
@@ -191,6 +203,7 @@ def _volumes(cli: Scenario) -> None:
         volume extend data 2
         volume attach data web
         volume list
+        show web
         volume detach data
     """)
     [on_first_host] = [one["os-vol-host-attr:host"].startswith("lab1") for one in cli.json("volume list")]

@@ -25,18 +25,7 @@ def path_of(person: Person, state_path: Path) -> Path:
 
 def ensure(path: Path, person: Person, state_path: Path) -> str:
     """The public key line, making the pair if there is none. Raises Failure for a file that is no key we can use."""
-    from cryptography.hazmat.primitives import serialization
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
-    made = not path.exists()
-    if made:
-        person.make_folder(path.parent)
-        key = Ed25519PrivateKey.generate()
-        secret = key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH, serialization.NoEncryption()
-        )
-        atomic_file.create(path, secret)
-        person.own(path)
+    made = _create(path, person)
     line = f"{_public(path)} {COMMENT}"
     public = path.with_name(path.name + ".pub")
     if not public.exists():
@@ -49,6 +38,31 @@ def ensure(path: Path, person: Person, state_path: Path) -> str:
     if note is not None:
         outside.remember(state_path, outside.KEY, path)
     return line
+
+
+def ensure_for_client(path: Path, person: Person) -> str:
+    """Return the public key line, and create the key if needed. No local cloud owns that key, so none removes it."""
+    if not path.exists() and not person.has_home():
+        raise Failure("this user has no home directory to store a key in: use --key")
+    _create(path, person)
+    return f"{_public(path)} {COMMENT}"
+
+
+def _create(path: Path, person: Person) -> bool:
+    """Create the private key unless it exists, and return whether it is new."""
+    if path.exists():
+        return False
+    from cryptography.hazmat.primitives import serialization
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+    person.make_folder(path.parent)
+    secret = Ed25519PrivateKey.generate().private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH, serialization.NoEncryption()
+    )
+    if not atomic_file.create(path, secret):  # Another command created it concurrently.
+        return False
+    person.own(path)
+    return True
 
 
 def forget(path: Path, person: Person, state_path: Path) -> list[str]:

@@ -3,10 +3,13 @@
 The stages are scheduling, image, network, booting, address and ready. A server is ready when its console shows a login
 prompt, or the tiny image's ready line. IMAGE is optional if only one image exists. Without NAME, a name is generated.
 
-The defaults are the network `private`, the key pair `nova0` and the smallest flavor with enough memory and disk for the
-image. If a suitable flavor exists, an ISO gets 2 GiB of memory and 10 GiB of disk, and any other image of 32 MiB or
-more gets at least 512 MiB of memory and spare disk space. The command does not wait for an ISO to boot: use `nova0 vnc`
-to see its installer.
+If IMAGE names a distribution that the cloud lacks (see `nova0 image add --list`), the command downloads it first. It
+also creates an SSH key on this machine and uploads it, if necessary.
+
+--cpus, --memory and --disk select a flavor of that size, or create a private one. The defaults are the network
+`private` and the smallest flavor with enough memory and disk for the image. If a suitable flavor exists, an ISO gets
+2 GiB of memory and 10 GiB of disk, and any other image of 32 MiB or more gets at least 512 MiB of memory and spare disk
+space. The command does not wait for an ISO to boot: use `nova0 vnc` to see its installer.
 
 Choosing a host requires the admin role. If OS_CLOUD is not set, --host uses the `nova0-admin` credentials to create the
 server in your project, with a copy of your public key.
@@ -15,6 +18,7 @@ Example:
     $ nova0 launch tiny first
     scheduling 0.1s  image 0.2s  network 0.1s  booting 2.9s  ready 1.2s
     first is ready at 10.80.0.7 after 4.5 s: nova0 ssh first
+    $ nova0 launch debian web --cpus 2 --memory 4G --disk 40G
     $ nova0 launch
     merry-otter is ready at 10.80.0.8 after 4.1 s: nova0 ssh merry-otter
 """
@@ -23,6 +27,7 @@ import argparse
 import sys
 
 from nova0.cli import number
+from nova0.cli.servers import sizes
 
 JSON = True
 
@@ -33,8 +38,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: generated)")
     parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
+    sizes.configure(parser)
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
-    parser.add_argument("--key", metavar="KEY", help="key pair, or none for no key (default: nova0)")
+    parser.add_argument("--key", metavar="KEY", help="key pair, or none for no key (default: this machine's key)")
     parser.add_argument("--user-data", metavar="FILE", help="user data file to pass to the guest")
     parser.add_argument("--host", metavar="HOST", help="create the server on this host (admin only)")
     parser.add_argument(
@@ -60,11 +66,16 @@ def run(args: argparse.Namespace) -> int:
 
     cloud = Cloud.of(args)
     progress = Progress(quiet=args.json)
-    server_id, image = launching.create(cloud, args, allow_duplicate=True)
+    try:
+        server_id, image = launching.create(cloud, args, allow_duplicate=True, progress=progress)
+    except BaseException:
+        progress.end()
+        raise
     # The warning comes before the wait, because a guest without DHCP may never become ready.
     for line in host_view.firewall_warnings(cloud, settings.folder(args)):
         print(f"warning: {terminal.cell(line)}", file=sys.stderr, flush=True)
     if args.no_wait:
+        progress.end()
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
     else:
         try:

@@ -1,7 +1,8 @@
 """Log in to a server or run a command on it over SSH.
 
-By default, the command uses the key that `nova0 up` created. The connection is tunneled through the API and the
-server's host, because this machine has no route to the server's address.
+By default, the command uses the key that `nova0 up` or `nova0 launch` created. It waits for a guest that is still
+booting. The connection is tunneled through the API and the server's host, because this machine has no route to the
+server's address.
 
 Example:
     $ nova0 ssh first
@@ -10,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.servers import server_names
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="SERVER", help="server name or ID")
@@ -17,8 +20,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "remote", nargs=argparse.REMAINDER, metavar="COMMAND", help="command to run instead of a shell"
     )
     remote.required = False  # argparse names it as missing otherwise
-    parser.add_argument("--user", "-l", help="login user (default: the image's os_admin_user, or root)")
-    parser.add_argument("--identity", "-i", metavar="FILE", help="private key (default: the key created by `nova0 up`)")
+    server_names.configure_login(parser)
     parser.add_argument("--tunnel", action="store_true", help=argparse.SUPPRESS)
 
 
@@ -29,4 +31,4 @@ def run(args: argparse.Namespace) -> int:
         from nova0.cli import compat
 
         compat.warn_tunnel()
-    return secure_shell.login(args)
+    secure_shell.become([*secure_shell.command_line(args, args.name), *args.remote])

@@ -20,7 +20,7 @@ from nova0.cli.cloud import seed
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.cli.servers import distributions, host_view, servers, user_data
+from nova0.cli.servers import distributions, host_view, login_key, servers, sizes, user_data
 from nova0.controller.compute.expiry.times import EXPIRES_AT
 
 STAGE_OF_TASK = {
@@ -45,13 +45,23 @@ _SECOND = ("badger", "bear", "beaver", "bee", "crane", "crow", "deer", "dove", "
 
 
 def create(
-    cloud: Cloud, args: argparse.Namespace, volume_ids: Sequence[str] = (), *, allow_duplicate: bool = False
+    cloud: Cloud,
+    args: argparse.Namespace,
+    volume_ids: Sequence[str] = (),
+    *,
+    allow_duplicate: bool = False,
+    progress: Progress | None = None,
 ) -> tuple[str, dict[str, Any]]:
-    """Ask for the server, once all that can be wrong was looked at. Returns its id and the image; its name is
-    `args.name` from then on."""
-    image = choose_image(list(cloud.pages("image", "/images", "images")), args.image)
+    """Check the arguments, request the server, and return its ID and image. This sets `args.name` if it is empty.
+
+    With `progress`, a known distribution that the cloud lacks is downloaded first.
+    """
+    given, images = sizes.requested(args), list(cloud.pages("image", "/images", "images"))
     flavors = cloud.get("compute", "/flavors/detail")["flavors"]
-    flavor = choose_flavor(flavors, image, args.flavor)
+    is_missing = progress is not None and _is_missing_distribution(images, args.image)
+    image = {} if is_missing else choose_image(images, args.image)
+    if args.flavor:
+        choose_flavor(flavors, image, args.flavor)  # A typo must be reported before a long download.
     taken = {server["name"] for server in cloud.pages("compute", "/servers", "servers")}
     if args.name in taken:
         if not allow_duplicate:
@@ -62,15 +72,7 @@ def create(
 
         compat.warn_duplicate_name(args.name)
     args.name = args.name or invented(taken)
-    body: dict[str, Any] = {
-        "name": args.name,
-        "imageRef": image["id"],
-        "flavorRef": flavor["id"],
-        "networks": choose_networks(cloud, args.network),
-    }
-    key = args.key or _seeded_key(cloud)
-    if key and key != "none":
-        body["key_name"] = key
+    body: dict[str, Any] = {"name": args.name, "networks": choose_networks(cloud, args.network)}
     if args.user_data:
         body["user_data"] = base64.b64encode(user_data.read(Path(args.user_data))).decode()
     if volume_ids:
@@ -78,6 +80,12 @@ def create(
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
+    if is_missing and progress:
+        image = _download(cloud, args, progress)
+    flavor = _sized_flavor(cloud, flavors, image, given) if given else choose_flavor(flavors, image, args.flavor)
+    body |= {"imageRef": image["id"], "flavorRef": flavor["id"]}
+    if (key := args.key or login_key.default(cloud)) and key != "none":
+        body["key_name"] = key
     creator = cloud
     if args.host:
         body["availability_zone"] = f"nova:{args.host}"
@@ -89,6 +97,32 @@ def create(
         return str(creator.post("compute", "/servers", {"server": body})["server"]["id"]), image
     except KeyboardInterrupt:
         raise interrupted(cloud, args.name) from None
+
+
+def _is_missing_distribution(images: list[dict[str, Any]], name: str | None) -> bool:
+    if not name or any(image["id"] == name or image["name"] in (name, name.lower()) for image in images):
+        return False
+    return distributions.find(name) is not None
+
+
+def _download(cloud: Cloud, args: argparse.Namespace, progress: Progress) -> dict[str, Any]:
+    from nova0.cli.machine import settings
+    from nova0.cli.servers import adding_images, platforms
+
+    mirror = settings.load(args).image_mirror
+    source = adding_images.source_of(args.image, None, mirror, platforms.main_architecture(cloud))
+    return adding_images.add(cloud, source, public=False, progress=progress)
+
+
+def _sized_flavor(
+    cloud: Cloud, flavors: list[dict[str, Any]], image: dict[str, Any], given: dict[str, int]
+) -> dict[str, Any]:
+    """Return a flavor with the given sizes. The other sizes are those of the image's default flavor."""
+    for key, option, unit in (("ram", "--memory", "M"), ("disk", "--disk", "G")):
+        if key in given and given[key] < (minimum := image.get(f"min_{key}") or 0):
+            raise Failure(f"image {image['name']} needs at least {option} {minimum}{unit}")
+    base = {"vcpus": 1, **given} if given.keys() >= {"ram", "disk"} else choose_flavor(flavors, image, None)
+    return sizes.flavor_of(cloud, base, given)
 
 
 def _copy_key(owner: Cloud, admin: Cloud, name: str) -> str:
@@ -149,7 +183,9 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
     fitting = [
         flavor
         for flavor in flavors
-        if flavor["ram"] >= max(image.get("min_ram") or 0, 1) and flavor["disk"] >= (image.get("min_disk") or 0)
+        if flavor["ram"] >= max(image.get("min_ram") or 0, 1)
+        and flavor["disk"] >= (image.get("min_disk") or 0)
+        and (flavor.get("os-flavor-access:is_public", True) or not flavor.get("id", "").startswith(sizes.CUSTOM_PREFIX))
     ]
     if image.get("disk_format") == "iso":
         roomy = [flavor for flavor in fitting if flavor["ram"] >= INSTALLER_MB and flavor["disk"] >= INSTALLER_GB]
@@ -181,11 +217,6 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
         return "auto"
     have = ", ".join(network["name"] for network in networks)
     raise Failure(f"select a network with --network ({have}), or use --network none")
-
-
-def _seeded_key(cloud: Cloud) -> str | None:
-    names = [entry["keypair"]["name"] for entry in cloud.get("compute", "/os-keypairs")["keypairs"]]
-    return seed.KEY if seed.KEY in names else None
 
 
 def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float) -> dict[str, Any]:

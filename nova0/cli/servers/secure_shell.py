@@ -6,32 +6,54 @@ Never straight to its address: that is the address of something else on this mac
 from __future__ import annotations
 
 import argparse
+import base64
+import http.client
 import os
 import re
 import shlex
 import shutil
 import sys
+import time
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
+from urllib.parse import urlsplit
 
 from nova0.cli.cloud import ssh_key
 from nova0.cli.cloud.cloud import Cloud, NotFound
+from nova0.cli.cloud.http_client import READ_WITHIN_S
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
 from nova0.cli.machine.person import caller
-from nova0.cli.servers import servers
+from nova0.cli.output import Passing, Progress
+from nova0.cli.servers import host_view, launching, servers
 
+BOOT_TIMEOUT_S = 300.0
+READY_GRACE_S = 10.0  # After its login prompt, a guest gets this long to start its SSH server.
+POLL_INTERVAL_S = 1.0
+_BOOTS = ("start", "reboot")  # These actions boot a guest without updating the server's launch time.
 _RUNS = ("ACTIVE", "RESCUE", "VERIFY_RESIZE", "PASSWORD", "MIGRATING")
 _USER = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,63}")
 
 
-def login(args: argparse.Namespace) -> int:
-    """Become ssh. Returns only by raising Failure."""
+def become(command: list[str]) -> NoReturn:
+    """Replace this process with ssh."""
+    sys.stdout.flush()
+    os.execvp(command[0], command)  # noqa: S606 - no shell is wanted
+
+
+def command_line(args: argparse.Namespace, name: str) -> list[str]:
+    """Wait for the server to boot, and return the ssh command that logs in to it. Raise Failure if that cannot work."""
     state_path = settings.folder(args)
     if shutil.which("ssh") is None:
         raise Failure("ssh was not found: install openssh-client")
     cloud = Cloud.named(state_path=state_path)
-    server = servers.find(cloud, args.name)
+    server, progress = servers.find(cloud, name), Progress(quiet=not sys.stderr.isatty())
+    if server["status"] == "BUILD":
+        try:
+            server = launching.built(cloud, server["id"], progress, BOOT_TIMEOUT_S)
+        finally:
+            progress.end()
     if server["status"] in _RUNS and servers.is_pretended(cloud, server["id"]):
         raise Failure(f"{server['name']} is simulated (its host uses the fake driver), so you cannot log in to it")
     if not servers.addresses(server):
@@ -45,9 +67,41 @@ def login(args: argparse.Namespace) -> int:
         raise Failure(f"the key {identity} does not exist: specify one with --identity")
     command = [*options(identity, _alias(cloud, server)), "-o", f"ProxyCommand={_proxy(args, server['id'])}"]
     user = args.user or _user(cloud, server)
-    command += ["-l", user, server["id"], *args.remote]
-    sys.stdout.flush()
-    os.execvp("ssh", ["ssh", *command])  # noqa: S606 - no shell is wanted
+    _wait_for_guest(cloud, server)
+    return ["ssh", *command, "-l", user, server["id"]]
+
+
+def _wait_for_guest(cloud: Cloud, server: dict[str, Any]) -> None:
+    """Wait until a recently started guest answers on the SSH port. After the timeout, ssh reports the error."""
+    actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
+    started = [one["start_time"] for one in actions if one["action"] in _BOOTS]
+    ages = [host_view.age_s(moment) for moment in (*started, server.get("OS-SRV-USG:launched_at")) if moment]
+    deadline = time.monotonic() + BOOT_TIMEOUT_S - min(ages, default=BOOT_TIMEOUT_S)
+    line, booting_at = Passing(), time.monotonic()
+    try:
+        while time.monotonic() < min(deadline, booting_at + READY_GRACE_S) and _is_starting(cloud, server["id"]):
+            line.draw("waiting for the guest to boot ...")
+            time.sleep(POLL_INTERVAL_S)
+            if cloud.get("compute", f"/servers/{server['id']}")["server"]["status"] not in _RUNS:
+                return
+            if not launching.is_ready(servers.console(cloud, server["id"], lines=10)):
+                booting_at = time.monotonic()
+    except Failure:  # The host is unreachable, which the tunnel reports.
+        return
+    finally:
+        line.clear()
+
+
+def _is_starting(cloud: Cloud, server_id: str) -> bool:
+    """Return whether the host reports that the guest does not accept connections. Other errors are left to ssh."""
+    handshake = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
+    headers = handshake | {"Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(), "X-Auth-Token": cloud.token}
+    url = urlsplit(cloud.endpoint("nova0"))
+    with suppress(OSError, http.client.HTTPException), closing(cloud.client.dial(url.scheme, url.netloc)) as connection:
+        connection.sock.settimeout(READ_WITHIN_S)
+        connection.request("GET", f"{url.path}/tunnel/{server_id}/22", headers=headers)
+        return connection.getresponse().status == 502
+    return False
 
 
 def options(identity: Path, alias: str) -> list[str]:

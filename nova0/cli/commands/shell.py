@@ -1,0 +1,30 @@
+"""Open a shell on a server.
+
+The command connects like `nova0 ssh`, and waits for a guest that is still booting. With --json, it prints the ssh
+command line instead of running it.
+
+Example:
+    $ nova0 shell web
+"""
+
+import argparse
+
+from nova0.cli.servers import server_names
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="SERVER", help="server name or ID")
+    server_names.configure_login(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.output import show_json
+    from nova0.cli.servers import secure_shell
+
+    command = secure_shell.command_line(args, args.name)
+    if not args.json:
+        secure_shell.become(command)
+    show_json({"command": command})
+    return 0

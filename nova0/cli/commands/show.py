@@ -1,0 +1,57 @@
+"""Show a server's status, size, addresses, volumes and exposed ports.
+
+The host is shown to administrators and on the controller's machine.
+
+Example:
+    $ nova0 show web
+    name     web
+    status   ACTIVE
+    size     2 vCPUs, 4 GiB memory, 40 GiB disk (m1.medium)
+    address  10.80.0.7 (private)
+    log in   nova0 shell web
+"""
+
+import argparse
+from collections.abc import Iterator
+from typing import Any
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("server", metavar="SERVER", help="server name or ID")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli import terminal
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.output import show_json
+    from nova0.cli.servers import details, servers
+
+    cloud = Cloud.of(args)
+    shown = details.collect(cloud, servers.find(cloud, args.server)["id"])
+    if args.json:
+        show_json(shown)
+        return 0
+    lines = [(label, text) for label, text in _lines(shown) if text]
+    width = max(len(label) for label, _ in lines)
+    for label, text in lines:
+        print(f"{label:<{width}}  {terminal.cell(text)}")
+    return 0
+
+
+def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
+    from nova0.cli.servers import servers, sizes
+
+    yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "host", "image"))
+    yield "size", f"{sizes.described(server['flavor'])} ({server['flavor']['name']})"
+    for one in server["addresses"]:
+        yield "floating IP" if one["type"] == "floating" else "address", f"{one['address']} ({one['network']})"
+    for one in server["exposed_ports"]:
+        yield "exposed", f"port {one['port']} at {one['address']}, port {one['host_port']}"
+    for one in server["volumes"]:
+        yield "volume", f"{one['name'] or one['id']} ({one['size']} GiB)"
+    yield "security groups", ", ".join(server["security_groups"])
+    yield from (("key", server["key"]), ("created", server["created"]), ("expires", server["expires_at"]))
+    if server["status"] == "ACTIVE" and server["addresses"]:
+        yield "log in", f"nova0 shell {servers.typed(server['name'])}"

@@ -1,0 +1,56 @@
+"""Collects the facts about one server from the Compute, Image and Block Storage APIs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from nova0.cli.cloud.cloud import Cloud, NotFound
+from nova0.cli.servers import host_view, servers
+from nova0.controller.compute.expiry import times
+
+
+def with_flavor(cloud: Cloud, server_id: str) -> dict[str, Any]:
+    """Return the server with its own copy of the flavor, which remains after the flavor is deleted."""
+    headers = {"OpenStack-API-Version": "compute 2.47"}
+    return dict(cloud.ask("GET", "compute", f"/servers/{server_id}", headers=headers).json()["server"])
+
+
+def collect(cloud: Cloud, server_id: str) -> dict[str, Any]:
+    """Return the document that `nova0 show --json` prints."""
+    viewer = host_view.with_host_names(cloud)
+    server = with_flavor(viewer, server_id)
+    flavor, exposed = server["flavor"], cloud.get("nova0", "/exposed-ports")["exposed_ports"]
+    return {
+        **{key: server[key] for key in ("id", "name", "status", "created")},
+        "task": server.get("OS-EXT-STS:task_state"),
+        "reason": servers.reason(viewer, server) or None,
+        "host": server.get("OS-EXT-SRV-ATTR:host"),
+        "image": _image_name(cloud, server["image"]["id"]) if server["image"] else None,
+        "flavor": {"name": flavor["original_name"], **{key: flavor[key] for key in ("vcpus", "ram", "disk")}},
+        "addresses": [
+            {"address": one["addr"], "network": network, "type": one["OS-EXT-IPS:type"]}
+            for network, entries in server["addresses"].items()
+            for one in entries
+        ],
+        "exposed_ports": [
+            {key: one[key] for key in ("port", "address", "host_port")}
+            for one in exposed
+            if one["server_id"] == server_id
+        ],
+        "volumes": [_volume(cloud, one["id"]) for one in server["os-extended-volumes:volumes_attached"]],
+        "security_groups": sorted({one["name"] for one in server.get("security_groups", [])}),
+        "key": server["key_name"],
+        "expires_at": times.of(server["metadata"]),
+    }
+
+
+def _image_name(cloud: Cloud, image_id: str) -> str:
+    with suppress(NotFound):
+        return str(cloud.get("image", f"/images/{image_id}")["name"] or image_id)
+    return image_id
+
+
+def _volume(cloud: Cloud, volume_id: str) -> dict[str, Any]:
+    volume = cloud.get("block-storage", f"/volumes/{volume_id}")["volume"]
+    return {key: volume[key] for key in ("id", "name", "size")}

@@ -1,0 +1,65 @@
+"""Copies single files through a guest's shell, because small images have neither scp nor an SFTP server."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import stat
+import subprocess
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+from nova0.cli.failure import Failure
+from nova0.system import atomic_file
+
+# The arguments are the destination, and the file's name, size and mode. A lost connection looks like the end of the
+# input, so the size is checked before the destination is replaced.
+_RECEIVE = """set -e
+target=$1
+if [ -d "$target" ]; then target=$target/$2; fi
+if [ -e "$target" ] && [ ! -f "$target" ]; then echo "$target is not a regular file" >&2; exit 1; fi
+if [ -L "$target" ]; then target=$(readlink -f "$target"); fi
+partial=$(mktemp "$(dirname "$target")/.nova0-XXXXXX")
+trap 'rm -f "$partial"' EXIT
+if [ -e "$target" ]; then cp -p "$target" "$partial"; else chmod "$4" "$partial"; fi
+cat > "$partial"
+if [ "$(wc -c < "$partial")" -ne "$3" ]; then echo "the file arrived with another size" >&2; exit 1; fi
+mv -f "$partial" "$target"
+"""
+
+
+class Remote(NamedTuple):
+    server: str
+    path: str
+
+
+def remote(text: str) -> Remote | None:
+    """Parse SERVER:PATH. Return None for a local path, which has no colon before its first slash."""
+    server, colon, path = text.partition(":")
+    if not colon or not server or "/" in server:
+        return None
+    path = "" if path == "~" else path.removeprefix("~/")
+    return Remote(server, path if path.startswith("/") else f"./{path}")
+
+
+def upload(ssh: list[str], source: Path, destination: str) -> int:
+    """Copy a local file with the given ssh command line, and return its size. Raise Failure if the copy fails."""
+    with source.open("rb") as file:
+        facts = os.fstat(file.fileno())
+        words = ["sh", "-c", _RECEIVE, "sh", destination, source.name, str(facts.st_size), f"{facts.st_mode & 0o777:o}"]
+        if subprocess.run([*ssh, shlex.join(words)], stdin=file, stdout=subprocess.DEVNULL, check=False).returncode:
+            raise Failure(f"{source} was not copied to {destination} on the server")
+    return facts.st_size
+
+
+def download(ssh: list[str], source: str, destination: Path) -> int:
+    """Copy a guest's file and return its size. The guest chooses neither the local name nor the permissions."""
+    target = Path(os.path.realpath(destination / PurePosixPath(source).name if destination.is_dir() else destination))
+    if not target.parent.is_dir() or (target.exists() and not target.is_file()):
+        raise Failure(f"cannot copy to {target}: name a file on the server, and a local file or an existing directory")
+    mode = stat.S_IMODE(target.stat().st_mode) if target.exists() else 0o600
+    with atomic_file.writing(target, mode) as file:
+        command = [*ssh, shlex.join(["cat", source])]
+        if subprocess.run(command, stdin=subprocess.DEVNULL, stdout=file, check=False).returncode:
+            raise Failure(f"{source} was not copied from the server")
+    return target.stat().st_size

@@ -1,0 +1,60 @@
+"""The options --cpus, --memory and --disk, and the flavor that they select."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from nova0.cli import number
+from nova0.cli.failure import Failure
+
+if TYPE_CHECKING:
+    from nova0.cli.cloud.cloud import Cloud
+
+CUSTOM_PREFIX = "custom-"  # The IDs of flavors that were created for a requested size start with this.
+_MIB = {"M": 1, "G": 1024, "T": 1024**2}
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--cpus", type=number.whole(1), metavar="N", help="number of virtual CPUs")
+    parser.add_argument("--memory", type=_in_units("M"), metavar="SIZE", help="memory, such as 512M or 4G")
+    parser.add_argument("--disk", type=_in_units("G"), metavar="SIZE", help="root disk size, such as 40G")
+
+
+def _in_units(unit: str) -> Callable[[str], int]:
+    """Return a parser that converts a size to a whole number of MiB ("M") or GiB ("G")."""
+
+    def parse(text: str) -> int:
+        found = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{1,3})?) ?([MGT])(?:I?B)?", text.upper())
+        if not found:
+            raise argparse.ArgumentTypeError(f"{text[:80]!r}: give a number with the unit M, G or T, such as 4G")
+        amount = float(found[1]) * _MIB[found[2]] / _MIB[unit]
+        if not (1 <= amount < 2**31 and amount.is_integer()):
+            raise argparse.ArgumentTypeError(f"{text}: must be a whole number of {unit}iB between 1 and {2**31 - 1}")
+        return int(amount)
+
+    return parse
+
+
+def requested(args: argparse.Namespace) -> dict[str, int]:
+    """Return the given sizes under the Compute API's names. Raise Failure if a flavor is given as well."""
+    names = {"vcpus": "cpus", "ram": "memory", "disk": "disk"}
+    given = {key: value for key, option in names.items() if (value := getattr(args, option, None))}
+    if given and args.flavor:
+        raise Failure("specify either a flavor or --cpus, --memory and --disk", code=2)
+    return given
+
+
+def flavor_of(cloud: Cloud, base: dict[str, Any], given: dict[str, int]) -> dict[str, Any]:
+    """Return a flavor with the given sizes, and otherwise those of `base`. The cloud may create it."""
+    size = {key: base[key] for key in ("vcpus", "ram", "disk")} | given
+    if not size["disk"]:
+        raise Failure("the flavor has no disk size to keep: specify one with --disk", code=2)
+    return dict(cloud.post("nova0", "/custom-flavors", {"flavor": size})["flavor"])
+
+
+def described(flavor: dict[str, Any]) -> str:
+    memory = f"{flavor['ram']} MiB" if flavor["ram"] % 1024 else f"{flavor['ram'] // 1024} GiB"
+    return f"{flavor['vcpus']} vCPU{'s' * (flavor['vcpus'] != 1)}, {memory} memory, {flavor['disk']} GiB disk"

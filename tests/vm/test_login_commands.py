@@ -1,0 +1,44 @@
+"""`nova0 exec` and `nova0 cp` with a real guest that has a custom size."""
+
+import json
+import os
+
+import pytest
+
+from tests.vm.test_three_hosts import Lab
+
+pytestmark = [pytest.mark.root, pytest.mark.full]
+
+
+@pytest.fixture
+def lab(switch, capability_cache, tiny_image):
+    made = Lab(switch, capability_cache, tiny_image.manifest.parent, hosts=1)
+    try:
+        made.start()
+        yield made
+    finally:
+        made.end()
+
+
+def test_commands_and_files_reach_a_guest_that_is_still_booting(lab, tmp_path):
+    def nova0(*words, **more):
+        return lab.nova0("lab1", *map(str, words), timeout_s=330, **more)
+
+    nova0("launch", "tiny", "web", "--cpus", "2", "--memory", "200M", "--no-wait")
+    assert nova0("exec", "web", "--", "nproc") == "2\n"
+    assert nova0("exec", "web", "echo", "$HOME; a  b") == "$HOME; a  b\n"
+    failed = nova0("exec", "--json", "web", "--", "sh", "-c", "echo out; echo err >&2; exit 7", check=False)
+    assert json.loads(failed) == {"exit_code": 7, "stdout": "out\n", "stderr": "err\n"}
+    assert nova0("shell", "web", said="mkfs.ext4 -V 2>&1").count("mke2fs") == 1
+
+    file, copy = tmp_path / "it's $(a) file", tmp_path / "copy"
+    file.write_bytes(os.urandom(300_000))
+    file.chmod(0o750)
+    nova0("cp", file, "web:")
+    assert nova0("exec", "web", "stat", "-c", "%a", file.name) == "750\n"
+    nova0("cp", f"web:~/{file.name}", copy)
+    assert copy.read_bytes() == file.read_bytes()
+
+    assert "not copied" in lab.refusal("lab1", "cp", "web:missing", str(copy))
+    assert "not copied" in lab.refusal("lab1", "cp", str(file), "web:/missing/file")
+    assert copy.read_bytes() == file.read_bytes() and sorted(tmp_path.iterdir()) == [copy, file]
