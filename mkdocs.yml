@@ -34,6 +34,7 @@ nav:
       - how-to/restore.md
       - how-to/troubleshooting.md
       - how-to/trace.md
+      - how-to/servers.md
       - how-to/images.md
       - how-to/install-from-iso.md
       - how-to/image-stores.md
