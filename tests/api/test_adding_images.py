@@ -365,4 +365,4 @@ def test_launch_downloads_a_missing_distribution_after_checking_its_arguments(cl
     assert "no flavor" in nova0(*launch, "--flavor", "typo", code=1) and "debian/11" not in names(cloud)
     assert "fetching" in nova0(*launch, "--memory", "640M", "--disk", "5G")
     assert json.loads(nova0("show", "web", "--json"))["image"] == "debian/11"
-    assert "needs at least --disk 3G" in nova0(*launch, "--disk", "2G", code=1)
+    assert "needs at least --disk 3G" in nova0("launch", "Debian/11", *launch[2:], "--disk", "2G", code=1)

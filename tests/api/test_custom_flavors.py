@@ -4,6 +4,7 @@ import pytest
 
 from nova0.config import CONF
 from nova0.controller.compute import custom_flavors, flavors
+from nova0.controller.context import RequestContext
 from nova0.controller.db.operation_tables import FactRow
 
 pytestmark = pytest.mark.postgresql
@@ -36,8 +37,15 @@ def test_a_custom_flavor_is_private_and_is_created_once(cloud):
     shown = cloud.demo.get(f"/v2.1/flavors/{mine}").json()["flavor"]
     assert (shown["vcpus"], shown["ram"], shown["disk"], shown["os-flavor-access:is_public"]) == (1, 300, 3, False)
     assert cloud.demo.get(f"/v2.1/flavors/{theirs}").status_code == 404
-    cloud.services.store.write(lambda: custom_flavors.delete_all(cloud.demo.project_id))
-    assert [cloud.admin.get(f"/v2.1/flavors/{id}").status_code for id in (mine, theirs)] == [404, 200]
+
+
+def test_deleting_a_project_deletes_only_its_custom_flavors(cloud):
+    project = cloud.admin.post("/identity/v3/projects", {"project": {"name": "gone"}}).json()["project"]["id"]
+    context = RequestContext(request_id="req-1", user_id="u", project_id=project, roles=frozenset({"member"}))
+    own = cloud.services.store.write(lambda: custom_flavors.find_or_create(context, vcpus=1, memory_mb=9, root_gb=1))
+    other = sized(cloud.demo).json()["flavor"]["id"]
+    assert cloud.admin.delete(f"/identity/v3/projects/{project}").status_code == 204
+    assert [cloud.admin.get(f"/v2.1/flavors/{id}").status_code for id in (own.flavor_id, other)] == [404, 200]
 
 
 @pytest.mark.parametrize(

@@ -5,19 +5,9 @@ import os
 
 import pytest
 
-from tests.vm.test_three_hosts import Lab
+from tests.vm.test_consoles import lab as lab
 
 pytestmark = [pytest.mark.root, pytest.mark.full]
-
-
-@pytest.fixture
-def lab(switch, capability_cache, tiny_image):
-    made = Lab(switch, capability_cache, tiny_image.manifest.parent, hosts=1)
-    try:
-        made.start()
-        yield made
-    finally:
-        made.end()
 
 
 def test_commands_and_files_reach_a_guest_that_is_still_booting(lab, tmp_path):

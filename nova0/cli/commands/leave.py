@@ -22,7 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--purge",
         action="store_true",
-        help="remove everything nova0 created here, including logs, images and the SSH key",
+        help="remove everything nova0 created here, including logs, images and the SSH key from `nova0 up`",
     )
     parser.add_argument(
         "--without-controller",

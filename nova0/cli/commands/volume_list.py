@@ -16,7 +16,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--snapshots", action="store_true", help="list snapshots instead of volumes")
-    parser.add_argument("--all", action="store_true", help="list those of all projects (admin only)")
+    parser.add_argument("--all", action="store_true", help="include all projects (admin only)")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -54,11 +54,13 @@ def create(
 ) -> tuple[str, dict[str, Any]]:
     """Check the arguments, request the server, and return its ID and image. This sets `args.name` if it is empty.
 
-    With `progress`, a known distribution that the cloud lacks is downloaded first.
+    A known distribution that the cloud lacks is downloaded first, which `progress` shows.
     """
     given, images = sizes.requested(args), list(cloud.pages("image", "/images", "images"))
     flavors = cloud.get("compute", "/flavors/detail")["flavors"]
-    is_missing = progress is not None and _is_missing_distribution(images, args.image)
+    if _missing_distribution(images, args.image):
+        args.image = args.image.lower()  # A downloaded distribution has a lowercase name.
+    is_missing = _missing_distribution(images, args.image)
     image = {} if is_missing else choose_image(images, args.image)
     if args.flavor:
         choose_flavor(flavors, image, args.flavor)  # A typo must be reported before a long download.
@@ -80,8 +82,8 @@ def create(
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
-    if is_missing and progress:
-        image = _download(cloud, args, progress)
+    if is_missing:
+        image = _download(cloud, args, progress or Progress(quiet=True))
     flavor = _sized_flavor(cloud, flavors, image, given) if given else choose_flavor(flavors, image, args.flavor)
     body |= {"imageRef": image["id"], "flavorRef": flavor["id"]}
     if (key := args.key or login_key.default(cloud)) and key != "none":
@@ -99,10 +101,9 @@ def create(
         raise interrupted(cloud, args.name) from None
 
 
-def _is_missing_distribution(images: list[dict[str, Any]], name: str | None) -> bool:
-    if not name or any(image["id"] == name or image["name"] in (name, name.lower()) for image in images):
-        return False
-    return distributions.find(name) is not None
+def _missing_distribution(images: list[dict[str, Any]], name: str | None) -> bool:
+    """Return whether the name is a distribution's short name that no image has."""
+    return bool(name and not any(name in (one["id"], one["name"]) for one in images) and distributions.find(name))
 
 
 def _download(cloud: Cloud, args: argparse.Namespace, progress: Progress) -> dict[str, Any]:
@@ -117,7 +118,7 @@ def _download(cloud: Cloud, args: argparse.Namespace, progress: Progress) -> dic
 def _sized_flavor(
     cloud: Cloud, flavors: list[dict[str, Any]], image: dict[str, Any], given: dict[str, int]
 ) -> dict[str, Any]:
-    """Return a flavor with the given sizes. The other sizes are those of the image's default flavor."""
+    """Return a flavor with these sizes. The image's default flavor supplies a missing memory or disk size."""
     for key, option, unit in (("ram", "--memory", "M"), ("disk", "--disk", "G")):
         if key in given and given[key] < (minimum := image.get(f"min_{key}") or 0):
             raise Failure(f"image {image['name']} needs at least {option} {minimum}{unit}")
@@ -141,8 +142,6 @@ def _copy_key(owner: Cloud, admin: Cloud, name: str) -> str:
 def choose_image(images: list[dict[str, Any]], wanted: str | None) -> dict[str, Any]:
     """The image named, or the only one that boots."""
     if wanted:
-        if not any(wanted in (image["id"], image["name"]) for image in images) and distributions.find(wanted):
-            raise Failure(f"no image {wanted!r} yet: `nova0 image add {wanted}` fetches it")
         image = servers.chosen(_disks(images), wanted, "image")
         if image["status"] != "active":
             raise Failure(f"image {wanted} is {image['status']}: upload its data first")

@@ -6,15 +6,13 @@ Never straight to its address: that is the address of something else on this mac
 from __future__ import annotations
 
 import argparse
-import base64
-import http.client
 import os
 import re
 import shlex
 import shutil
 import sys
 import time
-from contextlib import closing, suppress
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NoReturn
 from urllib.parse import urlsplit
@@ -79,7 +77,9 @@ def _wait_for_guest(cloud: Cloud, server: dict[str, Any]) -> None:
     deadline = time.monotonic() + BOOT_TIMEOUT_S - min(ages, default=BOOT_TIMEOUT_S)
     line, booting_at = Passing(), time.monotonic()
     try:
-        while time.monotonic() < min(deadline, booting_at + READY_GRACE_S) and _is_starting(cloud, server["id"]):
+        while time.monotonic() < min(deadline, booting_at + READY_GRACE_S):
+            if not _ssh_port_is_closed(cloud, server["id"]):
+                return
             line.draw("waiting for the guest to boot ...")
             time.sleep(POLL_INTERVAL_S)
             if cloud.get("compute", f"/servers/{server['id']}")["server"]["status"] not in _RUNS:
@@ -92,15 +92,21 @@ def _wait_for_guest(cloud: Cloud, server: dict[str, Any]) -> None:
         line.clear()
 
 
-def _is_starting(cloud: Cloud, server_id: str) -> bool:
+def _ssh_port_is_closed(cloud: Cloud, server_id: str) -> bool:
     """Return whether the host reports that the guest does not accept connections. Other errors are left to ssh."""
-    handshake = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
-    headers = handshake | {"Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(), "X-Auth-Token": cloud.token}
+    from nova0 import websocket
+
     url = urlsplit(cloud.endpoint("nova0"))
-    with suppress(OSError, http.client.HTTPException), closing(cloud.client.dial(url.scheme, url.netloc)) as connection:
-        connection.sock.settimeout(READ_WITHIN_S)
-        connection.request("GET", f"{url.path}/tunnel/{server_id}/22", headers=headers)
-        return connection.getresponse().status == 502
+    try:
+        with cloud.client.dial(url.scheme, url.netloc).sock as connection:
+            connection.settimeout(READ_WITHIN_S)
+            websocket.connect(
+                connection, url.netloc, f"{url.path}/tunnel/{server_id}/22", {"X-Auth-Token": cloud.token}
+            )
+    except websocket.Refused as error:
+        return error.status == HTTPStatus.BAD_GATEWAY
+    except OSError:
+        pass
     return False
 
 

@@ -56,5 +56,6 @@ def flavor_of(cloud: Cloud, base: dict[str, Any], given: dict[str, int]) -> dict
 
 
 def described(flavor: dict[str, Any]) -> str:
+    """Return a flavor's CPUs, memory and disk as text."""
     memory = f"{flavor['ram']} MiB" if flavor["ram"] % 1024 else f"{flavor['ram'] // 1024} GiB"
     return f"{flavor['vcpus']} vCPU{'s' * (flavor['vcpus'] != 1)}, {memory} memory, {flavor['disk']} GiB disk"

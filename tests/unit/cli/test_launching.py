@@ -117,13 +117,11 @@ def test_lines_to_copy_work_whatever_a_server_is_called():
         launching.choose_image(images, None)
 
 
-def test_an_image_that_is_not_there_says_how_to_get_it():
+def test_an_unknown_image_is_refused_with_the_available_ones():
     images = [
         {"id": name, "name": name, "status": "active", "disk_format": kind}
         for name, kind in (("tiny", "ami"), ("tiny-kernel", "aki"), ("tiny-ramdisk", "ari"))
     ]
-    with pytest.raises(Failure, match="no image 'debian/12' yet: `nova0 image add debian/12` fetches it"):
-        launching.choose_image(images, "debian/12")
     with pytest.raises(Failure, match=r"no image 'nosuch': available: tiny$"):
         launching.choose_image(images, "nosuch")
     mine = {"id": "7", "name": "debian", "status": "active", "disk_format": "qcow2"}
