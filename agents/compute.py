@@ -13,7 +13,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.backup import inventory, sources
-from nova0.host.compute import spans
+from nova0.host.compute import load, spans
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.compute.doctor import Doctor
 from nova0.host.operations import (
@@ -38,7 +38,7 @@ from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
 from nova0.objects.devices import FirmwareState
-from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters, HostSpans
+from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters, HostLoad, HostSpans
 from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
@@ -230,6 +230,9 @@ class ComputeAgent(ComputeAPI):
 
     def counters(self) -> dict[str, GuestCounters]:
         return {uuid: one for uuid, one in self.machine.driver.counters().items() if self._guests.records.get(uuid)}
+
+    def measure_load(self) -> HostLoad:
+        return load.measure(self.machine.driver, self.counters)
 
     def doctor(self) -> list[Check]:
         return self._doctor.checks()

@@ -11,6 +11,7 @@ from typing import Any
 import gevent
 import peewee
 from gevent.event import Event
+from gevent.pool import Pool
 
 from nova0.controller.changes.batch import ADMINS, change
 from nova0.controller.compute.consoles.streams import ConsoleStreams
@@ -40,7 +41,7 @@ from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
 from nova0.objects import fields
-from nova0.objects.diagnostics import Check, Diagnostics
+from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
 from nova0.objects.instance import Instance
 from nova0.objects.states import ConsoleKind
 from nova0.rpcapi.compute import ComputeAPI
@@ -48,6 +49,7 @@ from nova0.rpcapi.network import NetworkAPI
 from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
+MAX_CONCURRENT_MEASUREMENTS = 256
 
 TELL_S = 0.05  # network changes are gathered this long and cast once
 BELIEVED_S = 0.15  # until no API worker believes any more what it knew of a host
@@ -229,9 +231,24 @@ class Guests:
     def metrics(self, instance_uuid: str) -> dict[str, Any]:
         return self._controller.metrics.of(instance_uuid)
 
+    def live_metrics(self, host: str, instance_uuid: str) -> dict[str, Any]:
+        return self._controller.metrics.live(host, instance_uuid)
+
     def doctor(self, host: str) -> list[Check]:
         """Raises the mesh's errors."""
         return self._controller.bus.stub(ComputeAPI, host).doctor()
+
+    def loads(self, hosts: list[str]) -> dict[str, HostLoad]:
+        found: dict[str, HostLoad] = {}
+
+        def measure(host: str) -> None:
+            try:
+                found[host] = self._controller.bus.stub(ComputeAPI, host).measure_load()
+            except MeshError as error:
+                log.debug("%s: its load is unknown: %s", host, error)
+
+        Pool(MAX_CONCURRENT_MEASUREMENTS).map(measure, hosts)
+        return found
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """In the background, one after the other; a host that misses it gets it with its next comparison."""

@@ -6,12 +6,15 @@ controller may ask (boot, delete, claims) stays with the conductor.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import msgspec
 
 from nova0.mesh.errors import Busy
+from nova0.mesh.membership import joining
 from nova0.mesh.node import Node
+from nova0.system.threads import offload
 
 DELEGATED_ROLES = ("member", "operator")
 MOST_AT_ONCE = 64  # calls of HTTP clients without an answer
@@ -50,6 +53,10 @@ class MeshProxy:
             )
         finally:
             self._at_work -= 1
+
+    def join_token(self, lifetime_s: float) -> str:
+        settings = replace(self._node.settings, door_port=self._node.door_port)
+        return offload(lambda: joining.mint_token(settings, lifetime_s=lifetime_s))
 
     def members(self) -> list[dict[str, Any]]:
         return msgspec.to_builtins(self._node.members())

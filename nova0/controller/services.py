@@ -16,7 +16,7 @@ from nova0.controller.identity.attempts import Attempts
 from nova0.controller.identity.policy import Policy
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.quota.images import Uploads
-from nova0.objects.diagnostics import Check, Diagnostics
+from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
 
@@ -76,7 +76,13 @@ class Guests(Protocol):
     def metrics(self, instance_uuid: str) -> dict[str, Any]:
         """What the controller has gathered of it, as the API shows that. No host is asked."""
 
+    def live_metrics(self, host: str, instance_uuid: str) -> dict[str, Any]:
+        """Sample the server on its host, and return the samples of the last minutes in the form of `metrics`."""
+
     def doctor(self, host: str) -> list[Check]: ...
+
+    def loads(self, hosts: list[str]) -> dict[str, HostLoad]:
+        """Measure these hosts, which takes about a second. A host that does not answer is omitted."""
 
     def update_metadata(self, *instance_uuids: str) -> None:
         """Push name and properties to the host's metadata service; best effort, in the background."""
@@ -106,6 +112,9 @@ class Mesh(Protocol):
         context: dict[str, Any],
     ) -> Any:
         """The result in plain values. Under a request id given at most one execution."""
+
+    def join_token(self, lifetime_s: float) -> str:
+        """Create a token with which one machine can join as a host."""
 
     def members(self) -> list[dict[str, Any]]:
         """mesh.bus.Member in plain values, this node's first."""
@@ -167,6 +176,8 @@ class Services:
     uploads: Uploads = field(default_factory=Uploads)
     policy: Policy | None = None
     testing: TestCloud | None = None
+    # The monotonic time and the result of the last `nova0 doctor` run on each host.
+    doctor_results: dict[str, tuple[float, list[Check]]] = field(default_factory=dict)
     newest_event: tuple[float, int] = (0.0, 0)  # The monotonic time of the last read, and the notification ID it found.
 
     @cached_property

@@ -12,6 +12,7 @@ from nova0.objects.fields import Count, Line, Mac, Seconds, Uuid, Word
 from nova0.trace.spans import MOST_SPANS
 
 Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
+Busy = Annotated[float, Meta(ge=0, le=1 << 20)]
 CheckState = Literal["ok", "warning", "failed", "skipped"]
 MOST_CHECKS = 500
 
@@ -51,6 +52,19 @@ class GuestCounters(msgspec.Struct, frozen=True, kw_only=True, array_like=True, 
 
 CountersOfGuests = Annotated[dict[Uuid, GuestCounters], Meta(max_length=20_000)]
 Nics = Annotated[dict[Word, NicCounters], Meta(max_length=256)]  # by tap
+
+
+class GuestLoad(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
+    cpus: Busy = 0.0  # The number of CPUs that the guest keeps busy.
+    memory_mb: Count = 0
+
+
+class HostLoad(msgspec.Struct, frozen=True, kw_only=True):
+    """The measured load of a whole machine, including the programs that are not guests."""
+
+    cpu_percent: Annotated[float, Meta(ge=0, le=100)]
+    memory_used_mb: Count  # This excludes the caches that the kernel can reclaim.
+    guests: Annotated[dict[Uuid, GuestLoad], Meta(max_length=20_000)] = {}
 
 
 class Diagnostics(msgspec.Struct, frozen=True, kw_only=True):

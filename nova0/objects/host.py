@@ -137,6 +137,9 @@ def lacking(host: str, what: str) -> str:
     )
 
 
+DEFAULT_PHYSICAL_NETWORK = "lan"  # A host offers this one if its option physical_networks is empty.
+
+
 class Carries(msgspec.Struct, frozen=True, kw_only=True):
     """Which networks a host can carry."""
 

@@ -7,7 +7,7 @@ from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
 from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
 from nova0.objects.devices import FirmwareState
-from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics, HostSpans
+from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics, HostLoad, HostSpans
 from nova0.objects.fields import (
     AddressOrNone,
     Count,
@@ -245,6 +245,10 @@ class ComputeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def counters(self) -> CountersOfGuests:  # type: ignore[empty-body]
         """Return the counters of all guests that are not powered off. Raises DriverError, NotSupported."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def measure_load(self) -> HostLoad:  # type: ignore[empty-body]
+        """Measure the CPU and memory use of the host and of its guests for one second. Raises DriverError."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def doctor(self) -> Checks:  # type: ignore[empty-body]

@@ -18,6 +18,7 @@ Kind = Literal[
     "hosts",
     "metrics",
     "operations",
+    "backup_plans",
 ]
 KINDS: tuple[str, ...] = get_args(Kind)
 EVERYONE, ADMINS = "*", "!"  # audiences, beside the id of a project or user

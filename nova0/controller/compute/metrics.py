@@ -8,6 +8,7 @@ import struct
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import gevent
@@ -26,6 +27,7 @@ from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 KEPT, KEPT_S = 60, 3600.0  # samples of one server, and for how long
+LIVE_INTERVAL_S = 5  # The interval for a server whose graphs are open.
 AT_ONCE = 64  # hosts that are being asked
 _LIVING = "SELECT uuid, host, project_id FROM instance WHERE deleted_at IS NULL"
 _SUMS = ("disk_read_bytes", "disk_write_bytes", "net_rx_bytes", "net_tx_bytes")
@@ -54,8 +56,13 @@ class _Ring:
         self.samples = b""
         self._last: tuple[str, float, GuestCounters] | None = None
 
-    def add(self, host: str, counters: GuestCounters) -> None:
-        now = time.monotonic()
+    @property
+    def sampled_at(self) -> float:
+        """Return the monotonic time of the last sample."""
+        return self._last[1] if self._last else -math.inf
+
+    def add(self, host: str, counters: GuestCounters, at: float | None = None) -> None:
+        now = at or time.monotonic()
         host_before, then, before = self._last or ("", now, counters)
         self._last = host, now, counters
         if host != host_before or now <= then or (counters.cpu_ns or math.inf) < (before.cpu_ns or 0):
@@ -71,12 +78,24 @@ class _Ring:
         self.samples = self.samples[-(KEPT - 1) * _SAMPLE.size :] + sample
 
 
+def _samples(ring: _Ring | None, max_age_s: float) -> list[dict[str, Any]]:
+    oldest = time.time() - max_age_s
+    return [
+        {"at": round(at, 3)}
+        | {name: None if math.isnan(one) else round(one, 2) for name, one in zip(_VALUES, values, strict=True)}
+        for at, *values in _SAMPLE.iter_unpack(ring.samples if ring else b"")
+        if at >= oldest
+    ]
+
+
 class ServerMetrics:
     """`alive`: the hosts that are worth asking."""
 
     def __init__(self, store: Store, bus: Bus, alive: Callable[[], set[str]]) -> None:
         self._store, self._bus, self._alive = store, bus, alive
         self._rings: dict[str, _Ring] = {}
+        self._live_rings: dict[str, _Ring] = {}
+        self._live_counters: dict[str, tuple[float, dict[str, GuestCounters]]] = {}  # The last answer of each host.
         self._asking = Pool(AT_ONCE)
         self._greenlet: gevent.Greenlet | None = None
 
@@ -91,14 +110,26 @@ class ServerMetrics:
 
     def of(self, uuid: str) -> dict[str, Any]:
         """As the API shows them, the oldest first."""
-        ring, oldest = self._rings.get(uuid), time.time() - KEPT_S
-        samples = [
-            {"at": round(at, 3)}
-            | {name: None if math.isnan(one) else round(one, 2) for name, one in zip(_VALUES, values, strict=True)}
-            for at, *values in _SAMPLE.iter_unpack(ring.samples if ring else b"")
-            if at >= oldest
-        ]
-        return {"interval_s": CONF.server_metrics_interval, "samples": samples}
+        return {"interval_s": CONF.server_metrics_interval, "samples": _samples(self._rings.get(uuid), KEPT_S)}
+
+    def live(self, host: str, uuid: str) -> dict[str, Any]:
+        """Sample a server now, and return its recent samples. A host is asked at most once in half an interval."""
+        interval_s, now = min(LIVE_INTERVAL_S, CONF.server_metrics_interval), time.monotonic()
+        self._live_rings = {id: one for id, one in self._live_rings.items() if now - one.sampled_at < KEPT * interval_s}
+        self._live_counters = {name: one for name, one in self._live_counters.items() if now - one[0] < interval_s / 2}
+        if interval_s and host not in self._live_counters and host in self._alive():
+            self._live_counters[host] = (now, {})
+            with suppress(MeshError):
+                counted = self._bus.stub(ComputeAPI, host).counters()
+                self._live_counters[host] = (time.monotonic(), counted)
+        at, counted = self._live_counters.get(host, (now, {}))
+        if uuid in counted and (ring := self._live_rings.setdefault(uuid, _Ring())).sampled_at < at:
+            ring.add(host, counted[uuid], at)
+        live, periodic = (_samples(one.get(uuid), KEPT * interval_s) for one in (self._live_rings, self._rings))
+        earlier = [one for one in periodic if not live or one["at"] < live[0]["at"]]
+        if earlier and live and live[0]["cpu_percent"] is None:  # The first sample has no rates, and would be a gap.
+            del live[0]
+        return {"interval_s": interval_s, "samples": earlier + live}
 
     def sample(self) -> None:
         """Ask each host that has servers, in the background, and forget the servers that are gone."""

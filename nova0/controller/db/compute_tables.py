@@ -253,6 +253,8 @@ class BackupPlanRow(Table):
     volume_id = CharField(null=True)
     makes = CharField(default="snapshot")  # or backup: of volumes
 
+    publishes = (Publication("backup_plans"),)
+
     class Meta:
         table_name = "backup_plan"
 

@@ -70,7 +70,7 @@ def found(uuids: Collection[str]) -> dict[str, Provider]:
     """Those of them that there are."""
     hosts = list(HostRow.select().where(HostRow.uuid.in_(list(uuids))))
     others = list(ProviderRow.select().where(ProviderRow.uuid.in_(list(uuids))))
-    return {one.uuid: one for one in (*_of_hosts(hosts), *_of_others(others))}
+    return {one.uuid: one for one in (*of_hosts(hosts), *_of_others(others))}
 
 
 def get(uuid: str, generation: int | None = None) -> Provider:
@@ -100,7 +100,7 @@ def every(store: Store, *, uuid: str | None = None, name: str | None = None) -> 
         rows = list(table.select().where(table.id > after, *asked).order_by(table.id).limit(PAGE))
         return made(rows), rows[-1].id if len(rows) == PAGE else 0
 
-    for kind in ((HostRow, HostRow.host, _of_hosts), (ProviderRow, ProviderRow.name, _of_others)):
+    for kind in ((HostRow, HostRow.host, of_hosts), (ProviderRow, ProviderRow.name, _of_others)):
         after = -1
         while after:
             some, after = store.read(partial(page, kind, after))
@@ -201,7 +201,7 @@ def _refuse_name(name: str) -> None:
         raise Conflict(f"Conflicting resource provider name: {name} already exists.", "placement.duplicate_name")
 
 
-def _of_hosts(rows: list[HostRow]) -> list[Provider]:
+def of_hosts(rows: list[HostRow]) -> list[Provider]:
     groups = [(one, set(one.hosts)) for one in AggregateRow.select()] if rows else []
     return [_of_host(row, [one for one, hosts in groups if row.host in hosts]) for row in rows]
 

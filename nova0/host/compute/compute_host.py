@@ -69,7 +69,7 @@ declare(
             default=[],
             help="Physical networks available to provider networks on this host, each as NAME:INTERFACE, e.g. "
             "lab:eth0. The interface is a NIC or a bridge. For a flat network, the NIC's addresses are moved to a "
-            "bridge.",
+            "bridge. By default, the interface with the host's address is offered as lan, if it can be bridged safely.",
         ),
         cfg.StrOpt(
             "guest_nat",
@@ -292,7 +292,8 @@ class ComputeHost:
             s.tunnel_address,
             guest_nat=CONF.guest_nat,
             underlay=self._underlay,
-            physical_networks=physical,
+            physical_networks=physical
+            or segments.default_mapping(self.host, s.cluster_id, s.address, s.state_dir / "networks"),
         )
 
     def _metadata_server(self) -> MetadataServer:

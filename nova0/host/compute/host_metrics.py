@@ -52,7 +52,7 @@ class HostMetrics:
         return self._reported
 
     def _sample(self) -> Sample:
-        user, nice, system, idle, iowait, irq, soft, steal = self._ticks()
+        user, nice, system, idle, iowait, irq, soft, steal = cpu_ticks(self._proc)
         received, sent = self._bytes()
         return Sample(
             uptime_s=float((self._proc / "uptime").read_text().split()[0]),
@@ -64,10 +64,6 @@ class HostMetrics:
             received=received,
             sent=sent,
         )
-
-    def _ticks(self) -> list[int]:
-        line = (self._proc / "stat").read_text().partition("\n")[0]
-        return [int(number) for number in line.split()[1:9]]  # guests' time is in user's already
 
     def _bytes(self) -> tuple[int, int]:
         """(received, sent) by the devices of the machine, not by bridges, tunnels and guests' taps, which would
@@ -84,6 +80,12 @@ class HostMetrics:
     def _default_route(self) -> set[str]:
         rows = [line.split() for line in (self._proc / "net/route").read_text().splitlines()[1:]]
         return {row[0] for row in rows if row[1] == "00000000"}
+
+
+def cpu_ticks(proc: Path) -> list[int]:
+    """Return the ticks of user, nice, system, idle, iowait, irq, softirq and steal time. User time includes guests."""
+    line = (proc / "stat").read_text().partition("\n")[0]
+    return [int(number) for number in line.split()[1:9]]
 
 
 def _steady(name: str, value: float, before: float | None) -> float:

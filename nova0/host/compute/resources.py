@@ -19,6 +19,7 @@ from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import (
+    DEFAULT_PHYSICAL_NETWORK,
     MOST,
     MOST_NOTES,
     MOST_TROUBLES,
@@ -127,9 +128,8 @@ class Resources:
                 if not self._driver.simulated:
                     measured = msgspec.structs.replace(measured, disk_gb=total >> 30, disk_free_gb=free >> 30)
         carries = self._carries()
-        lacks = [
-            lacking(measured.host, one) for one in carries.kernel_lacks if one != "vlan" or carries.physical_networks
-        ]
+        may_use_vlans = carries.physical_networks.keys() - {DEFAULT_PHYSICAL_NETWORK}
+        lacks = [lacking(measured.host, one) for one in carries.kernel_lacks if one != "vlan" or may_use_vlans]
         return msgspec.structs.replace(
             measured,
             carries=carries,

@@ -8,10 +8,14 @@ import msgspec
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.formats import validation as v
 from nova0.controller.hosts import doctor
 
 
-@route("GET", "/hosts/<host>/doctor", needs="admin", also=(503,), returns={"checks": object})
+@route(
+    "GET", "/hosts/<host>/doctor", needs="admin", query={"cached": v.BOOLEAN}, also=(503,), returns={"checks": object}
+)
 def show(request: Request, host: str) -> dict[str, Any]:
-    """Looked at now, which takes seconds. Nothing is changed."""
-    return {"checks": msgspec.to_builtins(doctor.checks(request.services, host))}
+    """Run the checks, which takes seconds. With `cached`, a result from the last five minutes may be returned."""
+    found = doctor.checks(request.services, host, cached=v.truth(request.query.get("cached")))
+    return {"checks": msgspec.to_builtins(found)}

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import logging
+
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.hosts import compute_services, zones
+from nova0.controller.errors import Conflict, Unimplemented
+from nova0.controller.hosts import compute_services, host_records, zones
 from nova0.controller.hosts.compute_services import Service
+from nova0.mesh.errors import MeshError
+
+LOG = logging.getLogger(__name__)
+JOIN_TOKEN_LIFETIME_S = 3600
 
 
 @service_call("compute GET /os-services", needs="admin", resource="host")
@@ -35,3 +42,17 @@ def update(
 @transactional
 def delete(caller: Caller, service_id: str) -> None:
     compute_services.remove(compute_services.host_of_service(service_id), caller.services.hosts)
+
+
+@service_call("compute POST /join-tokens", needs="admin", resource="host")
+def create_join_token(caller: Caller) -> tuple[str, bool]:
+    """Return a token with which one machine can join as a host, and whether this cloud's hosts are simulated."""
+    mesh = caller.services.mesh
+    if mesh is None or caller.services.testing:
+        raise Unimplemented("Machines cannot join this cloud. For an ephemeral cloud, use `nova0 up --hosts N`.")
+    try:
+        token = mesh.join_token(JOIN_TOKEN_LIFETIME_S)
+    except MeshError as error:
+        raise Conflict(f"No join token could be created: {error.message}.") from None
+    LOG.info("user %s created a join token", caller.context.user_id)
+    return token, set(caller.store.read(lambda: host_records.reported("virt_type")).values()) == {"fake"}
