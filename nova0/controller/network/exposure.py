@@ -10,11 +10,13 @@ from peewee import CharField, FloatField, IntegerField
 
 from nova0.config import CONF, declare
 from nova0.controller import errors
+from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
+from nova0.controller.network import server_firewall
 from nova0.objects.network.exposed import ExposedPort, ExposedPorts
 
 PAGE = 1000
@@ -54,6 +56,8 @@ class ExposedPortRow(Table):
     host = CharField()
     host_port = IntegerField()
     created_at = FloatField(default=now)
+
+    publishes = (Publication("networks"),)
 
     class Meta:
         table_name = "exposed_port"
@@ -95,11 +99,20 @@ def add(
     return row
 
 
-def remove_all(column: str, value: str) -> None:
-    """Those that have this `id`, `server_id` or `host`."""
+def remove_all(column: str, value: str) -> list[str]:
+    """Delete the ports with this `id`, `server_id` or `host`, and their rules. Return the networks to notify."""
+    affected = []
     for row in ExposedPortRow.where(f'"{column}" = ?', value):
         row.delete_instance()
         _changed(row)
+        if not ExposedPortRow.where("server_id = ? AND port = ?", row.server_id, row.port):
+            affected += server_firewall.revoke(row.server_id, row.project_id, rule_purpose(row.port))
+    return affected
+
+
+def rule_purpose(port: int) -> str:
+    """Return the description of the security group rules that are added for an exposed port."""
+    return f"Exposed port {port}"
 
 
 def page_for(host: str, after: str | None) -> ExposedPorts:

@@ -10,7 +10,7 @@ from nova0.controller.formats import validation as v
 from nova0.controller.network.service import exposed_ports as service
 
 _PORT = {"type": "integer", "minimum": 1, "maximum": 65535}
-_FIELDS = {"server_id": v.UUID, "port": _PORT, "host_port": _PORT, "host": v.NAME}
+_FIELDS = {"server_id": v.UUID, "port": _PORT, "host_port": _PORT, "host": v.NAME, "add_rule": {"type": "boolean"}}
 
 
 @route("GET", "/exposed-ports", needs="reader", returns={"exposed_ports": object})

@@ -30,7 +30,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
 from nova0.controller.hosts import migrations, retry
 from nova0.controller.image import catalogue
-from nova0.controller.network import exposure
+from nova0.controller.network import exposure, server_firewall
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume import attachments
@@ -106,6 +106,7 @@ class Delete(ServerOperation[DeleteState]):
 
         def commit() -> None:
             claims.free(self.uuid)
+            server_firewall.delete(self.uuid, InstanceRow.known("uuid", self.uuid).project_id)
             networks.release(self.uuid)
             start_permission.withdraw(self.uuid)
             self._hide()

@@ -25,7 +25,7 @@ def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]
     if any(one.ip_address == address for one in own):
         return [], []
     holder = FixedAddressRow.get_or_none(subnet_id=subnet.id, ip_address=address)
-    changed = [port, *([_displace(holder, subnet)] if holder else [])]
+    changed = [port, *([_displace(holder, subnet, subnets)] if holder else [])]
     FixedAddressRow.change({"id": own[0].id}, subnet_id=subnet.id, ip_address=address)
     for row in changed:
         PortRow.change({"id": row.id}, revision=row.revision + 1, updated_at=now())
@@ -34,16 +34,16 @@ def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]
     return revision.ports_changed(changed), servers
 
 
-def _displace(held: FixedAddressRow, subnet: SubnetRow) -> PortRow:
+def _displace(held: FixedAddressRow, subnet: SubnetRow, subnets: list[SubnetRow]) -> PortRow:
     """Outside the pools the server has the last word: the port whose lease has run out gets an address of the pools
     again. ApiError 409."""
     port = PortRow.known("id", held.port_id)
     if port.device_owner.startswith(allocation.CLOUDS_OWN) or addresses.in_pools(subnet, held.ip_address):
         raise errors.Conflict(f"port {port.id} has that address")
-    free = addresses.lowest_free(subnet, {})
-    if free is None:
-        raise errors.Conflict(
-            f"port {port.id} has that address, and the allocation pools have no free address to replace it"
-        )
-    FixedAddressRow.change({"id": held.id}, ip_address=free)
-    return port
+    for one in (subnet, *subnets):
+        if free := addresses.lowest_free(one, {}):
+            FixedAddressRow.change({"id": held.id}, subnet_id=one.id, ip_address=free)
+            return port
+    raise errors.Conflict(
+        f"port {port.id} has that address, and the allocation pools have no free address to replace it"
+    )

@@ -14,6 +14,7 @@ from nova0.controller.network.routing.router_ports import Held
 from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
 
 MOST_BEHIND = 4096  # floating addresses and forwardings of one router: its view travels whole
+AUTOMATIC = "LAN address, released with its server"  # A floating IP with this description is never left unused.
 _LEADING = (  # one statement: every boot asks
     'SELECT "id" FROM "floating_ip" WHERE "port_id" IN {0} '
     'UNION SELECT "floating_ip_id" FROM "port_forwarding" WHERE "port_id" IN {0}'
@@ -54,6 +55,15 @@ def remove(row: FloatingIpRow) -> None:
     router_ports.remove(row.own_port_id)
     row.delete_instance()
     changes.translation_changed(row.router_id)
+
+
+def release(row: FloatingIpRow) -> None:
+    """Take a floating IP from its port, and delete it if it was allocated automatically."""
+    if row.description == AUTOMATIC:
+        remove(row)
+    else:
+        disassociate(row)
+        changes.save(row)
 
 
 def _refuse_with_forwardings(row: FloatingIpRow) -> None:
@@ -204,8 +214,7 @@ def follow(port_ids: list[str]) -> None:
             if forwarding.port_id in port_ids and not _has(forwarding.port_id, forwarding.fixed_ip):
                 stop_forwarding(row, forwarding)
         if row.port_id and not _has(row.port_id, row.fixed_ip):
-            disassociate(row)
-            changes.save(row)
+            release(row)
         elif row.host != _host(row):
             _lead(row, row.router_id, row.port_id, row.fixed_ip)
             row.save()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -9,12 +10,13 @@ from urllib.parse import urlsplit
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
-from nova0.controller.db.network_tables import NetworkRow
+from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden, NotFound
 from nova0.controller.hosts import host_records
-from nova0.controller.network import exposure, gateway_ports
+from nova0.controller.network import exposure, gateway_ports, server_firewall
 from nova0.controller.network import facade as networks
 from nova0.controller.network.exposure import ExposedPortRow
+from nova0.controller.network.service.host_updates import notify_hosts
 from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import StoreModel
 from nova0.objects.network.topology import METADATA, PROTOCOLS, FixedIpv4, Port
@@ -43,9 +45,19 @@ def visible(caller: Caller) -> list[ExposedPort]:
 
 @service_call("compute POST /exposed-ports", needs="member", resource="exposed_port")
 def create(
-    caller: Caller, *, server_id: str, port: int, host_port: int | None = None, host: str | None = None
+    caller: Caller,
+    *,
+    server_id: str,
+    port: int,
+    host_port: int | None = None,
+    host: str | None = None,
+    add_rule: bool = False,
 ) -> ExposedPort:
-    """Expose a server's TCP port and return once the host listens."""
+    """Expose a server's TCP port and return once the host listens.
+
+    With `add_rule`, missing rules go into the server's own security group. If the quota forbids that, the port is
+    reported as blocked.
+    """
     if host is not None and not caller.context.is_admin:
         raise Forbidden("host: only an administrator can choose the listening host.")
     services = caller.services
@@ -73,6 +85,9 @@ def create(
             if not is_listening:
                 caller.store.write(partial(exposure.remove_all, "id", row.id))
         if is_listening:
+            if add_rule:
+                with suppress(Conflict):
+                    notify_hosts(caller, caller.store.write(partial(_allow, row.id)))
             return caller.store.read(partial(_describe, caller, [row], {row.host}))[0]
         barred.add(row.host_port)
     raise Conflict(
@@ -82,13 +97,28 @@ def create(
 
 @service_call("compute DELETE /exposed-ports/{id}", needs="member", resource="exposed_port")
 def delete(caller: Caller, exposed_id: str) -> None:
-    def transaction() -> None:
+    def transaction() -> list[str]:
         row = ExposedPortRow.one("id", exposed_id)
         if row is None or not caller.context.can_see(row.project_id):
             raise NotFound.of("Exposed port", exposed_id)
-        exposure.remove_all("id", row.id)
+        return exposure.remove_all("id", row.id)
 
-    caller.store.write(transaction)
+    if affected := caller.store.write(transaction):
+        notify_hosts(caller, sorted(set(affected)))
+
+
+def _allow(exposed_id: str) -> list[str]:
+    """Add the rules that an exposed port lacks, and return the networks to notify."""
+    row, affected = ExposedPortRow.one("id", exposed_id), set[str]()
+    if row is None:  # It was deleted concurrently.
+        return []
+    port, lacking = _lacking(networks.ports_of_each([row.server_id])[row.server_id], row.port)
+    for direction, packet in lacking:
+        assert port is not None and packet.ports is not None
+        rule = {"protocol": "tcp", "port_range_min": packet.ports[0], "port_range_max": packet.ports[1]}
+        rule |= {"direction": direction, "remote_ip_prefix": f"{packet.remote(direction)}/32"}
+        affected.update(server_firewall.allow(PortRow.known("id", port.id), exposure.rule_purpose(row.port), **rule))
+    return sorted(affected)
 
 
 def _describe(caller: Caller, rows: list[ExposedPortRow], up: set[str]) -> list[ExposedPort]:
@@ -108,14 +138,22 @@ def _describe(caller: Caller, rows: list[ExposedPortRow], up: set[str]) -> list[
 
 def _blocked(model: StoreModel, ports: list[Port], number: int) -> str | None:
     """Return the command, if one is needed, that lets the network's namespace reach the first IPv4 address."""
+    port, lacking = _lacking(ports, number)
+    if port is None:
+        return "openstack server add network SERVER NETWORK"
+    group = model.group(port) if lacking else None
+    commands = (rules.command(port, group and group[0], way, one, one.remote(way)) for way, one in lacking)
+    return " && ".join(commands) or None
+
+
+def _lacking(ports: list[Port], number: int) -> tuple[Port | None, list[tuple[str, rules.Packet]]]:
+    """Return the port with the first IPv4 address, and the relay's packets that it blocks, with their directions."""
     port, own = next(((p, one) for p in ports for one in p.addresses if isinstance(one, FixedIpv4)), (None, None))
     if port is None or own is None:
-        return "openstack server add network SERVER NETWORK"
+        return None, []
     gateway = None if NetworkRow.known("id", port.network_id).physical_network else own.gateway
     if gateway_ports.is_guest(gateway_ports.holder(port.network_id, gateway)):
         gateway = None
     packet = rules.Packet(source=gateway or METADATA, destination=own.ip, protocol=PROTOCOLS["tcp"], port=number)
     needed = [("ingress", packet), *([] if port.stateful else [("egress", packet.answer())])]
-    lacking = [(way, one) for way, one in needed if port.port_security and not rules.allowing(port, way, one)]
-    group = model.group(port) if lacking else None
-    return " && ".join(rules.command(port, group and group[0], way, one, packet.source) for way, one in lacking) or None
+    return port, [(way, one) for way, one in needed if port.port_security and not rules.allowing(port, way, one)]

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec import structs
+
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.compute import instances
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
-from nova0.controller.network import quotas, resources, revision
+from nova0.controller.network import quotas, resources, revision, server_firewall, server_ports
 from nova0.controller.network.service import access, address_groups, rule_checks
 from nova0.controller.network.service.arguments import Precondition, unconditional
 from nova0.controller.network.service.host_updates import notify_hosts
@@ -39,6 +42,27 @@ def create(caller: Caller, *specs: RuleSpec) -> list[SecurityGroupRuleRow]:
         for group_id in known:
             revision.group_changed(group_id)
         return revision.touch(revision.networks_using(known)), rows
+
+    affected, created = caller.store.write(transaction)
+    notify_hosts(caller, affected)
+    return created
+
+
+@service_call("compute POST /servers/{id}/firewall-rules", needs="member", resource="server")
+def create_for_server(caller: Caller, server_id: str, attributes: rule_checks.RuleAttributes) -> SecurityGroupRuleRow:
+    """Add a rule to the server's own security group, which is created and attached if necessary."""
+
+    def transaction() -> tuple[list[str], SecurityGroupRuleRow]:
+        server, affected = instances.get(server_id, caller.context), set[str]()
+        ports = [one for one in server_ports.rows_of(server.uuid) if one.port_security_enabled]
+        if not ports:
+            raise errors.Conflict(f"The server {server.name} has no interface with port security.")
+        for port in ports:
+            group, networks = server_firewall.attach(port)
+            affected.update(networks)
+        row = _insert(caller, RuleSpec(security_group_id=group.id, **structs.asdict(attributes)), {})
+        revision.group_changed(group.id)
+        return revision.touch(affected | revision.networks_using([group.id])), row
 
     affected, created = caller.store.write(transaction)
     notify_hosts(caller, affected)

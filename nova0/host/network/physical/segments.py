@@ -15,9 +15,10 @@ from msgspec.structs import replace
 
 from nova0.host.network import links
 from nova0.host.network.physical import cards, kernel
+from nova0.host.network.physical.addressing import Addressing
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
-from nova0.objects.host import Carries, Trouble, lacking
+from nova0.objects.host import DEFAULT_PHYSICAL_NETWORK, Carries, Trouble, lacking
 from nova0.objects.network.topology import NetworkView, Subnet
 
 LOG = logging.getLogger(__name__)
@@ -39,6 +40,33 @@ def mapping(host: str, entries: Iterable[str]) -> dict[str, str]:
             )
         found[name] = interface
     return found
+
+
+def default_mapping(host: str, cluster_id: str, address: str, directory: Path) -> dict[str, str]:
+    """Offer the interface that has the host's address as the LAN, unless bridging it could disconnect the host.
+
+    Nothing is changed until an administrator creates a network on it and a server uses that network.
+    """
+    try:
+        seen = links.look(host, cluster_id)
+        device = next((one for one in seen.others if address in {ip.partition("/")[0] for ip in one.addresses}), None)
+        if device is None or device.name == "lo" or len(device.mac) != 17:
+            return {}
+        if (own := seen.devices.get(device.name)) and own.kind == cards.KIND:  # An earlier process moved the NIC here.
+            return (
+                {}
+                if cards.Cards(host, cluster_id, directory).is_managed(own.id)
+                else {DEFAULT_PHYSICAL_NETWORK: own.id}
+            )
+        if not device.is_bridge:
+            addressing = Addressing.of(host, device.name)
+            addressing.check_movable()
+            if addressing.leased or Path("/sys/class/net", device.name, "wireless").exists():
+                return {}
+    except NetworkError as error:
+        LOG.debug("%s: no interface is offered as the LAN: %s", host, error)
+        return {}
+    return {DEFAULT_PHYSICAL_NETWORK: device.name}
 
 
 def without_gateways(view: NetworkView) -> NetworkView:
