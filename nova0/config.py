@@ -80,7 +80,7 @@ declare(
         ),
         cfg.StrOpt(
             "image_mirror",
-            help="Mirror URL (such as http://mirror.lan) that `nova0 image add` uses instead of each distribution's "
+            help="Mirror URL (such as http://mirror.lan) that nova0 uses instead of each distribution's "
             "site. The mirror must serve the same images and checksum files under the same paths.",
         ),
     ]

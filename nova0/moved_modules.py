@@ -14,6 +14,7 @@ from types import ModuleType
 MOVED = {
     "atomic_file": "system.atomic_file",
     "cli.cloud.free_range": "system.free_range",
+    "cli.servers.distributions": "controller.image.distributions",
     "clock": "system.clock",
     "controller.api.compute.long_poll": "controller.compute.long_poll",
     "controller.api.network.port_checks": "controller.network.service.port_checks",

@@ -27,18 +27,16 @@ from nova0.cli.cloud import clouds
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.cli.servers import adding_images, distributions
+from nova0.cli.servers import adding_images
+from nova0.config import CONF
 from nova0.controller import tls
 from nova0.controller.compute.flavors import seed_flavors
+from nova0.controller.image import distributions, download
 from tests.disk_images import qcow2
+from tests.distribution_mirror import DISK, Quiet, lay_out, sha512sum
+from tests.waiting import wait_until
 
 NOVA0 = [sys.executable, "-m", "nova0.cli.main"]
-DISK = qcow2(3 << 30, l2=(5 << 16 | 1 << 63,))
-
-
-class Quiet(SimpleHTTPRequestHandler):
-    def log_message(self, *words):
-        pass
 
 
 @pytest.fixture
@@ -91,24 +89,6 @@ def add(cloud):
 
 def names(cloud):
     return {image["name"]: image["status"] for image in cloud.demo.get("/image/v2/images").json()["images"]}
-
-
-def lay_out(folder, name, form, disk=DISK, wrong=False):
-    """The newest release of a distribution as its site has it, and an older build where names tell builds."""
-    entry, version = distributions.find(name)
-    place, image, sums = distributions.filled(entry, version)
-    image = image.split()[0]
-    (folder / place.strip("/")).mkdir(parents=True)
-    for build in ("9", "10"):
-        file = image.replace("*", build)
-        (folder / place.strip("/") / file).write_bytes(disk if build == "10" or "*" not in image else b"older")
-        text = form(file, disk if not wrong else b"another")
-        (folder / place.strip("/") / sums.replace("{image}", file).replace("*", build)).write_text(text)
-    return entry
-
-
-def sha512sum(file, disk):
-    return f"{'0' * 128}  other\n{hashlib.sha512(disk).hexdigest()} *{file}\n"
 
 
 def tagged(file, disk):
@@ -366,3 +346,50 @@ def test_launch_downloads_a_missing_distribution_after_checking_its_arguments(cl
     assert "fetching" in nova0(*launch, "--memory", "640M", "--disk", "5G")
     assert json.loads(nova0("show", "web", "--json"))["image"] == "debian/11"
     assert "needs at least --disk 3G" in nova0("launch", "Debian/11", *launch[2:], "--disk", "2G", code=1)
+
+
+@pytest.fixture
+def controller_mirror(mirror):
+    CONF.set_override("image_mirror", mirror[1])
+    yield mirror[0]
+    CONF.clear_override("image_mirror")
+    CONF.clear_override("download_distributions", group="image")
+
+
+def import_distribution(cloud, name):
+    return cloud.demo.post("/nova0/v1/operations/import-distribution", {"name": name})
+
+
+def finished(cloud, answer):
+    assert answer.status_code == 202, answer.text
+    path = f"/nova0/v1/operations/{answer.json()['operation']['id']}"
+    wait_until(lambda: cloud.demo.get(path).json()["operation"]["status"] != "running", "the import has ended")
+    return cloud.demo.get(path).json()["operation"]
+
+
+def test_the_controller_downloads_and_verifies_a_distribution(cloud, controller_mirror):
+    assert "fedora" in [one["name"] for one in cloud.demo.get("/nova0/v1/distributions").json()["distributions"]]
+    lay_out(controller_mirror, "fedora/43", tagged)
+    answer = import_distribution(cloud, "Fedora/43")
+    assert finished(cloud, answer)["status"] == "done"
+    image = cloud.demo.get(f"/image/v2/images/{answer.json()['image_id']}").json()
+    assert (image["name"], image["disk_format"], image["os_admin_user"]) == ("fedora/43", "qcow2", "fedora")
+    assert import_distribution(cloud, "fedora/43").status_code == 409
+
+    lay_out(controller_mirror, "rocky/8", tagged, wrong=True)
+    assert "does not match" in finished(cloud, import_distribution(cloud, "rocky/8"))["error"]
+    assert import_distribution(cloud, "centos/10").status_code == 503
+    assert import_distribution(cloud, "debian/3").status_code == import_distribution(cloud, "nix").status_code == 400
+    assert not {"rocky/8", "centos/10", "debian/3", "nix"} & names(cloud).keys()
+
+    CONF.set_override("download_distributions", False, group="image")
+    assert import_distribution(cloud, "rocky/8").status_code == 403
+    assert not cloud.demo.get("/nova0/v1/distributions").json()["distributions"]
+
+
+@pytest.mark.usefixtures("controller_mirror")
+def test_only_a_distribution_may_use_the_private_mirror():
+    assert download.target_of(f"{CONF.image_mirror}/a", is_distribution=True).is_mirror
+    for url, is_distribution in ((f"{CONF.image_mirror}/a", False), ("http://127.0.0.1/a", True)):
+        with pytest.raises(download.DownloadFailed):
+            download.target_of(url, is_distribution=is_distribution)

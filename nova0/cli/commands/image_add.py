@@ -41,7 +41,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, show_json
-    from nova0.cli.servers import adding_images, distributions, platforms, servers
+    from nova0.cli.servers import adding_images, platforms, servers, short_names
     from nova0.objects.architecture import X86_64, canonical
 
     if args.list:
@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
     progress = Progress(quiet=args.json)
     try:
         arch = canonical(args.arch or X86_64)
-        if not args.arch and distributions.find(args.source):
+        if not args.arch and short_names.is_distribution(args.source):
             arch = platforms.main_architecture(cloud)
         source = adding_images.source_of(args.source, args.sha256, conf.image_mirror, arch)
         if args.arch:
@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _list(as_json: bool) -> int:
     from nova0.cli.output import show_json, show_table
-    from nova0.cli.servers.distributions import DISTRIBUTIONS
+    from nova0.controller.image.distributions import DISTRIBUTIONS
 
     rows = [
         {

@@ -107,6 +107,7 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
     from nova0.cli.failure import Failure
     from nova0.cli.output import Progress
     from nova0.cli.servers import adding_images
+    from nova0.controller.image.distributions import MIN_RAM_MB
     from nova0.host.image import debian
 
     if args.output and (folder / "debian.qcow2").exists():
@@ -119,7 +120,7 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
             print(f"{made}: upload it with `nova0 image add {shlex.quote(str(made))} --user {debian.USER}`")
             return
         source = adding_images.Source(
-            place=str(made), name="debian", properties=dict(debian.PROPERTIES), min_ram_mb=adding_images.CLOUD_INIT_MB
+            place=str(made), name="debian", properties=dict(debian.PROPERTIES), min_ram_mb=MIN_RAM_MB
         )
         progress = Progress()
         try:

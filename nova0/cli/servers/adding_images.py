@@ -30,16 +30,17 @@ from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.cli.servers import distributions, servers
+from nova0.cli.servers import servers
+from nova0.cli.servers.short_names import is_distribution
+from nova0.controller.image import distributions
 from nova0.disk_image import inspection, layout
 from nova0.objects.architecture import X86_64
 
 BLOCK = 1 << 20
 MOST_UNPACKED_BYTES = 64 << 30
 MOST_UNPACKER_BYTES = 256 << 20  # of memory; what `xz -9` made takes 65 MiB
-MOST_TEXT_BYTES = 4 << 20  # of a list of checksums or of files
+MOST_TEXT_BYTES = distributions.MAX_TEXT_BYTES
 SPARE_BYTES = 256 << 20  # left free where it is fetched to: the cloud's own store may lie there
-CLOUD_INIT_MB = 256  # The min_ram of distribution images. It keeps the web UI from choosing a flavor that cannot boot.
 TIMEOUT_S = (10, 60)  # connect, read
 _SUFFIXES = re.compile(r"(\.(qcow2|img|raw|iso|xz|gz))+\Z", re.IGNORECASE)
 _ZEROES = bytes(BLOCK)
@@ -65,40 +66,23 @@ def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86
     if sha256 is not None and not re.fullmatch(r"[0-9a-fA-F]{64}", sha256):
         raise Failure(f"--sha256 {sha256:.80}: a SHA-256 has 64 hexadecimal digits", code=2)
     checksums = (sha256.lower(),) if sha256 is not None else ()
-    known = distributions.find(word)
-    if known is None:
+    if not is_distribution(word):
         if "://" in word and urlsplit(word).scheme not in ("http", "https"):
             raise Failure(
                 f"{word}: only http and https URLs are supported; download the file first, then add it", code=2
             )
         file = unquote(urlsplit(word).path) if "://" in word else word
         return Source(place=word, name=_SUFFIXES.sub("", Path(file).name), checksums=checksums)
-    entry, version = known
-    if arch not in entry.architectures:
-        raise Failure(f"{word} publishes no cloud image for {arch}: choose another from `nova0 image add --list`")
-    folder, image, sums = distributions.filled(entry, version, arch)
-    base = (mirror or entry.site).rstrip("/") + folder
-    listing = _text(base) if "*" in image + sums else ""
-    image = distributions.newest(image, listing) if "*" in image else image
-    if not image:
-        raise Failure(f"{base} lists no image of {word}: find the image on that site and add it by URL")
-    sums = sums.replace("{image}", image)
-    sums = distributions.newest(sums, listing) if "*" in sums else sums
-    checksum = distributions.sum_of(image, _text(base + sums)) if sums else ""
-    if not checksum:
-        raise Failure(f"{base}{sums} has no checksum of {image}: nothing was fetched")
-    properties = {
-        "os_distro": word.lower().partition("/")[0],
-        "os_version": version,
-        "os_admin_user": entry.user,
-        "architecture": arch,
-    }
+    try:
+        release = distributions.locate(word, mirror, arch, _text)
+    except distributions.Unavailable as error:
+        raise Failure(str(error)) from None
     return Source(
-        place=base + image,
+        place=release.url,
         name=word.lower(),
-        checksums=(*checksums, checksum),
-        properties=properties,
-        min_ram_mb=CLOUD_INIT_MB,
+        checksums=(*checksums, release.checksum),
+        properties=release.properties,
+        min_ram_mb=distributions.MIN_RAM_MB,
     )
 
 

@@ -56,6 +56,12 @@ declare(
             help="Networks (such as 10.1.0.0/24) in which download_hosts may be located, in addition to the public "
             "Internet. By default, private, loopback and link-local addresses are refused.",
         ),
+        cfg.BoolOpt(
+            "download_distributions",
+            default=True,
+            help="Let users have the controller download the distributions of `nova0 image add --list`, as the web UI "
+            "does, regardless of download_hosts. The source is the distribution's site or image_mirror.",
+        ),
         cfg.IntOpt("download_max_mb", default=32_768, min=1, help="Maximum download size in MiB. Quotas also apply."),
         cfg.IntOpt("import_timeout_s", default=3600, min=1, help="Seconds after which an import fails."),
     ],
@@ -72,14 +78,19 @@ class Target(NamedTuple):
     host: str
     port: int
     path: str
+    is_mirror: bool = False  # The operator has named this server in image_mirror, so it may have a private address.
 
 
 def is_offered() -> bool:
     return bool(CONF.image.download_hosts)
 
 
-def target_of(url: str) -> Target:
-    """Raises DownloadFailed where the URL alone shows that it may not be fetched."""
+def target_of(url: str, *, is_distribution: bool = False) -> Target:
+    """Raise DownloadFailed if the URL alone shows that it may not be fetched.
+
+    A distribution's URL does not come from a user, and its site redirects to mirrors that cannot be listed. It may
+    therefore lead to any public address on a standard port, and to image_mirror.
+    """
     if len(url) > URL_MOST or not (url.isascii() and url.isprintable()) or " " in url:
         raise DownloadFailed(f"the URL must be at most {URL_MOST} ASCII characters, without spaces")
     try:
@@ -89,14 +100,17 @@ def target_of(url: str) -> Target:
         raise DownloadFailed("the URL's host or port is invalid") from None
     if parts.scheme not in _PORTS or not host or len(host) > 253 or "@" in parts.netloc or "%" in host:
         raise DownloadFailed("the URL must begin with http:// or https:// and a host, without user or password")
-    if not any(fnmatchcase(host, pattern.lower()) for pattern in CONF.image.download_hosts):
+    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    if is_distribution and CONF.image_mirror and parts[:2] == urlsplit(CONF.image_mirror)[:2]:
+        return Target(parts.scheme == "https", host, port, path, is_mirror=True)
+    if not is_distribution and not any(fnmatchcase(host, pattern.lower()) for pattern in CONF.image.download_hosts):
         raise DownloadFailed(f"{host} is not among the hosts that the operator allows (download_hosts)")
-    if port not in CONF.image.download_ports:
+    if port not in (_PORTS.values() if is_distribution else CONF.image.download_ports):
         raise DownloadFailed(f"{port} is not among the ports that the operator allows (download_ports)")
     with suppress(ValueError):  # a name is checked when it is resolved
         if not _may_reach(host):
             raise _not_public(host)
-    return Target(parts.scheme == "https", host, port, (parts.path or "/") + (f"?{parts.query}" if parts.query else ""))
+    return Target(parts.scheme == "https", host, port, path)
 
 
 def _may_reach(text: str) -> bool:
@@ -113,10 +127,12 @@ def _not_public(host: str) -> DownloadFailed:
 
 
 @contextmanager
-def opened(url: str, watch: Callable[[], None]) -> Iterator[tuple[Iterator[bytes], int | None]]:
+def opened(
+    url: str, watch: Callable[[], None], *, is_distribution: bool = False
+) -> Iterator[tuple[Iterator[bytes], int | None]]:
     """The body in pieces, and its length where known. `watch` is called often, never waits, and ends it by
     raising. Raises DownloadFailed, as the pieces do."""
-    target = target_of(url)
+    target = target_of(url, is_distribution=is_distribution)
     for _ in range(MOST_REDIRECTS + 1):
         watch()
         with _watching(watch):
@@ -132,7 +148,7 @@ def opened(url: str, watch: Callable[[], None]) -> Iterator[tuple[Iterator[bytes
             raise DownloadFailed(f"{target.host} answered with status {response.status}")
         with _translated(target):
             url = urljoin(url, location)
-        before, target = target, target_of(url)
+        before, target = target, target_of(url, is_distribution=is_distribution)
         if before.tls and not target.tls:
             raise DownloadFailed(f"{before.host} redirects from https to http")
     raise DownloadFailed(f"more than {MOST_REDIRECTS} redirects")
@@ -168,7 +184,7 @@ def _translated(target: Target) -> Iterator[None]:
 def _connect(target: Target) -> socket.socket:
     with _translated(target):
         found = socket.getaddrinfo(target.host, target.port, type=socket.SOCK_STREAM)
-        addresses = [address for *_, (address, *_) in found if _may_reach(str(address))]
+        addresses = [address for *_, (address, *_) in found if target.is_mirror or _may_reach(str(address))]
         failure: Exception = _not_public(target.host)
         for address in addresses[:MOST_ADDRESSES]:
             try:

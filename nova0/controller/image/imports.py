@@ -85,6 +85,7 @@ class Wanted(msgspec.Struct, frozen=True):
     checksums: tuple[str, ...] = ()  # SHA-256 or SHA-512 sums in hex. Unlike `digest`, they are not recorded.
     detect_format: bool = False  # Whether the data determines disk_format and min_disk.
     delete_on_failure: bool = False
+    is_distribution: bool = False  # Whether the URL comes from the table of distributions instead of a user.
 
 
 def create_task(context: RequestContext, image: ImageRow, kind: str, given: dict[str, Any], wanted: Wanted) -> str:
@@ -233,7 +234,7 @@ class Transfer:
     @contextmanager
     def _downloaded(self, url: str) -> Iterator[tuple[Iterator[bytes], int | None]]:
         owner = self._image.owner or ""
-        with download.opened(url, self._watch) as (pieces, length):
+        with download.opened(url, self._watch, is_distribution=self._wanted.is_distribution) as (pieces, length):
             counted = self._uploads.watched(owner, pieces, lambda: self._store.read(lambda: quota.room(owner)), length)
             checked = _verified(counted, self._digest, "os_hash_value") if self._digest else counted
             for value in self._wanted.checksums:

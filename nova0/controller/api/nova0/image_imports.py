@@ -1,4 +1,4 @@
-"""Starts a web-download import with options that the Image API lacks. See docs/reference/api-extensions.md."""
+"""Starts image downloads that the Image API cannot express. See docs/reference/api-extensions.md."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.formats import validation as v
 from nova0.controller.image import download
-from nova0.controller.image.service import imports
+from nova0.controller.image.service import distributions, imports
 
 _CHECKSUM = {"type": "string", "maxLength": 128, "pattern": "([a-fA-F0-9]{64}){1,2}"}
 _IMPORT = v.obj(
@@ -27,3 +27,28 @@ _IMPORT = v.obj(
 @route("POST", "/operations/import-image", needs="member", success=202, body=_IMPORT, returns={"operation": OPERATION})
 def start(request: Request) -> dict[str, Any]:
     return {"operation": view(imports.start(request, method="web-download", **request.body))}
+
+
+@route("GET", "/distributions", needs="reader", returns={"distributions": list})
+def list_distributions(request: Request) -> dict[str, Any]:
+    """List the distributions that the controller can download. The first version of each is its default."""
+    return {
+        "distributions": [
+            {"name": name, "title": one.title, "versions": one.versions, "user": one.user, "size_mb": one.size_mb}
+            for name, one in distributions.available(request).items()
+        ]
+    }
+
+
+@route(
+    "POST",
+    "/operations/import-distribution",
+    needs="member",
+    success=202,
+    also=(409, 413, 503),
+    body=v.obj({"name": {"type": "string", "maxLength": 64, "pattern": "[A-Za-z0-9./]+"}}, ["name"]),
+    returns={"image_id": str, "operation": OPERATION},
+)
+def import_distribution(request: Request) -> dict[str, Any]:
+    image_id, operation = distributions.start(request, request.body["name"])
+    return {"image_id": image_id, "operation": view(operation)}

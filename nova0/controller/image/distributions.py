@@ -6,11 +6,27 @@ One entry for each distribution; a new release is a word in `versions`.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from nova0.cli.failure import Failure
 from nova0.objects.architecture import AARCH64, DEBIAN_NAMES, X86_64
+
+MIN_RAM_MB = 256  # A guest with less memory cannot run cloud-init.
+MAX_TEXT_BYTES = 4 << 20  # The limit for a directory listing or a checksum file.
+
+
+class Unavailable(Exception):
+    """A distribution has no such image, or no checksum for it. The message is meant for the user."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Release:
+    """The newest build of one version of a distribution."""
+
+    url: str
+    checksum: str
+    properties: dict[str, str]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -21,6 +37,7 @@ class Distribution:
     Alternative patterns are separated by spaces.
     """
 
+    title: str
     versions: tuple[str, ...]  # the first is meant by the bare name
     site: str  # what a mirror stands in for
     folder: str
@@ -34,6 +51,7 @@ class Distribution:
 
 DISTRIBUTIONS = {
     "almalinux": Distribution(
+        title="AlmaLinux",
         versions=("9", "10", "8"),  # 10 wants a processor of 2013 or later (x86-64-v3)
         site="https://repo.almalinux.org",
         folder="/almalinux/{version}/cloud/{arch}/images/",
@@ -43,6 +61,7 @@ DISTRIBUTIONS = {
         size_mb=560,
     ),
     "alpine": Distribution(
+        title="Alpine",
         versions=("3.24", "3.23", "3.22"),
         site="https://dl-cdn.alpinelinux.org",
         folder="/alpine/v{version}/releases/cloud/",
@@ -53,6 +72,7 @@ DISTRIBUTIONS = {
         size_mb=180,
     ),
     "arch": Distribution(
+        title="Arch Linux",
         versions=("latest",),
         site="https://geo.mirror.pkgbuild.com",
         folder="/images/{version}/",
@@ -63,6 +83,7 @@ DISTRIBUTIONS = {
         architectures=(X86_64,),
     ),
     "centos": Distribution(
+        title="CentOS Stream",
         versions=("9", "10"),
         site="https://cloud.centos.org",
         folder="/centos/{version}-stream/{arch}/images/",
@@ -72,6 +93,7 @@ DISTRIBUTIONS = {
         size_mb=1000,
     ),
     "debian": Distribution(
+        title="Debian",
         versions=("13", "12", "11"),
         site="https://cloud.debian.org",
         folder="/images/cloud/{code}/latest/",
@@ -82,6 +104,7 @@ DISTRIBUTIONS = {
         codes={"13": "trixie", "12": "bookworm", "11": "bullseye"},
     ),
     "fedora": Distribution(
+        title="Fedora",
         versions=("45", "44", "43"),
         site="https://dl.fedoraproject.org",
         folder="/pub/fedora/linux/releases/{version}/Cloud/{arch}/images/",
@@ -91,6 +114,7 @@ DISTRIBUTIONS = {
         size_mb=540,
     ),
     "rocky": Distribution(
+        title="Rocky Linux",
         versions=("9", "10", "8"),
         site="https://dl.rockylinux.org",
         folder="/pub/rocky/{version}/images/{arch}/",
@@ -100,6 +124,7 @@ DISTRIBUTIONS = {
         size_mb=560,
     ),
     "ubuntu": Distribution(
+        title="Ubuntu",
         versions=("26.04", "24.04", "22.04"),
         site="https://cloud-images.ubuntu.com",
         folder="/releases/{version}/release/",
@@ -120,8 +145,8 @@ _LINK = re.compile(r'href="([^"<>?#]{1,300})"')
 
 
 def find(name: str) -> tuple[Distribution, str] | None:
-    """debian, debian/12 or debian/bookworm -> its entry and the version; None for what is no short name. Raises Failure
-    for a version that the entry does not have."""
+    """debian, debian/12 or debian/bookworm -> its entry and the version; None for what is no short name. Raises
+    Unavailable for a version that the entry does not have."""
     word, slash, wanted = name.lower().partition("/")
     entry = DISTRIBUTIONS.get(word)
     if entry is None:
@@ -131,7 +156,34 @@ def find(name: str) -> tuple[Distribution, str] | None:
     for version in entry.versions:
         if wanted in (version, entry.codes.get(version)):
             return entry, version
-    raise Failure(f"unknown version {name}: choose from {', '.join(f'{word}/{known}' for known in entry.versions)}")
+    raise Unavailable(f"unknown version {name}: choose from {', '.join(f'{word}/{known}' for known in entry.versions)}")
+
+
+def locate(name: str, mirror: str | None, arch: str, read: Callable[[str], str]) -> Release:
+    """Find the image and the checksum for a short name. `read` returns the text at a URL. Raise Unavailable."""
+    if (known := find(name)) is None:
+        raise Unavailable(f"unknown distribution {name}: choose from {', '.join(DISTRIBUTIONS)}")
+    entry, version = known
+    if arch not in entry.architectures:
+        raise Unavailable(f"{name} publishes no cloud image for {arch}: choose another from `nova0 image add --list`")
+    folder, image, sums = filled(entry, version, arch)
+    base = (mirror or entry.site).rstrip("/") + folder
+    listing = read(base) if "*" in image + sums else ""
+    image = newest(image, listing) if "*" in image else image
+    if not image:
+        raise Unavailable(f"{base} lists no image of {name}: find the image on that site and add it by URL")
+    sums = sums.replace("{image}", image)
+    sums = newest(sums, listing) if "*" in sums else sums
+    checksum = sum_of(image, read(base + sums)) if sums else ""
+    if not checksum:
+        raise Unavailable(f"{base}{sums} has no checksum of {image}: nothing was fetched")
+    properties = {
+        "os_distro": name.lower().partition("/")[0],
+        "os_version": version,
+        "os_admin_user": entry.user,
+        "architecture": arch,
+    }
+    return Release(url=base + image, checksum=checksum, properties=properties)
 
 
 def filled(entry: Distribution, version: str, arch: str = X86_64) -> tuple[str, str, str]:

@@ -1,0 +1,88 @@
+"""Downloads the cloud image of a known distribution into the caller's project."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+
+from nova0.config import CONF
+from nova0.controller.caller import Caller, service_call
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden
+from nova0.controller.hosts import host_records
+from nova0.controller.image import catalogue, distributions, download, imports
+from nova0.controller.image.service import images, stores
+from nova0.controller.workflows.import_image import ImportImage
+from nova0.objects.architecture import X86_64
+
+LOOKUP_TIMEOUT_S = 30.0
+
+
+@service_call("compute GET /distributions", needs="reader", resource="image")
+def available(caller: Caller) -> dict[str, distributions.Distribution]:
+    """Return the distributions that the controller can download for the most common architecture of the hosts."""
+    arch = _architecture(caller)
+    known = distributions.DISTRIBUTIONS if CONF.image.download_distributions else {}
+    return {name: one for name, one in known.items() if arch in one.architectures}
+
+
+@service_call("compute POST /operations/import-distribution", needs="member", resource="image")
+def start(caller: Caller, name: str) -> tuple[str, OperationRow]:
+    """Create an image with this short name, and start its download. Return the image's ID and the operation."""
+    if not CONF.image.download_distributions:
+        raise Forbidden("Downloads are disabled by the option download_distributions. Use `nova0 image add` instead.")
+    name, store_names = name.lower(), stores.choose(None, (), all_stores=False)
+    stores.check(caller, store_names)
+    same = ImageRow.select().where(
+        ImageRow.owner == caller.project_id, ImageRow.name == name, ImageRow.deleted_at.is_null()
+    )
+    if caller.store.read(same.exists):
+        raise Conflict(f"name: this project already has an image named {name}. Use it, or delete it first.")
+    try:
+        release = distributions.locate(name, CONF.image_mirror, _architecture(caller), _read)
+    except distributions.Unavailable as error:
+        raise BadRequest(f"name: {error}.") from None
+    except download.DownloadFailed as error:
+        remedy = f"If it needs a proxy, run `nova0 image add {name}` on a machine with Internet access"
+        raise ApiError(503, f"The controller cannot download {name} ({error}). {remedy}.") from None
+    attributes = {"name": name, "disk_format": "raw", "container_format": "bare", "min_ram": distributions.MIN_RAM_MB}
+    image = images.create(caller, attributes | release.properties)
+    wanted = imports.Wanted(
+        store_names,
+        url=release.url,
+        checksums=(release.checksum,),
+        detect_format=True,
+        delete_on_failure=True,
+        is_distribution=True,
+    )
+    given = {"image_id": image.id, "import_req": {}, "backend": store_names}
+    try:
+        operation = ImportImage.start(
+            caller, lambda: ImageRow.known("id", image.id), kind="api_image_import", given=given, wanted=wanted
+        )
+    except Exception:
+        caller.store.write(lambda: catalogue.delete(image.id))
+        raise
+    return image.id, operation
+
+
+def _architecture(caller: Caller) -> str:
+    reported = Counter(map(str, caller.store.read(lambda: host_records.reported("arch")).values()))
+    return reported.most_common(1)[0][0] if reported else X86_64
+
+
+def _read(url: str) -> str:
+    """Return a directory listing or a checksum file. Raise DownloadFailed."""
+    deadline, text = time.monotonic() + LOOKUP_TIMEOUT_S, bytearray()
+
+    def watch() -> None:
+        if time.monotonic() > deadline:
+            raise download.DownloadFailed(f"the site did not answer within {LOOKUP_TIMEOUT_S:g} s")
+
+    with download.opened(url, watch, is_distribution=True) as (pieces, _):
+        for piece in pieces:
+            text += piece
+            if len(text) > distributions.MAX_TEXT_BYTES:
+                raise download.DownloadFailed("the site's index or checksum file is too large")
+    return text.decode(errors="replace")
