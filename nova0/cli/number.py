@@ -49,3 +49,15 @@ def expiry(text: str) -> str:
 
 
 port = whole(1, 65535)
+
+
+def ipv4_subnet(text: str) -> str:
+    """Parse an IPv4 subnet, and return it without host bits."""
+    from ipaddress import IPv4Network
+
+    try:
+        if "/" in text:
+            return str(IPv4Network(text, strict=False))
+    except ValueError:
+        pass
+    raise argparse.ArgumentTypeError(f"{text[:80]!r}: give an IPv4 subnet such as 10.20.0.0/24")

@@ -13,12 +13,12 @@ from nova0.cli.table import wrapped
 
 GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs first comes first
     "Basic commands": "up launch ps list show shell exec cp ssh ui page expose log start stop restart rm image "
-    "volume vpn",
+    "volume network flavor vpn",
     "Consoles": "console vnc screenshot",
     "Server management": "resize rebuild rescue unrescue cdrom snapshot shelve unshelve backup-plan expire import "
     "export",
-    "Migration and evacuation": "migrate drain undrain fence evacuate-host",
-    "Cluster management": "token join client agents doctor down leave destroy enable evict guests store backup "
+    "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
+    "Cluster management": "hosts token join client agents doctor down leave destroy enable evict guests store backup "
     "restore status upgrade-check",
     "Teaching": "class trace",
     "Monitoring and configuration": "watch operation top ping net schedule metrics usage config manage "

@@ -16,6 +16,7 @@ MEMORY = "/dev/shm"  # noqa: S108 - the folder in it is made by mkdtemp
 MEMORY_LEAST_BYTES = 256 << 20  # a container's has 64 MiB, which is what the store keeps free of images
 READY_WITHIN_S = 60.0
 ENDS_WITHIN_S = 10.0
+MAX_HOSTS = 16
 
 
 class CloudError(Exception):
@@ -28,8 +29,10 @@ class EphemeralCloud:
     It ends, and its files go, also when this process is killed, unless it is `detached`: then on SIGTERM alone.
     """
 
-    def __init__(self, port: int = 0, *, detached: bool = False) -> None:
-        self._port, self._detached = port, detached
+    def __init__(self, port: int = 0, *, detached: bool = False, hosts: int = 1) -> None:
+        if not 1 <= hosts <= MAX_HOSTS:
+            raise ValueError(f"hosts must be between 1 and {MAX_HOSTS}, not {hosts}")
+        self._port, self._detached, self._hosts = port, detached, hosts
         self._token = ""
         self.process: subprocess.Popen[bytes] | None = None
         self.facts: dict[str, Any] = {}  # what `nova0 up --ephemeral --json` prints
@@ -103,7 +106,8 @@ class EphemeralCloud:
 
     def _run(self) -> dict[str, Any]:
         owner = 0 if self._detached else os.getpid()
-        command = [sys.executable, "-P", "-m", "nova0.cli.ephemeral", str(self.folder), str(self._port), str(owner)]
+        arguments = (self.folder, self._port, owner, self._hosts)
+        command = [sys.executable, "-P", "-m", "nova0.cli.ephemeral", *map(str, arguments)]
         with open(self.folder / "log", "ab") as log:
             self.process = subprocess.Popen(
                 command,

@@ -170,6 +170,16 @@ def _servers(cli: Scenario) -> None:
         expose
         show web
         expose web 80 --rm
+        network lan 192.0.2.200-192.0.2.209
+        expose web --lan
+        expose web --lan --rm
+        network add backend
+        network
+        network rm backend
+        flavor add big --cpus 16 --memory 80G --disk 1G
+        flavor
+        flavor rm big
+        hosts
         schedule explain web
         schedule explain --flavor m1.tiny
         schedule record --hosts
@@ -184,6 +194,13 @@ def _servers(cli: Scenario) -> None:
     """)
     _logins(cli)
     cli.run("undrain lab2")
+    cli.run("flavor add big --cpus 8 --memory 60G --disk 1G")
+    cli.run("manage quota admin cores=-1 ram=-1")
+    for name in ("big1", "big2"):
+        cli.run(f"launch tiny {name} --flavor big --host lab1")
+    assert cli.json("rebalance")["moves"]
+    cli.run("rm big1 big2")
+    cli.run("flavor rm big")
     cli.run("vpn demo --client laptop", codes=(1,))  # The VPN is stored, but a fake host cannot run it.
     cli.json("vpn demo --list")
 

@@ -70,8 +70,7 @@ def test_an_exposed_port_follows_its_server_and_outlives_agent_and_controller(la
     assert (exposed["address"], exposed["blocked"]) == (lab.first.address, None)
     running = Connection(switch, *where)
     assert running.seen_as(10) == gateway
-    closed = json.loads(lab.nova0("lab1", "expose", "web", "80", "--json"))
-    assert "--dst-port 80" in closed["blocked"]
+    assert json.loads(lab.nova0("lab1", "expose", "web", "80", "--json"))["blocked"] is None
     assert lab.first.run("ss", "-Hltn", "sport", "8022").split()[3] == f"{lab.first.address}:8022"
 
     lab.nova0("lab1", "migrate", "web", second)

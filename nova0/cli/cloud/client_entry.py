@@ -1,7 +1,7 @@
 """What another machine, or another user, needs to use this cloud: made here as one word, put into a clouds.yaml there.
 
-It holds the address of the API, the user demo with its password, and the CA of the API's certificate; nothing of the
-administrator's.
+It holds the address of the API, the user demo with its password, the CA of the API's certificate, and on request an
+SSH key. It never holds the administrator's password.
 """
 
 from __future__ import annotations
@@ -34,12 +34,13 @@ class Entry(msgspec.Struct, kw_only=True):
     user: str
     password: str
     ca: str = ""
+    ssh_key: str = ""
 
 
-def made(state_path: Path, api_url: str) -> str:
+def made(state_path: Path, api_url: str, ssh_key: str = "") -> str:
     """The word for this machine's cloud. Raises OSError."""
     ca = (state_path / "tls/ca.pem").read_text() if api_url.startswith("https:") else ""
-    entry = Entry(url=api_url, user=USER, password=clouds.passwords(state_path)[USER], ca=ca)
+    entry = Entry(url=api_url, user=USER, password=clouds.passwords(state_path)[USER], ca=ca, ssh_key=ssh_key)
     return base64.urlsafe_b64encode(zlib.compress(msgspec.json.encode(entry), 9)).decode()
 
 

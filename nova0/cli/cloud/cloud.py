@@ -268,5 +268,6 @@ def _not_roots(state_path: Path) -> None:
 
     if os.geteuid() != 0 and state_path != mesh_door.ROOTS_STATE and processes.holder(mesh_door.ROOTS_STATE, "up"):
         raise Failure(
-            "the cloud on this machine belongs to root: use sudo, or run the command that `sudo nova0 client` prints"
+            "the cloud on this machine belongs to root: use sudo, or run the command that "
+            "`sudo nova0 client --local` prints"
         )

@@ -11,12 +11,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from nova0.cli.cloud import ssh_key
+from nova0.cli.cloud import networks, ssh_key
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.system import free_range
 
 IMAGE, NETWORK, KEY = "tiny", "private", "nova0"
+EXTERNAL_CIDR = "203.0.113.0/24"  # This range is reserved for documentation (RFC 5737).
 SEEDED = "nova0_seeded"  # property of images that `up` made
 WITHOUT_TINY = (
     "To add an image, run `nova0 image add alpine` or `nova0 image add FILE`. To use tiny, run `nova0 image build "
@@ -86,22 +87,36 @@ def choose_range(taken: list[free_range.Network]) -> free_range.Network:
     if found := free_range.find(taken):
         return found
     raise Failure(
-        "all private IP ranges are already routed on this machine: create a network with `openstack --os-cloud nova0 "
-        "network create NAME`"
+        "all private IP ranges are already routed on this machine: name one with `nova0 network add NAME SUBNET`"
     )
+
+
+def unused_range(cloud: Cloud) -> str:
+    """Return a private subnet that neither this machine nor a visible network uses."""
+    subnets = cloud.pages("network", "/subnets", "subnets")
+    taken = [free_range.Network(subnet["cidr"]) for subnet in subnets if subnet["ip_version"] == 4]
+    return str(choose_range(free_range.routed_here() + taken))
 
 
 def network(demo: Cloud) -> str:
     """Create the project's network with a DHCP subnet. Return the range, or "" if the network already exists."""
     if list(demo.pages("network", "/networks", "networks", name=NETWORK)):
         return ""
-    subnets = demo.pages("network", "/subnets", "subnets")
-    taken = [free_range.Network(subnet["cidr"]) for subnet in subnets if subnet["ip_version"] == 4]
-    cidr = str(choose_range(free_range.routed_here() + taken))
-    made = demo.post("network", "/networks", {"network": {"name": NETWORK}})["network"]
-    subnet = {"network_id": made["id"], "name": f"{NETWORK}-v4", "ip_version": 4, "cidr": cidr, "enable_dhcp": True}
-    demo.post("network", "/subnets", {"subnet": subnet})
+    cidr = unused_range(demo)
+    networks.create(demo, NETWORK, cidr)
     return cidr
+
+
+def external_network(admin: Cloud, demo: Cloud) -> None:
+    """Create the external network `public` of a simulated cloud, and route the project's network to it."""
+    wanted = {"name": "public", "router:external": True, "is_default": True}
+    network_id = admin.post("network", "/networks", {"network": wanted})["network"]["id"]
+    subnet = {"network_id": network_id, "name": "public-v4", "ip_version": 4, "cidr": EXTERNAL_CIDR}
+    admin.post("network", "/subnets", {"subnet": subnet | {"enable_dhcp": False}})
+    router = {"name": "router", "external_gateway_info": {"network_id": network_id}}
+    router_id = demo.post("network", "/routers", {"router": router})["router"]["id"]
+    [private] = demo.pages("network", "/subnets", "subnets", name=f"{NETWORK}-v4")
+    demo.ask("PUT", "network", f"/routers/{router_id}/add_router_interface", json={"subnet_id": private["id"]})
 
 
 def keypair(demo: Cloud, public_key: str) -> bool:

@@ -6,6 +6,7 @@ somebody put there is used as it is, never changed and never removed.
 
 from __future__ import annotations
 
+import hashlib
 import json
 from pathlib import Path
 from typing import Any
@@ -46,6 +47,37 @@ def ensure_for_client(path: Path, person: Person) -> str:
         raise Failure("this user has no home directory to store a key in: use --key")
     _create(path, person)
     return f"{_public(path)} {COMMENT}"
+
+
+def shared_path(own: Path, auth_url: str) -> Path:
+    """Return where the key from `nova0 client --with-key` is stored for a cloud. `own` is this machine's key."""
+    return own.with_name(f"{own.name}-{hashlib.sha256(auth_url.encode()).hexdigest()[:12]}")
+
+
+def export(path: Path) -> str:
+    """Return the private key for another machine. Raise Failure unless nova0 generated it."""
+    note = _note(path)
+    if note is None or not path.exists() or note["public"] != f"{_public(path)} {COMMENT}":
+        raise Failure(f"{path} is not a key that `nova0 up` created, so it is not shared: omit --with-key")
+    return path.read_text()
+
+
+def check(text: str) -> None:
+    """Raise Failure unless the text is an unencrypted private key."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives import serialization
+
+    try:
+        serialization.load_ssh_private_key(text.encode(), password=None)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        raise Failure("the SSH key is damaged: run `nova0 client` on the controller again", code=2) from None
+
+
+def store_shared(path: Path, text: str, person: Person) -> None:
+    person.make_folder(path.parent)
+    with atomic_file.writing(path, 0o600) as file:
+        file.write(text.encode())
+        person.own(file.fileno())
 
 
 def _create(path: Path, person: Person) -> bool:

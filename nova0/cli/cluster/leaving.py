@@ -91,7 +91,7 @@ def _question(args: argparse.Namespace, state_path: Path, host: str) -> str:
     if in_ceph := take_down.volumes_in_ceph(state_path):
         effects.append(f"The cloud loses access to {in_ceph} unless another host uses that pool; their data is kept")
     if args.purge:
-        effects.append(f"{state_path} will be deleted, with the systemd unit and SSH key that nova0 created")
+        effects.append(f"{state_path} will be deleted, with nova0's systemd unit and any SSH key from `nova0 up`")
     return ". ".join([*effects, "Continue?"])
 
 

@@ -3,6 +3,9 @@
 The printed command contains a password, which grants all of demo's permissions but no administrator rights. It also
 contains the API address, so the API must be reachable by the client (`nova0 up --public ADDR`).
 
+Each machine can log in to the servers that it launches. With --with-key, the command also contains this machine's
+private SSH key, so that the other machine can log in to every server that was launched here, in any project.
+
 Example:
     $ sudo nova0 client
     nova0 client add <<< eNpVzr0KwjAUBeB3...
@@ -12,7 +15,8 @@ import argparse
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    pass
+    parser.add_argument("--local", action="store_true", help="the command is for another user of this machine")
+    parser.add_argument("--with-key", action="store_true", help="include this machine's SSH key for servers")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -20,9 +24,10 @@ def run(args: argparse.Namespace) -> int:
     import sys
     from urllib.parse import urlsplit
 
-    from nova0.cli.cloud import client_entry
+    from nova0.cli.cloud import client_entry, ssh_key
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, settings
+    from nova0.cli.machine.person import caller
 
     state_path = settings.state_path(args)
     facts = processes.facts(state_path, "controller")
@@ -33,11 +38,15 @@ def run(args: argparse.Namespace) -> int:
         loopback = ipaddress.ip_address(host).is_loopback
     except ValueError:
         loopback = host == "localhost"
-    if loopback:
-        print(
-            f"nova0: the API is reachable only from this machine ({facts['api_url']}). For remote access, run `nova0 "
-            "down`, then `nova0 up --daemon --public ADDR`; guests keep running",
-            file=sys.stderr,
+    if loopback and not args.local:
+        problem = (
+            f"the API is reachable only from this machine ({facts['api_url']}). For another machine, run `nova0 down` "
+            f"and `nova0 up --daemon --public {'ADDR' if facts.get('alone') else facts['address']}`; guests keep "
+            "running. For another user of this machine, add --local"
         )
-    print(f"nova0 client add <<< {client_entry.made(state_path, facts['api_url'])}")
+        if sys.stdout.isatty():
+            raise Failure(problem)
+        print(f"nova0: {problem}", file=sys.stderr)  # Released scripts pass the line to a local user without --local.
+    key = ssh_key.export(ssh_key.path_of(caller(), state_path)) if args.with_key else ""
+    print(f"nova0 client add <<< {client_entry.made(state_path, facts['api_url'], key)}")
     return 0

@@ -20,15 +20,21 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     import shlex
 
-    from nova0.cli.cloud import client_entry, clouds
+    from nova0.cli.cloud import client_entry, clouds, ssh_key
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.machine.person import caller
 
     entry, person = client_entry.read(), caller()
     path = clouds.path_of(person, settings.state_path(args))
+    if entry.ssh_key:
+        ssh_key.check(entry.ssh_key)
     client_entry.put(entry, args.name, path, person)
+    cloud = Cloud(clouds.entries_of(path)[args.name], args.name)
+    if entry.ssh_key:
+        own = ssh_key.path_of(person, settings.state_path(args))
+        ssh_key.store_shared(ssh_key.shared_path(own, cloud.entry["auth"]["auth_url"]), entry.ssh_key, person)
     how = "`nova0 ps`" if args.name == "nova0" else f"`OS_CLOUD={shlex.quote(args.name)} nova0 ps`"
     print(f"added the cloud {args.name} ({entry.url}) to {path}: try {how}")
-    Cloud(clouds.entries_of(path)[args.name], args.name).sign_in()
+    cloud.sign_in()
     return 0

@@ -5,7 +5,7 @@ its guests, network devices, firewall rules and the clouds.yaml entries that nov
 hosts are joined. If it is interrupted, run it again to resume.
 
 The database, volumes, images and keys are kept, so `nova0 up` starts the same cloud without servers. --purge removes
-them too, along with the logs and the SSH key and systemd unit that nova0 created. Entries, keys and files that nova0
+them too, along with the logs and the systemd unit and SSH key from `nova0 up`. Entries, keys and files that nova0
 did not create are never removed.
 
 Example:

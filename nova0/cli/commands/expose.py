@@ -1,8 +1,10 @@
-"""Forward a host's TCP port to a server, or list forwarded ports.
+"""Forward a host's TCP port to a server, give a server a LAN address, or list forwarded ports.
 
-Use this command in clouds without an external network. Anyone who can reach the host can reach the server's port. The
-address stays the same when the server migrates, and is released when the server is deleted. Without a port argument,
-the command lists the forwarded ports.
+Anyone who can reach the host can reach the server's port. The command adds the firewall rule that this needs, and --rm
+removes it. The address stays the same when the server migrates, and is released when the server is deleted. Without a
+port argument, the command lists the forwarded ports.
+
+With --lan, the server gets its own address instead (see `nova0 network lan`), and accepts all traffic from the LAN.
 
 Example:
     $ nova0 expose web 80:8080
@@ -11,6 +13,8 @@ Example:
     SERVER  PORT  ADDRESS
     web     80    192.168.1.20:8080
     $ nova0 expose web 80 --rm
+    $ nova0 expose web --lan
+    web is on the LAN at 192.168.1.201
 """
 
 import argparse
@@ -39,6 +43,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         help="server port and optional host port (default: a free host port)",
     )
     parser.add_argument("--host", metavar="HOST", help="host to listen on (admin only; default: the controller's host)")
+    parser.add_argument("--lan", action="store_true", help="give the server a LAN address, or with --rm remove it")
     parser.add_argument(
         "--rm", action="store_true", help="stop forwarding this port, or all of the server's ports if none is given"
     )
@@ -53,13 +58,17 @@ def run(args: argparse.Namespace) -> int:
 
     if args.rm and not args.server:
         raise Failure("--rm requires a server: `nova0 expose` lists them", code=2)
+    if args.lan:
+        if not args.server or args.ports or args.host:
+            raise Failure("--lan takes only a server, as in `nova0 expose web --lan`", code=2)
+        return _lan(Cloud.of(args), args)
     cloud = moving.administrator(args) if args.host else Cloud.of(args)
     server = (moving.find if args.host else servers.find)(cloud, args.server) if args.server else {}
     port, host_port = args.ports or (None, None)
     given = {"server_id": server.get("id"), "port": port, "host_port": host_port, "host": args.host}
     wanted = {key: value for key, value in given.items() if value}
     if port and not args.rm:
-        made = cloud.post("nova0", "/exposed-ports", {"exposed_port": wanted})["exposed_port"]
+        made = cloud.post("nova0", "/exposed-ports", {"exposed_port": wanted | {"add_rule": True}})["exposed_port"]
         if args.json:
             show_json(made)
             return 0
@@ -80,6 +89,26 @@ def run(args: argparse.Namespace) -> int:
         rows = [[one["server_name"], one["port"], _address(one), _note(cloud, one)] for one in found]
         empty = "no port is exposed: `nova0 expose SERVER PORT`"
         show_table(["SERVER", "PORT", "ADDRESS", "NOTE"], rows, empty=empty, below="NOTE")
+    return 0
+
+
+def _lan(cloud: "Cloud", args: argparse.Namespace) -> int:
+    from nova0.cli.output import say, show_json
+    from nova0.cli.servers import servers
+
+    server, address = servers.find(cloud, args.server), None
+    if args.rm:
+        cloud.delete("nova0", f"/servers/{server['id']}/lan")
+        outcome = "no longer has a LAN address"
+    elif address := cloud.post("nova0", f"/servers/{server['id']}/lan", None)["address"]:
+        outcome = f"is on the LAN at {address}"
+    else:
+        name = servers.typed(server["name"])
+        outcome = f"has an interface on the LAN. If `nova0 show {name}` shows no lease, run `nova0 restart {name}`"
+    if args.json:
+        show_json({"id": server["id"], "name": server["name"], "lan_address": address})
+    else:
+        say(f"{server['name']} {outcome}")
     return 0
 
 

@@ -11,6 +11,9 @@ also creates an SSH key on this machine and uploads it, if necessary.
 2 GiB of memory and 10 GiB of disk, and any other image of 32 MiB or more gets at least 512 MiB of memory and spare disk
 space. The command does not wait for an ISO to boot: use `nova0 vnc` to see its installer.
 
+With --wait, the command also waits until cloud-init or the tiny image has run the user data, and exits with code 1 if
+that fails. --lan gives the server an address on the LAN (see `nova0 network lan`) and allows all traffic from there.
+
 Choosing a host requires the admin role. If OS_CLOUD is not set, --host uses the `nova0-admin` credentials to create the
 server in your project, with a copy of your public key.
 
@@ -18,13 +21,14 @@ Example:
     $ nova0 launch tiny first
     scheduling 0.1s  image 0.2s  network 0.1s  booting 2.9s  ready 1.2s
     first is ready at 10.80.0.7 after 4.5 s: nova0 ssh first
-    $ nova0 launch debian web --cpus 2 --memory 4G --disk 40G
+    $ nova0 launch debian web --cpus 2 --memory 4G --disk 40G --lan
     $ nova0 launch
     merry-otter is ready at 10.80.0.8 after 4.1 s: nova0 ssh merry-otter
 """
 
 import argparse
 import sys
+import time
 
 from nova0.cli import number
 from nova0.cli.servers import sizes
@@ -40,6 +44,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
     sizes.configure(parser)
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
+    parser.add_argument("--lan", action="store_true", help="make the server reachable from the LAN")
     parser.add_argument("--key", metavar="KEY", help="key pair, or none for no key (default: this machine's key)")
     parser.add_argument("--user-data", metavar="FILE", help="user data file to pass to the guest")
     parser.add_argument("--host", metavar="HOST", help="create the server on this host (admin only)")
@@ -50,6 +55,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
         help="expiry time, such as 2h or 2027-03-31; the server is then stopped and later deleted",
     )
     waiting = parser.add_mutually_exclusive_group()
+    waiting.add_argument(
+        "--wait", action="store_true", help="also wait for cloud-init, and fail if the user data fails"
+    )
     waiting.add_argument("--wait-ready", action="store_true", help="wait until the guest is ready (default)")
     waiting.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
     parser.add_argument(
@@ -59,10 +67,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli import terminal
+    from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, show_json
-    from nova0.cli.servers import host_view, launching, servers
+    from nova0.cli.servers import host_view, launching, provisioning, servers
 
     cloud = Cloud.of(args)
     progress = Progress(quiet=args.json)
@@ -79,25 +88,34 @@ def run(args: argparse.Namespace) -> int:
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
     else:
         try:
+            deadline = time.monotonic() + args.timeout
             server = launching.follow(cloud, server_id, image, progress, args.timeout)
+            if args.wait and image.get("disk_format") != "iso" and not servers.is_pretended(cloud, server_id):
+                progress.stage("configuring")
+                left_s = deadline - time.monotonic()
+                provisioning.wait(cloud, server_id, args.name, has_user_data=bool(args.user_data), timeout_s=left_s)
+            if args.lan:  # A DHCP lease may have arrived since the last check.
+                server = cloud.get("compute", f"/servers/{server_id}")["server"]
         except KeyboardInterrupt:
             progress.end()
             raise launching.interrupted(cloud, args.name) from None
         finally:
             progress.end()
-        if args.user_data and (failure := launching.user_data_failure(cloud, server_id)):
+        if args.user_data and not args.wait and (failure := provisioning.early_failure(cloud, server_id)):
             print(f"warning: {failure}: see `nova0 log {servers.typed(args.name)}`", file=sys.stderr)
     addresses = servers.addresses(server)
+    lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
     if args.json:
         stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}
         shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
-        show_json({**shown, "stages": stages})
+        show_json({**shown, "lan_address": lan_address, "stages": stages})
     elif args.no_wait:
         print(f"{args.name} is being created: see `nova0 ps`")
     elif image.get("disk_format") == "iso":
         print(f"{args.name} is booting from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
     else:
         where = f" at {' '.join(addresses)}" if addresses else ""
+        where = f" at {lan_address} on the LAN" if lan_address else where
         then = f": nova0 ssh {servers.typed(args.name)}" if addresses else ""
         if servers.is_pretended(cloud, server_id):
             then = ": simulated, no real guest is running"

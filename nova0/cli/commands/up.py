@@ -24,6 +24,7 @@ import argparse
 
 from nova0.cli import number
 from nova0.cli.failure import Failure
+from nova0.testing.cloud import MAX_HOSTS
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -35,6 +36,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--public", metavar="ADDR", help="serve the API on this address, with TLS")
     parser.add_argument(
         "--ephemeral", action="store_true", help="with --fake: start a temporary test cloud that is removed on exit"
+    )
+    parser.add_argument(
+        "--hosts",
+        type=number.whole(1, MAX_HOSTS),
+        metavar="N",
+        help="with --ephemeral: number of simulated hosts (default: 1)",
     )
     parser.add_argument("--json", action="store_true", help="with --ephemeral: print one line of JSON")
     parser.add_argument(
@@ -74,8 +81,10 @@ def run(args: argparse.Namespace) -> int:
         from nova0.cli.ephemeral import up
 
         return up.up(args)
-    if args.port == 0 or args.json:
-        raise Failure(f"{'--json' if args.json else '--port 0'} requires --ephemeral", code=2)
+    if args.port == 0 or args.json or args.hosts:
+        raise Failure(
+            f"{'--json' if args.json else '--hosts' if args.hosts else '--port 0'} requires --ephemeral", code=2
+        )
     from nova0.cli.cluster import bring_up
 
     return bring_up.up(args)

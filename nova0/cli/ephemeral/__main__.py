@@ -1,4 +1,4 @@
-"""The process of an ephemeral cloud, as `nova0.testing` starts it: FOLDER PORT OWNER.
+"""The process of an ephemeral cloud, as `nova0.testing` starts it: FOLDER PORT OWNER [HOSTS].
 
 It prints one line of JSON: its facts, or {"error": ...}. It ends on SIGTERM, or when its parent is not the process
 OWNER any more (0: never), and removes FOLDER.
@@ -20,12 +20,12 @@ from gevent import monkey
 LOOK_S = 0.2  # whether its owner is still there
 
 
-def main(folder: Path, port: int, owner: int) -> None:
+def main(folder: Path, port: int, owner: int, hosts: int = 1) -> None:
     if not folder.name.startswith("nova0-ephemeral-") or os.listdir(folder) != ["log"]:
         sys.exit(f"{folder} was not made for an ephemeral cloud: use `nova0 up --fake --ephemeral`")
     code, out = 1, os.fdopen(os.dup(1), "w")  # standard output will lead into the log
     try:
-        _serve(folder, port, owner, out)
+        _serve(folder, port, owner, hosts, out)
         code = 0
     except Exception as error:  # noqa: BLE001 - for who started it: the log goes with the folder
         print(json.dumps({"error": str(error) or repr(error)}), file=out, flush=True)
@@ -37,7 +37,7 @@ def main(folder: Path, port: int, owner: int) -> None:
             os._exit(code)
 
 
-def _serve(folder: Path, port: int, owner: int, out: TextIO) -> None:
+def _serve(folder: Path, port: int, owner: int, hosts: int, out: TextIO) -> None:
     gc.disable()  # imports make little garbage
     sys.modules["psycopg"] = None  # type: ignore[assignment]  # peewee would load it: a tenth of the start
     monkey.patch_all()
@@ -53,7 +53,7 @@ def _serve(folder: Path, port: int, owner: int, out: TextIO) -> None:
 
     from nova0.processes.ephemeral.process import EphemeralProcess
 
-    process = EphemeralProcess(folder, port)
+    process = EphemeralProcess(folder, port, hosts)
     facts = _seeded(folder, process.url)
     process.ready()
     gc.freeze()
@@ -78,6 +78,7 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
     demo, admin = Cloud(entries["nova0"]), Cloud(entries["nova0-admin"])
     gevent.joinall([gevent.spawn(one.sign_in) for one in (demo, admin)], raise_error=True)
     seed.network(demo)
+    seed.external_network(admin, demo)
     seed.rules(demo)
     seed.image(admin, folder, fake=True, say=print)
     return {
@@ -91,4 +92,4 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))
+    main(Path(sys.argv[1]), *map(int, sys.argv[2:]))

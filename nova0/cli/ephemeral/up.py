@@ -26,11 +26,11 @@ def up(args: argparse.Namespace) -> int:
         raise Failure("--ephemeral needs --fake: real guests would outlive their cloud", code=2)
     if given := [f"--{name.replace('_', '-')}" for name in OF_LASTING_CLOUDS if getattr(args, name)]:
         raise Failure(
-            f"--ephemeral cannot be combined with {', '.join(given)}: it runs one simulated host on loopback", code=2
+            f"--ephemeral cannot be combined with {', '.join(given)}: it runs simulated hosts on loopback", code=2
         )
     for number in (signal.SIGINT, signal.SIGTERM):  # a shell's `&` has the first ignored
         signal.signal(number, signal.default_int_handler)
-    cloud = EphemeralCloud(args.port or 0, detached=args.daemon)
+    cloud = EphemeralCloud(args.port or 0, detached=args.daemon, hosts=args.hosts or 1)
     with contextlib.ExitStack() as stack:
         try:
             stack.enter_context(cloud)

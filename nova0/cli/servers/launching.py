@@ -7,7 +7,6 @@ import base64
 import hashlib
 import os
 import random
-import re
 import secrets
 import time
 from collections.abc import Collection, Sequence
@@ -16,11 +15,12 @@ from typing import Any
 from urllib.parse import quote
 
 from nova0.cli import near
+from nova0.cli.cloud import networks as lans
 from nova0.cli.cloud import seed
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.cli.servers import distributions, host_view, login_key, servers, sizes, user_data
+from nova0.cli.servers import host_view, login_key, servers, short_names, sizes, user_data
 from nova0.controller.compute.expiry.times import EXPIRES_AT
 
 STAGE_OF_TASK = {
@@ -30,7 +30,6 @@ STAGE_OF_TASK = {
     "networking": "network",
     "spawning": "booting",
 }
-USER_DATA_WAIT_S = 2.0
 LOGIN_PROMPT = "login:"
 FAKE_DISTRO = "nova0-fake"
 DISTRIBUTION_BYTES = 32 << 20  # A larger image is assumed to be a distribution, which needs memory and free disk space.
@@ -74,7 +73,8 @@ def create(
 
         compat.warn_duplicate_name(args.name)
     args.name = args.name or invented(taken)
-    body: dict[str, Any] = {"name": args.name, "networks": choose_networks(cloud, args.network)}
+    lan = lans.required_lan(cloud) if getattr(args, "lan", False) else None
+    body: dict[str, Any] = {"name": args.name, "networks": _networks(cloud, args.network, lan)}
     if args.user_data:
         body["user_data"] = base64.b64encode(user_data.read(Path(args.user_data))).decode()
     if volume_ids:
@@ -96,14 +96,39 @@ def create(
         if creator is not cloud and "key_name" in body:
             body["key_name"] = _copy_key(cloud, creator, body["key_name"])
     try:
-        return str(creator.post("compute", "/servers", {"server": body})["server"]["id"]), image
+        server_id = str(creator.post("compute", "/servers", {"server": body})["server"]["id"])
+        if lan:
+            _connect_to_lan(cloud, server_id)
     except KeyboardInterrupt:
         raise interrupted(cloud, args.name) from None
+    return server_id, image
+
+
+def _networks(cloud: Cloud, wanted: str | None, lan: dict[str, Any] | None) -> Any:
+    """Return the networks of a new server. With the LAN's DHCP server, the LAN is its first or only network."""
+    if lan and wanted == "none":
+        raise Failure("--lan cannot be combined with --network none", code=2)
+    if lan and lan["dhcp"]:
+        first = {"uuid": lan["network_id"]}
+        return [first, *(one for one in (choose_networks(cloud, wanted) if wanted else ()) if one != first)]
+    return choose_networks(cloud, wanted)
+
+
+def _connect_to_lan(cloud: Cloud, server_id: str) -> None:
+    """Give a new server its LAN address, or delete the server. A failed build is left for the caller to report."""
+    try:
+        cloud.post("nova0", f"/servers/{server_id}/lan", None)
+    except Failure as failure:
+        if cloud.get("compute", f"/servers/{server_id}")["server"]["status"] != "ERROR":
+            cloud.delete("compute", f"/servers/{server_id}")
+            raise Failure(f"{failure.message.rstrip('.')}. No server was created") from None
 
 
 def _missing_distribution(images: list[dict[str, Any]], name: str | None) -> bool:
     """Return whether the name is a distribution's short name that no image has."""
-    return bool(name and not any(name in (one["id"], one["name"]) for one in images) and distributions.find(name))
+    return bool(
+        name and not any(name in (one["id"], one["name"]) for one in images) and short_names.is_distribution(name)
+    )
 
 
 def _download(cloud: Cloud, args: argparse.Namespace, progress: Progress) -> dict[str, Any]:
@@ -193,10 +218,7 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
         min_disk = image.get("min_disk") or 0
         fitting = [one for one in fitting if one["ram"] >= DISTRIBUTION_MB and one["disk"] > min_disk] or fitting
     if not fitting:
-        raise Failure(
-            f"no flavor is large enough for image {image['name']}: create one with `openstack --os-cloud nova0-admin "
-            "flavor create --ram MB --disk GB NAME`"
-        )
+        raise Failure(f"no flavor is large enough for image {image['name']}: specify --memory and --disk")
     return min(fitting, key=lambda flavor: (flavor["ram"], flavor["disk"], flavor["vcpus"]))
 
 
@@ -205,7 +227,7 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
         return "none"
     if wanted:
         return [{"uuid": servers.named_thing(cloud, "network", "/networks", "networks", wanted, "network")["id"]}]
-    networks = list(cloud.pages("network", "/networks", "networks"))
+    networks = [one for one in cloud.pages("network", "/networks", "networks") if not one.get("router:external")]
     for network in networks:
         if network["name"] == seed.NETWORK and network.get("project_id") in (cloud.project_id, None):
             return [{"uuid": network["id"]}]
@@ -256,22 +278,6 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
             f"and `nova0 log {servers.typed(server['name'])}`. The server was kept"
         )
     return server
-
-
-def user_data_failure(cloud: Cloud, server_id: str) -> str | None:
-    """Return how a ready guest's user data script failed, if its console shows that within USER_DATA_WAIT_S."""
-    deadline = time.monotonic() + USER_DATA_WAIT_S
-    while True:
-        console = servers.console(cloud, server_id)
-        if ended := re.search(r"user data ended: ([0-9]{1,3})\s", console):
-            return None if ended[1] == "0" else f"the user data script exited with status {ended[1]}"
-        if "user data is not a #! script" in console:
-            return "the tiny image runs user data only if it starts with #!"
-        if re.search(r"Failed to run module scripts[-_]user", console):
-            return "cloud-init reports that the user data script failed"
-        if time.monotonic() > deadline or servers.is_pretended(cloud, server_id):
-            return None
-        time.sleep(servers.POLL_S)
 
 
 def is_ready(console: str) -> bool:

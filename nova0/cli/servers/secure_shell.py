@@ -61,9 +61,13 @@ def command_line(args: argparse.Namespace, name: str) -> list[str]:
         remedy = runs_again if server["status"] in ("SHUTOFF", "PAUSED", "SUSPENDED") else "ps` shows more"
         raise Failure(f"{server['name']} is {server['status']}, not ACTIVE: `nova0 {remedy}")
     identity = Path(args.identity) if args.identity else ssh_key.path_of(caller(), state_path)
-    if not identity.exists():
-        raise Failure(f"the key {identity} does not exist: specify one with --identity")
-    command = [*options(identity, _alias(cloud, server)), "-o", f"ProxyCommand={_proxy(args, server['id'])}"]
+    shared = [] if args.identity else [ssh_key.shared_path(identity, cloud.entry["auth"]["auth_url"])]
+    keys = [one for one in (identity, *shared) if one.exists()]
+    if not keys:
+        hint = "" if args.identity else ", or get the controller's key with `sudo nova0 client --with-key` there"
+        raise Failure(f"the key {identity} does not exist: specify one with --identity{hint}")
+    command = [*options(keys[0], _alias(cloud, server)), *(word for one in keys[1:] for word in ("-i", str(one)))]
+    command += ["-o", f"ProxyCommand={_proxy(args, server['id'])}"]
     user = args.user or _user(cloud, server)
     _wait_for_guest(cloud, server)
     return ["ssh", *command, "-l", user, server["id"]]

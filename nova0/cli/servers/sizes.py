@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from nova0.cli import number
@@ -17,10 +18,11 @@ CUSTOM_PREFIX = "custom-"  # The IDs of flavors that were created for a requeste
 _MIB = {"M": 1, "G": 1024, "T": 1024**2}
 
 
-def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--cpus", type=number.whole(1), metavar="N", help="number of virtual CPUs")
-    parser.add_argument("--memory", type=_in_units("M"), metavar="SIZE", help="memory, such as 512M or 4G")
-    parser.add_argument("--disk", type=_in_units("G"), metavar="SIZE", help="root disk size, such as 40G")
+def configure(parser: argparse.ArgumentParser, *, required: bool = False) -> None:
+    add = partial(parser.add_argument, required=required)
+    add("--cpus", type=number.whole(1), metavar="N", help="number of virtual CPUs")
+    add("--memory", type=_in_units("M"), metavar="SIZE", help="memory, such as 512M or 4G")
+    add("--disk", type=_in_units("G"), metavar="SIZE", help="root disk size, such as 40G")
 
 
 def _in_units(unit: str) -> Callable[[str], int]:
@@ -55,7 +57,21 @@ def flavor_of(cloud: Cloud, base: dict[str, Any], given: dict[str, int]) -> dict
     return dict(cloud.post("nova0", "/custom-flavors", {"flavor": size})["flavor"])
 
 
+def listed(cloud: Cloud) -> list[dict[str, Any]]:
+    """Return the summaries of the visible flavors. An administrator also gets the private ones of all projects."""
+    return [summary(one) for one in cloud.pages("compute", "/flavors/detail", "flavors", is_public="None")]
+
+
+def summary(flavor: dict[str, Any]) -> dict[str, Any]:
+    shown = {key: flavor[key] for key in ("id", "name", "vcpus", "ram", "disk")}
+    return shown | {"public": flavor["os-flavor-access:is_public"]}
+
+
+def memory(mib: int) -> str:
+    return f"{mib} MiB" if mib % 1024 else f"{mib // 1024} GiB"
+
+
 def described(flavor: dict[str, Any]) -> str:
     """Return a flavor's CPUs, memory and disk as text."""
-    memory = f"{flavor['ram']} MiB" if flavor["ram"] % 1024 else f"{flavor['ram'] // 1024} GiB"
-    return f"{flavor['vcpus']} vCPU{'s' * (flavor['vcpus'] != 1)}, {memory} memory, {flavor['disk']} GiB disk"
+    cpus = f"{flavor['vcpus']} vCPU{'s' * (flavor['vcpus'] != 1)}"
+    return f"{cpus}, {memory(flavor['ram'])} memory, {flavor['disk']} GiB disk"

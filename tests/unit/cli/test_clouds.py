@@ -109,7 +109,7 @@ def test_who_has_no_cloud_beside_roots_reads_the_command_that_gives_them_one(tmp
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setattr(processes, "holder", lambda state_path, name: 4711)
-    with pytest.raises(Failure, match=r"belongs to root: use sudo, or .*`sudo nova0 client`"):
+    with pytest.raises(Failure, match=r"belongs to root: use sudo, or .*`sudo nova0 client --local`"):
         Cloud.found("nova0", tmp_path / "state")
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import pty
 import re
 import signal
 import socket
@@ -363,6 +364,12 @@ def test_a_public_api_speaks_tls_that_clouds_yaml_trusts(box):
     assert Path(entry["cacert"]).read_bytes() == (one.state / "tls/ca.pem").read_bytes()
     one.run("launch", "tiny", "demo")
 
+    ours, theirs = pty.openpty()
+    with open(ours), open(theirs) as terminal:
+        command = [sys.executable, "-m", "nova0.cli.main", "client"]
+        refused = subprocess.run(command, env=one.environment, stdout=terminal, stderr=subprocess.PIPE, text=True)
+    assert refused.returncode == 1 and "reachable only from this machine" in refused.stderr
+    assert not one.run("client", "--local").stderr
     line = one.run("client").stdout
     assert line.startswith("nova0 client add <<< ")
     other = box("elsewhere")

@@ -15,7 +15,7 @@ from nova0.cli.cloud import clouds
 from nova0.cli.cluster import joining_token
 from nova0.cli.commands import schedule_simulate
 from nova0.cli.failure import Failure
-from nova0.cli.servers import launching, user_data
+from nova0.cli.servers import user_data
 from nova0.controller.compute import key_formats
 from nova0.controller.compute.expiry import times
 from nova0.controller.context import RequestContext
@@ -192,16 +192,3 @@ def test_class_lists_from_spreadsheets(save, text, last, note):
 def test_ambiguous_class_lists_are_refused(save, text, cause):
     with pytest.raises(Failure, match=cause):
         class_list.read(save(text))
-
-
-@pytest.mark.parametrize(
-    ("line", "expected"),
-    [
-        ("nova0-tiny user data ended: 0", "None"),
-        ("nova0-tiny user data ended: 127", "status 127"),
-        ("cc_scripts_user.py[WARNING]: Failed to run module scripts-user (scripts in /var/lib/cloud)", "cloud-init"),
-    ],
-)
-def test_launch_finds_a_failed_user_data_script_on_the_console(monkeypatch, line, expected):
-    monkeypatch.setattr(launching.servers, "console", lambda cloud, server: f"login:\r\n{line}\r\n")
-    assert expected in str(launching.user_data_failure(None, "server"))
