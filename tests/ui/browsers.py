@@ -1,7 +1,8 @@
-"""Chromium, and a person's ways with the page in it."""
+"""Starts browsers, and operates the web UI in them."""
 
 from __future__ import annotations
 
+import ctypes
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,32 +10,62 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Error, Locator, Page, expect, sync_playwright
 
 WAIT_MS = 30_000  # an idle machine needs a second; a busy one is no fault
-SCREENS = ("overview", "servers", "launch", "images", "volumes", "networks", "keys", "quotas")
-ADMIN_SCREENS = ("hosts", "mesh", "doctor", "events", "projects", "users", "classes")
-SERVER_TABS = ("", "screen", "serial", "log", "history", "metrics", "ports", "volumes", "snapshots")
+SCREENS = ("overview", "servers", "launch", "images", "volumes", "networks", "backups", "keys", "quotas")
+ADMIN_SCREENS = ("hosts", "flavors", "external", "mesh", "doctor", "events", "projects", "users", "classes")
+SERVER_TABS = ("", "screen", "serial", "log", "history", "ports")
 expect.set_options(timeout=WAIT_MS)
+
+
+def _program(name: str, namespace: str, folder: Path | None) -> str:
+    """Return the browser's path. For a network namespace, write a script that starts it there into `folder`."""
+    program = shutil.which(name)
+    if program is None:
+        pytest.skip(f"needs a browser: apt-get install {name}")
+    if not namespace:
+        return program
+    script = folder / name
+    script.write_text(f'#!/bin/sh\nexec ip netns exec {namespace} {program} "$@"\n')
+    script.chmod(0o755)
+    return str(script)
 
 
 @contextmanager
 def chromium(namespace: str = "", folder: Path | None = None) -> Iterator[Browser]:
-    """In that network namespace, where a `folder` takes the script that leads into it."""
-    program = shutil.which("chromium")
-    if program is None:
-        pytest.skip("needs Chromium: apt-get install chromium")
-    if namespace:
-        script = folder / "chromium"
-        script.write_text(f'#!/bin/sh\nexec ip netns exec {namespace} {program} "$@"\n')
-        script.chmod(0o755)
-        program = str(script)
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=["--no-sandbox", "--no-proxy-server"])
+    program, options = _program("chromium", namespace, folder), ["--no-sandbox", "--no-proxy-server"]
+    with sync_playwright() as playwright, playwright.chromium.launch(executable_path=program, args=options) as browser:
+        yield browser
+
+
+@contextmanager
+def firefox(namespace: str, folder: Path) -> Iterator[Browser]:
+    """Start the stock Firefox ESR, which Playwright controls by WebDriver BiDi over the namespace's loopback."""
+    program = _program("firefox-esr", "", None)
+    with (
+        entered(namespace),
+        sync_playwright() as playwright,
+        playwright.firefox.launch(channel="moz-firefox", executable_path=program) as browser,
+    ):
         try:
-            yield browser
+            browser.new_context().close()
+        except Error as error:
+            if "unknown command" not in error.message:
+                raise
+            pytest.skip("this Playwright is too new for Firefox ESR: ESR 153 works with playwright==1.60.0")
+        yield browser
+
+
+@contextmanager
+def entered(namespace: str) -> Iterator[None]:
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net") as own, open(f"/run/netns/{namespace}") as other:
+        assert libc.setns(other.fileno(), 0) == 0
+        try:
+            yield
         finally:
-            browser.close()
+            assert libc.setns(own.fileno(), 0) == 0
 
 
 class Tab:
@@ -107,6 +138,9 @@ class Tab:
             asked.wait_for_element_state("hidden")
         except Exception as error:
             raise AssertionError(self.dialog.inner_text()) from error
+
+    def card(self, title: str) -> Locator:
+        return self.main.locator(".card").filter(has=self.page.get_by_role("heading", name=title, exact=True))
 
     def row(self, name: str) -> Locator:
         return self.main.get_by_role("row").filter(has=self.page.get_by_role("cell", name=name, exact=True))

@@ -51,6 +51,8 @@ def server(cloud) -> str:
     wait_until(lambda: cloud.ask("GET", f"/volume/v3/volumes/{disk}")["volume"]["status"] == "available", "it is made")
     cloud.ask("POST", f"/v2.1/servers/{uuid}/os-volume_attachments", {"volumeAttachment": {"volumeId": disk}})
     cloud.rested(uuid)
+    cloud.ask("POST", "/nova0/v1/backup-plans", {"backup_plan": {"server_id": uuid, "period": "daily", "rotation": 1}})
+    made("/network/v2.0/networks", "network", **{"router:external": True})
     reason = {"host": "lab1", "binary": "nova-compute", "disabled_reason": EVIL}
     cloud.ask("PUT", "/v2.1/os-services/disable-log-reason", reason)
     return uuid
@@ -111,7 +113,12 @@ def test_on_a_phone_in_the_dark_and_in_chinese(server, visit):
     tab.page.get_by_label("语言").select_option("en")
     expect(tab.page.locator("html")).to_have_attribute("lang", "en")
     tab.page.reload()
+    tab.page.get_by_role("button", name="Menu").click()
+    assert not serious(tab)
     expect(tab.page.get_by_role("button", name="Sign out")).to_be_visible()
+    tab.page.get_by_role("link", name="Servers").click()
+    expect(tab.main.get_by_role("row").filter(has_text="Running").get_by_text("10.200.").first).to_be_visible()
+    expect(tab.page.get_by_role("navigation", name="Navigation")).to_be_hidden()
     expect(tab.page.locator("html")).to_have_css("background-color", "rgb(244, 246, 249)")
 
 

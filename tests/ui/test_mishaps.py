@@ -107,9 +107,9 @@ def test_no_other_image_takes_the_place_of_the_one_that_was_meant(cloud, visit):
 
     tab = visit()
     tab.go(f"launch/{theirs}")
-    choice = tab.main.get_by_role("combobox", name="Image")
-    expect(choice).to_have_value(theirs)
-    assert {"blank", "blank (from another project)"} < set(choice.locator("option").all_inner_texts())
+    choice = tab.main.get_by_role("group", name="Image")
+    expect(choice.locator("[name=image]:checked")).to_have_value(theirs)
+    assert {"blank", "blank (from another project)"} < set(choice.locator(".tile b").all_inner_texts())
     tab.go(f"servers/{server}")
     tab.click("Rebuild")
     expect(tab.dialog.locator("select")).to_have_value("")
@@ -127,7 +127,7 @@ def test_what_has_gone_wrong_with_a_server_is_shown(cloud, server, visit):
     tab.click("Revert")
     expect(tab.dialog).to_contain_text("will be lost")
     tab.answer()
-    expect(tab.status).to_have_text("ACTIVE")
+    expect(tab.status).to_have_text("Running")
 
     tab.go("servers")
     cloud.hosts[0].kill()

@@ -75,12 +75,12 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
     tab.go("launch")
     tab.main.get_by_role("textbox", name="Name").fill("first")
     tab.click("Launch")
-    expect(tab.status).to_contain_text("BUILD")
-    expect(tab.status).to_have_text("ACTIVE", timeout=BOOTS_MS)
+    expect(tab.status).to_contain_text("Creating")
+    expect(tab.status).to_have_text("Running", timeout=BOOTS_MS)
     tab.main.get_by_role("link", name="Log").click()
     expect(tab.main.locator(".log")).to_contain_text("login:", timeout=BOOTS_MS)
     tab.do("Set a password", {"adminPass": "sesame"})
-    expect(tab.status).to_have_text("ACTIVE")
+    expect(tab.status).to_have_text("Running")
 
     open_console(tab, "Serial console")
     at_prompt(tab, "login:", "root")
@@ -110,8 +110,8 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
     open_console(tab, "Serial console")
     target, of_server = "lab2" if log.is_relative_to(lab.first.state_dir) else "lab1", tab.page.url.partition("#/")[2]
     tab.do("Migrate", {"host": target})
-    expect(tab.status).to_contain_text("MIGRATING")
-    expect(tab.status).to_have_text("ACTIVE", timeout=BOOTS_MS)
+    expect(tab.status).to_contain_text("Migrating")
+    expect(tab.status).to_have_text("Running", timeout=BOOTS_MS)
 
     def answers() -> bool:
         tab.page.keyboard.type("\necho moved-$((6*7))\n", delay=20)
@@ -122,14 +122,14 @@ def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F
     tab.go("images")
     tab.main.locator("[type=file]").set_input_files(tiny_image.disk)
     expect(tab.page.locator(".toasts")).to_contain_text("tiny was uploaded.")
-    expect(tab.row("tiny").filter(has_text=re.compile("active.*qcow2"))).to_have_count(2)
+    expect(tab.row("tiny").filter(has_text=re.compile("Available.*qcow2"))).to_have_count(2)
 
     tab.go("hosts")
     expect(tab.host(target)).to_contain_text("first")
     lab.kill_agents("lab2")
     tab.page.locator(".card.bad[aria-label=lab2]").wait_for()  # test_screens.py bounds the time.
     lab.nova0("lab2", "up", "--daemon")
-    expect(tab.host("lab2").locator(".heading .badge")).to_have_text("up")
+    expect(tab.host("lab2").locator(".heading .badge")).to_have_text("Up")
 
     tab.go(of_server)
     tab.do("Delete")

@@ -65,8 +65,12 @@ def test_a_member_launches_with_two_clicks_and_watches_it_come_up(cloud, visit):
     tab.main.get_by_role("link", name="Launch a server").click()
     with boots_postponed(cloud):
         tab.click("Launch")
-        expect(tab.status).to_contain_text("BUILD")
-    expect(tab.status).to_have_text("ACTIVE")
+        expect(tab.status).to_contain_text("Creating")
+    expect(tab.status).to_have_text("Running")
+    expect(tab.main.locator(".chart .line").first).to_have_attribute("d", re.compile("M.*L"))
+    tab.click("Last hour")
+    expect(tab.main.locator(".chart .line").first).to_have_attribute("d", re.compile("M.*L"))
+    tab.main.get_by_role("link", name="History").click()
     expect(tab.row("start")).to_contain_text("Success")
 
     tab.main.get_by_role("link", name="Trace").click()
@@ -77,33 +81,31 @@ def test_a_member_launches_with_two_clicks_and_watches_it_come_up(cloud, visit):
         expect(tab.main.get_by_role("cell", name=way).first).to_be_visible()
     assert not re.search("lab[123]", tab.page.content())
 
-    tab.main.get_by_role("link", name="Metrics").click()
-    expect(tab.main.locator(".chart path").first).to_have_attribute("d", re.compile("M.*L"))
     tab.go("hosts")
     expect(tab.main).to_contain_text("for administrators")
 
 
 def test_a_server_is_changed_from_its_page(cloud, visit):
     server, tab = cloud.running("changed"), visit()
-    tab.go(f"servers/{server}/snapshots")
+    tab.go(f"servers/{server}")
     tab.do("Rename", {"name": "renamed"})
     expect(tab.main.locator("h1")).to_have_text("renamed")
     tab.click("Pause")
     tab.click("Unpause")
-    expect(tab.status).to_have_text("ACTIVE")
+    expect(tab.status).to_have_text("Running")
     tab.do("Take a snapshot", {"name": "before"})
-    expect(tab.row("before")).to_contain_text("active")
+    expect(tab.row("before")).to_contain_text("Available")
     tab.do("Resize", {"flavorRef": "m1.small: 1 vCPU, 2 GiB memory, 20 GiB disk"})
     tab.click("Confirm")
-    expect(tab.status).to_have_text("ACTIVE")
-    tab.do("Rebuild from snapshot")
+    expect(tab.status).to_have_text("Running")
+    tab.do("Restore")
     snapshot = named(cloud, "/image/v2/images", "before")
     assert cloud.rested(server)["image"]["id"] == snapshot["id"]
 
     tab.go(f"servers/{server}/ports")
     tab.do("Attach a network", {"net_id": "n"})
     expect(tab.row("n")).to_have_count(2)
-    expect(tab.status).to_have_text("ACTIVE")
+    expect(tab.status).to_have_text("Running")
     tab.do("Detach")
     expect(tab.row("n")).to_have_count(1)
     tab.do("Delete")
@@ -119,7 +121,7 @@ def test_a_bulk_action_leaves_alone_what_the_search_hides(cloud, visit):
     tab.main.get_by_label("Select all").check()
     tab.main.get_by_role("searchbox").fill("bulk-a")
     tab.click("Stop")
-    expect(tab.main.locator("tbody .status")).to_have_text(["SHUTOFF"] * 2)
+    expect(tab.main.locator("tbody .status")).to_have_text(["Stopped"] * 2)
     tab.do("Delete")
     expect(tab.main).to_contain_text("Nothing matches.")
     assert cloud.server(servers["bulk-b"])["status"] == "ACTIVE" and not cloud.server(servers["bulk-a1"])
@@ -137,7 +139,7 @@ def test_images_are_dropped_fetched_and_installed_from(cloud, visit, tmp_path):
         base64.b64encode(installer_iso("setup")).decode(),
     )
     tab.main.locator(".drop").dispatch_event("drop", {"dataTransfer": dropped})
-    expect(tab.row("setup")).to_contain_text(re.compile("active.*iso"))
+    expect(tab.row("setup")).to_contain_text(re.compile("Available.*iso"))
 
     for name, content, why in (("a.gz", b"\x1f\x8b...", "compressed"), ("b.img", qcow2(backing=200), "backing")):
         (tmp_path / name).write_bytes(content)
@@ -167,7 +169,7 @@ def test_images_are_dropped_fetched_and_installed_from(cloud, visit, tmp_path):
     expect(drive).to_contain_text(re.compile("setup.*disk, then CD"))
     tab.click("Boot from the CD first")
     expect(drive).to_contain_text("CD, then disk")
-    expect(tab.status).to_have_text("ACTIVE")
+    expect(tab.status).to_have_text("Running")
     tab.click("Eject")
     expect(drive).to_contain_text("nothing")
 
@@ -193,9 +195,12 @@ def test_networks_are_made_and_drawn(cloud, visit):
     tab.go("networks")
     tab.click("Add a network")
     tab.answer({"name": "inner", "cidr": "10.300.0.0/24"})
-    expect(tab.dialog.get_by_role("alert")).to_contain_text("cidr")
+    expect(tab.dialog.get_by_role("alert")).to_contain_text("10.300.0.0/24")
+    expect(tab.dialog.locator("[name=cidr]")).to_have_attribute("aria-invalid", "true")
     tab.answer({"cidr": "10.30.0.0/24"})
-    expect(tab.row("inner")).to_have_text(re.compile("10.30.0.0/24"))  # one: the first try has left none
+    expect(tab.card("Networks").get_by_role("row", name="inner")).to_have_text(
+        re.compile("10.30.0.0/24")
+    )  # one: the first try has left none
     tab.do("Add a router", {"name": "edge", "subnet_id": "n: 10.200.0.0/20"})
     tab.do("Attach a subnet", {"subnet_id": "inner: 10.30.0.0/24"})
     expect(tab.main.locator("svg circle")).to_have_count(3)
@@ -210,7 +215,7 @@ def test_networks_are_made_and_drawn(cloud, visit):
     tab.click("Remove the floating IP")
     expect(tab.row("n")).not_to_contain_text("192.0.2.")
     tab.go("networks")
-    tab.do("Delete", within=tab.row("edge"))
+    tab.do("Delete", within=tab.card("Routers"))
     expect(tab.main.locator("svg circle")).to_have_count(0)
 
 
@@ -221,19 +226,19 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
     tab.do("Add a volume", {"name": "data", "size": "1"})
     data = tab.main.get_by_role("group", name="Volumes").get_by_role("row").filter(has_text="data")
     tab.do("Attach", {"serverId": "holder"}, data)
-    expect(data).to_contain_text("in-use")
+    expect(data).to_contain_text("Attached")
     tab.do("Take a snapshot", {"name": "then"}, data)
     data.get_by_role("link", name="holder").click()
     expect(tab.row("data")).to_contain_text("/dev/vdb")
     tab.do("Detach")
     tab.go("volumes")
     tab.do("Extend", {"size": "2"}, data)
-    expect(data).to_contain_text(re.compile("available.*2 GiB"))
+    expect(data).to_contain_text(re.compile("Available.*2 GiB"))
     tab.do("Revert", within=tab.row("then"))
     wait_until(lambda: cloud.ask("GET", "/volume/v3/snapshots")["snapshots"][0]["status"] == "available", "the revert")
-    expect(tab.row("then").get_by_role("button", name="Revert")).to_be_visible()
+    expect(tab.row("then").get_by_role("button", name="Revert", include_hidden=True)).to_have_count(1)
     tab.do("Create a volume", {"name": "copy"})
-    expect(tab.row("copy")).to_contain_text(re.compile("available.*1 GiB"))
+    expect(tab.row("copy")).to_contain_text(re.compile("Available.*1 GiB"))
     tab.do("Delete", within=tab.row("then"))
     expect(tab.row("then")).to_have_count(0)
     for volume in (data, tab.row("copy")):
@@ -245,16 +250,16 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
 def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, visit):
     tab = visit()
     tab.go("launch")
-    tab.main.get_by_text("More", exact=True).click()
+    tab.main.get_by_text("More options").click()
     tab.main.get_by_label("Root disk on a volume").check()
     tab.main.get_by_label("Size (GiB)").fill("2")
     tab.click("Launch")
-    expect(tab.status).to_have_text("ACTIVE")
+    expect(tab.status).to_have_text("Running")
     [root] = cloud.ask("GET", "/volume/v3/volumes/detail")["volumes"]
     tab.go("volumes")
     volumes = tab.main.get_by_role("group", name="Volumes").get_by_role("row").filter(has_text="2 GiB")
     tab.do("Back up", {"name": "monday"}, volumes)
-    expect(tab.row("monday")).to_contain_text(re.compile("available.*2 GiB"))
+    expect(tab.row("monday")).to_contain_text(re.compile("Available.*2 GiB"))
     cloud.ask("DELETE", f"/v2.1/servers/{root['attachments'][0]['server_id']}")
     tab.do("Restore", within=tab.row("monday"))
     wait_until(
@@ -262,11 +267,11 @@ def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, vis
     )
     tab.go("images")
     tab.go("volumes")  # The buttons move until the web UI shows the end of the restore.
-    expect(volumes).to_contain_text("available")
+    expect(volumes).to_contain_text("Available")
     tab.do("Delete", within=volumes)
     expect(tab.main).to_contain_text("No volumes yet.")
     tab.do("Create a volume", {"name": "again"}, tab.row("monday"))
-    expect(tab.row("again")).to_contain_text("available")
+    expect(tab.row("again")).to_contain_text("Available")
     for name in ("again", "monday"):
         tab.do("Delete", within=tab.row(name))
     expect(tab.main).to_contain_text(re.compile("No volumes yet.*No backups yet.", re.S))
@@ -278,7 +283,7 @@ def test_a_button_keeps_its_action_when_its_row_changes(cloud, visit):
     tab.go("volumes")
     button = tab.row("changing").get_by_role("button", name="Attach").element_handle()
     cloud.ask("POST", f"/volume/v3/volumes/{volume}/action", {"os-reset_status": {"status": "error"}})
-    expect(tab.row("changing")).to_contain_text("error")
+    expect(tab.row("changing")).to_contain_text("Error")
     label = button.text_content()
     tab.do("Delete", within=tab.row("changing"))
     expect(tab.row("changing")).to_have_count(0)
@@ -292,7 +297,7 @@ def test_an_encrypted_volume_is_shown_as_one(cloud, visit):
     cloud.ask("POST", "/volume/v3/volumes", {"volume": {"name": "payroll", "size": 1, "volume_type": luks}})
     tab = visit()
     tab.go("volumes")
-    expect(tab.row("payroll")).to_contain_text(re.compile("available.*1 GiB Encrypted"))
+    expect(tab.row("payroll")).to_contain_text(re.compile("Available.*1 GiB Encrypted"))
     tab.do("Delete", within=tab.row("payroll"))
     expect(tab.main).to_contain_text("No volumes yet.")
 
@@ -329,7 +334,7 @@ def test_a_project_and_its_user_come_and_go(cloud, visit):
     expect(carol.main.locator(".meter").first).to_contain_text("0 / 3")
     carol.go("launch")
     carol.click("Launch")
-    expect(carol.status).to_have_text("ACTIVE")
+    expect(carol.status).to_have_text("Running")
     theirs = {
         "X-Auth-Token": carol.page.evaluate("import('./nova0/v1/page/api.js').then((api) => api.session.value.token)")
     }
@@ -346,7 +351,7 @@ def test_a_project_and_its_user_come_and_go(cloud, visit):
     expect(tab.row("carol")).to_contain_text("team: reader")
     reader = visit(None).sign_in("carol", password)
     reader.go("servers")
-    expect(reader.main.get_by_role("button")).to_have_count(0)
+    expect(reader.main.locator("button:not(th button), .menu")).to_have_count(0)
 
     tab.go("projects")
     tab.click("Delete", tab.row("team"))
@@ -401,7 +406,7 @@ def test_a_class_of_thirty_is_made_reset_and_expired(cloud, visit, tmp_path):
     expect(student.main.locator(".meter").first).to_contain_text("0 / 2")
     student.go("launch")
     student.click("Launch")
-    expect(student.status).to_have_text("ACTIVE")
+    expect(student.status).to_have_text("Running")
     tab.do("Reset", within=tab.row("os101-07"))
     expect(student.main.locator("h1")).to_have_text("Server not found")
     expect(tab.page.locator(".toasts")).to_contain_text("Reset os101-07: done.")
@@ -458,7 +463,7 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
     for server, name in ((running, "runs"), (stopped, "rests")):
         if cloud.server(server)["OS-EXT-SRV-ATTR:host"] != "lab3":
             tab.do(f"Migrate {name}", {"host": "lab3"})
-        expect(tab.host("lab3").locator("li", has_text=name).locator(".status")).to_have_text("ACTIVE")
+        expect(tab.host("lab3").locator("li", has_text=name).locator(".status")).to_have_text("Running")
     cloud.ask("POST", f"/v2.1/servers/{stopped}/action", {"os-stop": None})
 
     tab.do("Drain", within=tab.host("lab3"))
@@ -476,7 +481,7 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
     expect(tab.main.locator(".lines b")).to_have_count(2)
     tab.go("hosts")
     tab.click("Enable", tab.host("lab3"))
-    expect(tab.host("lab3")).not_to_contain_text("disabled")
+    expect(tab.host("lab3")).not_to_contain_text("Disabled")
     assert pools() == {"enabled"}
 
 
@@ -484,7 +489,7 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
 def test_a_dead_host_turns_red_within_seven_seconds(cloud, visit, timed):
     tab = visit()
     tab.go("hosts")
-    expect(tab.host("lab2").locator(".heading .badge")).to_have_text("up")
+    expect(tab.host("lab2").locator(".heading .badge")).to_have_text("Up")
     cloud.hosts[1].kill()
     began = time.monotonic()
     try:
@@ -508,7 +513,7 @@ def test_it_goes_on_where_it_was_when_the_controller_is_back(cloud, visit):
     tab = visit()
     tab.go("events")
     cloud.running("before-the-gap")
-    expect(tab.row("before-the-gap")).to_have_count(2)
+    expect(tab.main.get_by_role("row", name="before-the-gap")).to_have_count(2)
     tab.context.set_offline(True)
     cloud.controller.kill()
     expect(tab.page.locator("header .connection")).to_contain_text("Disconnected")
@@ -517,16 +522,16 @@ def test_it_goes_on_where_it_was_when_the_controller_is_back(cloud, visit):
     cloud.running("in-the-gap")
     with tab.page.expect_request(lambda request: "last-event-id" in request.headers):
         tab.context.set_offline(False)
-    expect(tab.row("in-the-gap")).to_have_count(2)
+    expect(tab.main.get_by_role("row", name="in-the-gap")).to_have_count(2)
     tab.go("servers")
-    expect(tab.row("in-the-gap")).to_contain_text("ACTIVE")
+    expect(tab.row("in-the-gap")).to_contain_text("Running")
 
 
 @pytest.mark.full
 def test_what_each_screen_says_is_the_same_can_be_run(cloud, visit, tmp_path):
     server, tab, environment = cloud.running("same"), visit(), clouds_yaml(cloud, tmp_path)
     ways: dict[str, list[str]] = {"openstack": [], "nova0": [], "Python": []}
-    for screen in (*SCREENS, *ADMIN_SCREENS, *(f"servers/{server}/{one}" for one in SERVER_TABS[:-1])):
+    for screen in (*SCREENS, *ADMIN_SCREENS, *(f"servers/{server}/{one}" for one in SERVER_TABS)):
         tab.go(screen)
         expect(tab.main.locator(".same")).to_contain_text("import openstack")
         for way, found in ways.items():

@@ -1,7 +1,7 @@
 // Questions to the user, and word of what came of their actions.
 import { session } from "./api.js";
 import { t } from "./language.js";
-import { html, Shared, useLayoutEffect, useRef, useState } from "./view.js";
+import { html, Shared, useId, useLayoutEffect, useRef, useState } from "./view.js";
 
 const question = new Shared(null);
 const toasts = new Shared([]);
@@ -40,9 +40,19 @@ export function forgetAll() {
   toasts.set([]);
 }
 
-/** `options`: [value, label, disabled] each, for a choice. `type` is an input's, or "textarea". */
-export function Field({ label, hint, options, type = "text", initial, optional, ...more }) {
-  const props = { required: !optional && type !== "checkbox", ...more };
+/** An error that a form shows beside the field with this name. */
+export class FieldError extends Error {
+  constructor(field, message) {
+    super(message);
+    this.field = field;
+  }
+}
+
+/** `options` holds [value, label, disabled] for a choice. `type` is an input type or "textarea". `errors` is from `useSubmit`. */
+export function Field({ label, hint, options, type = "text", initial, optional, errors, ...more }) {
+  const error = errors?.[more.name];
+  const noteId = useId();
+  const props = { required: !optional && type !== "checkbox", "aria-invalid": error ? true : null, "aria-describedby": error || hint ? noteId : null, ...more };
   const option = ([value, text, disabled]) =>
     html`<option key=${value} value=${value} disabled=${disabled} defaultSelected=${value === initial}>${text}</option>`;
   let input = html`<input type=${type} defaultValue=${initial} autocomplete="off" ...${props} />`;
@@ -51,32 +61,46 @@ export function Field({ label, hint, options, type = "text", initial, optional, 
   if (type === "checkbox") input = html`<input type="checkbox" defaultChecked=${initial} ...${props} />`;
   return html`<div class="field ${type}">
     <label><span>${label}</span>${input}</label>
-    ${hint && html`<small>${hint}</small>`}
+    ${error ? html`<small key="error" id=${noteId} class="error" role="alert">${error}</small>` : hint && html`<small id=${noteId}>${hint}</small>`}
   </div>`;
 }
 
-/** {submit, busy, problem} for a form whose values go to `run`. */
+/** Returns {field: message} if the error is about a field of the form. The APIs start such messages with its name. */
+function fieldErrors(error, form) {
+  const [, named, rest] = /^(?:Invalid input for (?:field\/attribute )?)?(\w+)[:.] (.+)/s.exec(error.message) ?? [];
+  const field = error.field ?? named;
+  const input = field && form.elements.namedItem(field);
+  if (!(input instanceof Element)) return undefined;
+  input.closest("details")?.setAttribute("open", "");
+  input.focus();
+  return { [field]: error.field ? error.message : rest };
+}
+
+/** Returns {submit, busy, errors, problem} for a form whose values go to `run`. `problem` shows any other error. */
 export function useSubmit(run) {
-  const [{ busy, error }, setState] = useState({});
+  const [{ busy, error, errors }, setState] = useState({});
   async function submit(event) {
     event.preventDefault();
     if (busy) return;
-    const values = Object.fromEntries(new FormData(event.currentTarget));
+    const form = event.currentTarget;
     setState({ busy: true });
     try {
-      await run(values);
+      await run(Object.fromEntries(new FormData(form)));
       setState({});
     } catch (error) {
-      setState({ error });
+      setState({ error, errors: fieldErrors(error, form) });
     }
   }
-  return { submit, busy, problem: error && html`<p class="problem" role="alert">${error.message}</p>` };
+  return { submit, busy, errors, problem: error && !errors && html`<p class="problem" role="alert">${error.message}</p>` };
 }
+
+/** Asks for confirmation before something is deleted. */
+export const confirmDelete = (title, text, run) => ask({ title, text, confirm: t("Delete"), danger: true, run });
 
 function Question({ id, title, text, fields = [], confirm, danger, run }) {
   const dialog = useRef();
   const close = () => dialog.current?.close();
-  const { submit, busy, problem } = useSubmit(async (values) => {
+  const { submit, busy, errors, problem } = useSubmit(async (values) => {
     try {
       await run(values);
     } catch (error) {
@@ -90,7 +114,7 @@ function Question({ id, title, text, fields = [], confirm, danger, run }) {
     <form onSubmit=${submit}>
       <h2 id="question">${title}</h2>
       ${text && html`<div class="text">${text}</div>`}
-      ${fields.filter(Boolean).map((field) => html`<${Field} ...${field} />`)} ${problem}
+      ${fields.filter(Boolean).map((field) => html`<${Field} errors=${errors} ...${field} />`)} ${problem}
       <div class="buttons">
         <button type="button" onClick=${close}>${run && !busy ? t("Cancel") : t("Close")}</button>
         ${run && html`<button class=${danger ? "danger" : "primary"} aria-busy=${busy}>${confirm ?? title}</button>`}

@@ -31,6 +31,18 @@ export function time(text) {
   return formats.get(language.value).format(date(text));
 }
 
+/** Returns a time of the last day as "5 minutes ago", and an earlier one in full. */
+export function ago(text) {
+  const minutes = Math.floor((Date.now() - date(text)) / 60_000);
+  if (!(minutes < 24 * 60)) return time(text);
+  if (minutes < 1) return t("just now");
+  const relative = new Intl.RelativeTimeFormat(language.value);
+  return minutes < 60 ? relative.format(-minutes, "minute") : relative.format(-Math.floor(minutes / 60), "hour");
+}
+
+export const percent = (value) => `${Math.round(value)} %`;
+export const today = () => new Date().toLocaleDateString("sv");
+
 export function duration(ms) {
   return ms < 1000 ? `${Number(ms.toFixed(ms < 10 ? 1 : 0))} ms` : `${(ms / 1000).toFixed(1)} s`;
 }

@@ -36,8 +36,11 @@ function coalesced(read) {
   };
 }
 
-/** {data, error} of `load()`, which runs again when one of `kinds` changes; with other `keys` it starts afresh. */
-export function useData(kinds, load, keys = []) {
+/**
+ * Returns {data, error} of `load()`, which runs again when one of `kinds` changes. With other `keys`, it starts afresh.
+ * Measurements have no events, so `intervalMs` also repeats the load while the tab is visible.
+ */
+export function useData(kinds, load, keys = [], intervalMs = 0) {
   const [state, setState] = useState({});
   useEffect(() => {
     let shown = true;
@@ -57,8 +60,10 @@ export function useData(kinds, load, keys = []) {
       const named = (one) => one === kind || (one.kind === kind && (!ids || ids.includes(one.id)));
       if (!kind || kinds.some(named)) refresh();
     });
+    const polling = intervalMs && setInterval(() => document.hidden || refresh(), intervalMs);
     return () => {
       shown = false;
+      clearInterval(polling);
       stop();
       setState({});
     };
@@ -66,14 +71,14 @@ export function useData(kinds, load, keys = []) {
   return state;
 }
 
-/** Resolves with an operation once it has ended. It keeps waiting while the controller is unreachable. */
-export function operationEnded(id) {
+/** Resolves with an operation once it has ended, and calls `report` with each earlier state. It survives an outage. */
+export function operationEnded(id, report = () => {}) {
   return new Promise((resolve, reject) => {
     const check = coalesced(async () => {
       if (!session.value) return stop();
       try {
         const { operation } = await nova0.get(`/operations/${id}`);
-        if (operation.status === "running") return;
+        if (operation.status === "running") return report(operation);
         resolve(operation);
       } catch (error) {
         if (!error.status || error.status >= 500) return;

@@ -1,10 +1,11 @@
 // The frame around the screens. Each screen is a module that is loaded when it is first opened: see docs/reference/web-ui.md.
 import { may, ownProjects, send, session, signOut, switchProject } from "./api.js";
-import { ask, attempt, Dialogs, forgetAll, toast } from "./dialog.js";
+import { ask, attempt, Dialogs, FieldError, forgetAll, toast } from "./dialog.js";
+import { Icon } from "./icons.js";
 import { language, LANGUAGES, setLanguage, t } from "./language.js";
 import { connection, isAtWork, useData } from "./live.js";
 import { SignIn } from "./screens/sign_in.js";
-import { html, render, route, stored, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
+import { html, isPhone, render, route, stored, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
 
 // The first word of the address, and the title in the menu. The module is screens/WORD.js, or screens/admin/WORD.js.
 const screens = () => ({
@@ -14,14 +15,17 @@ const screens = () => ({
   images: t("Images"),
   volumes: t("Volumes"),
   networks: t("Networks"),
-  keys: t("Keys"),
+  backups: t("Backup plans"),
+  keys: t("SSH keys"),
   quotas: t("Quotas"),
 });
 const adminScreens = () => ({
   hosts: t("Hosts"),
-  mesh: t("Mesh"),
+  flavors: t("Flavors"),
+  external: t("External networks"),
   doctor: t("Doctor"),
   events: t("Events"),
+  mesh: t("Mesh"),
   projects: t("Projects"),
   users: t("Users"),
   classes: t("Classes"),
@@ -52,7 +56,7 @@ function changePassword() {
     ],
     async run(user) {
       await send("POST", `identity/v3/users/${session.value.user.id}/password`, { body: { user }, token: null }).catch((error) => {
-        throw /requires authentication/.test(error.message) ? new Error(t("The old password is wrong.")) : error;
+        throw /requires authentication/.test(error.message) ? new FieldError("original_password", t("The old password is wrong.")) : error;
       });
       session.set(null);
     },
@@ -77,21 +81,29 @@ async function chooseProject({ target }) {
   }
 }
 
-function Account({ user, project }) {
+function Header({ user, project, isMenuOpen, toggleMenu }) {
   const projects = useData(["identity"], ownProjects).data ?? [project];
   const state = connection.use();
   const words = { connecting: t("Connecting"), live: t("Live"), offline: t("Disconnected: data may be out of date") };
   return html`<header>
+    <button class="plain narrow" aria-label=${t("Menu")} aria-expanded=${isMenuOpen} aria-controls="menu" onClick=${toggleMenu}><${Icon} name="menu" /></button>
     <span class="connection ${state}" role="status">${words[state]}</span>
-    <label>${t("Project")}
+    <label><span>${t("Project")}</span>
       <select value=${project.id} onChange=${attempt(chooseProject)}>
         ${projects.map((one) => html`<option key=${one.id} value=${one.id}>${one.name}</option>`)}
       </select>
     </label>
-    <span class="muted">${t("User")}</span>
-    <button class="user" title=${t("Change password")} onClick=${changePassword}>${user.name}</button>
-    <button onClick=${leave}>${t("Sign out")}</button>
+    ${!isPhone.use() && html`<${Account} user=${user} />`}
   </header>`;
+}
+
+function Account({ user }) {
+  return html`<div class="account">
+    <button class="plain user" title=${t("Change password")} onClick=${changePassword}>
+      <${Icon} name="users" /><span class="unseen">${t("User")}</span><span>${user.name}</span>
+    </button>
+    <button class="plain" onClick=${leave}>${t("Sign out")}</button>
+  </div>`;
 }
 
 function Opened({ name, words }) {
@@ -116,20 +128,21 @@ function Frame({ user, project }) {
   const [first, ...words] = route.use();
   const name = first || "overview";
   const main = useRef();
+  const [isMenuOpen, setMenuOpen] = useState(false);
   useEffect(() => {
     main.current.focus({ preventScroll: true });
-    document.querySelector(".side [aria-current=page]")?.scrollIntoView({ inline: "center" }); // on a phone
     scrollTo(0, 0);
   }, [name, words[0]]);
-  const links = (titles) =>
-    Object.entries(titles).map(([word, title]) => html`<a href="#/${word}" aria-current=${word === name && "page"}>${title}</a>`);
-  return html`<div class="frame">
-    <nav class="side" aria-label=${t("Navigation")}>
-      <button class="skip" onClick=${() => main.current.focus()}>${t("Skip to the content")}</button>
-      <a class="brand" href="#/">nova0</a>
-      ${links(screens())} ${may("admin") && html`<span class="muted">${t("Administration")}</span>${links(adminScreens())}`}
-    </nav>
-    <${Account} user=${user} project=${project} />
+  const links = (titles) => Object.entries(titles).map(([word, title]) =>
+    html`<a href="#/${word}" aria-current=${word === name && "page"} onClick=${() => setMenuOpen(false)}><${Icon} name=${word} />${title}</a>`);
+  return html`<div class="frame" onKeyDown=${(event) => event.key === "Escape" && setMenuOpen(false)}>
+    <button class="skip" onClick=${() => main.current.focus()}>${t("Skip to the content")}</button>
+    <${Header} user=${user} project=${project} isMenuOpen=${isMenuOpen} toggleMenu=${() => setMenuOpen(!isMenuOpen)} />
+    <div class="side ${isMenuOpen ? "open" : ""}" id="menu"><nav aria-label=${t("Navigation")}>
+      <a class="brand" href="#/" onClick=${() => setMenuOpen(false)}>nova0</a>
+      ${links(screens())} ${may("admin") && html`<small>${t("Administration")}</small>${links(adminScreens())}`}
+      ${isPhone.use() && html`<${Account} user=${user} />`}
+    </nav></div>
     <main ref=${main} tabindex="-1"><${Opened} key=${name} name=${name} words=${words} /></main>
     <footer><${Preferences} /></footer>
   </div>`;

@@ -5,7 +5,7 @@ import { useLayoutEffect, useReducer } from "./vendor/preact/hooks.mjs";
 import htm from "./vendor/htm/htm.mjs";
 
 export { render } from "preact";
-export { useEffect, useErrorBoundary, useLayoutEffect, useMemo, useRef, useState } from "./vendor/preact/hooks.mjs";
+export { useEffect, useErrorBoundary, useId, useLayoutEffect, useRef, useState } from "./vendor/preact/hooks.mjs";
 export const html = htm.bind(h);
 
 /** A value outside any component. Those that `use()` it are drawn again when it is set. */
@@ -54,3 +54,7 @@ addEventListener("hashchange", () => route.set(readRoute()));
 function readRoute() {
   return location.hash.split("/").slice(1);
 }
+
+const narrow = matchMedia("(max-width: 50rem)"); // This is the breakpoint in page.css.
+export const isPhone = new Shared(narrow.matches);
+narrow.addEventListener("change", () => isPhone.set(narrow.matches));

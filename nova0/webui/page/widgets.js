@@ -1,15 +1,17 @@
 // The parts that screens are made of.
 import { may } from "./api.js";
+import { toast } from "./dialog.js";
+import { Icon } from "./icons.js";
 import { t } from "./language.js";
 import { html, stored, useEffect, useLayoutEffect, useRef, useState } from "./view.js";
 
 /** `same`: {openstack, nova0, python}, lists of lines that do what the screen does. */
-export function Screen({ title, beside, actions, same, children }) {
+export function Screen({ title, about, beside, actions, same, children }) {
   useEffect(() => {
     document.title = `${title} · nova0`;
   }, [title]);
   return html`<div class="heading"><h1>${title}</h1>${beside}<div class="buttons">${actions}</div></div>
-    ${children}<${Same} ...${same} />`;
+    ${about && html`<p class="about">${about}</p>`}${children}<${Same} ...${same} />`;
 }
 
 const sameIsOpen = stored("localStorage", "same", false);
@@ -40,22 +42,22 @@ export function loaded({ data, error }, show) {
     ${waits ? !error && html`<p class="muted loading">${t("Loading…")}</p>` : show(data)}`;
 }
 
-export function Card({ title, actions, children }) {
+export function Card({ title, icon, actions, children }) {
   return html`<section class="card">
-    <div class="heading"><h2>${title}</h2><div class="buttons">${actions}</div></div>${children}
+    <div class="heading"><h2>${icon && html`<${Icon} name=${icon} />`}${title}</h2><div class="buttons">${actions}</div></div>${children}
   </section>`;
 }
 
 /** `tone`: good, busy, bad or idle. The word says it, too: not everybody tells colours apart. */
 export const Badge = ({ tone, children }) => html`<span class="badge ${tone}">${children}</span>`;
 
-/** A bar, red when nearly full unless it `isProgress`. A `limit` below 0 is none. */
-export function Meter({ label, used, limit, show = String, isProgress }) {
+/** A bar that turns red when it is nearly full, unless it `isProgress`. A negative `limit` means no limit. */
+export function Meter({ label, used, limit, show = String, text, isProgress }) {
   const share = limit < 0 ? 0 : Math.min(limit ? used / limit : 0, 1);
-  const text = limit < 0 ? t("{used}, no limit", { used: show(used) }) : `${show(used)} / ${show(limit)}`;
+  text ??= limit < 0 ? t("{used}, no limit", { used: show(used) }) : `${show(used)} / ${show(limit)}`;
   return html`<div class="meter">
     <span>${label}</span><span class="muted">${text}</span>
-    <div class="bar" aria-hidden="true"><div class=${share >= 0.9 && !isProgress && "full"} style=${{ width: `${share * 100}%` }}></div></div>
+    <div class="bar ${limit < 0 ? "unlimited" : ""}" aria-hidden="true"><div class=${share >= 0.9 && !isProgress && "full"} style=${{ width: `${share * 100}%` }}></div></div>
   </div>`;
 }
 
@@ -65,64 +67,65 @@ export function Facts({ facts }) {
   return html`<dl>${given.map(([label, value]) => html`<dt>${label}</dt><dd>${value}</dd>`)}</dl>`;
 }
 
-const ROW_PX = 44; // as in page.css
-const WHOLE_UP_TO = 60; // rows; of a longer table only those in sight are drawn
-const BEYOND = 6; // rows above and below those
-
-/** `columns`: {title, cell(row), class} each; falsy ones are left out. The class "wide" is hidden on a phone. */
-export function Table({ label, columns, rows, empty }) {
-  const box = useRef();
-  const [top, setTop] = useState(0);
-  const isLong = rows.length > WHOLE_UP_TO;
-  const scrolled = () => setTop(Math.floor((box.current?.scrollTop ?? 0) / ROW_PX));
-  useLayoutEffect(scrolled, [rows.length]);
-  if (!rows.length) return html`<p class="empty">${empty}</p>`;
-  const shown = columns.filter(Boolean);
-  const count = isLong ? Math.ceil(innerHeight / ROW_PX) + 2 * BEYOND : rows.length;
-  const first = Math.max(Math.min(top - BEYOND, rows.length - count), 0);
-  const gap = (lines) => lines > 0 && html`<tr aria-hidden="true" style=${{ height: `${lines * ROW_PX}px` }}></tr>`;
-  return html`<div class="table ${isLong ? "long" : ""}" ref=${box} onScroll=${scrolled} tabindex="0" role="group" aria-label=${label}>
-    <table aria-rowcount=${rows.length + 1}>
-      <thead><tr aria-rowindex="1">${shown.map((one) => html`<th class=${one.class}>${one.title}</th>`)}</tr></thead>
-      <tbody>
-        ${gap(first)}
-        ${rows.slice(first, first + count).map((row, at) => html`<tr key=${row.id ?? first + at} aria-rowindex=${first + at + 2}>
-          ${shown.map((one) => html`<td class=${one.class}>${one.cell(row)}</td>`)}
-        </tr>`)}
-        ${gap(rows.length - first - count)}
-      </tbody>
-    </table>
+/** The placeholder of an empty list. `action` is a button or a link that adds the first item. */
+export function Empty({ icon, title, text, action, compact }) {
+  return html`<div class="empty ${compact ? "compact" : ""}">
+    ${icon && !compact && html`<${Icon} name=${icon} />`}<b>${title}</b>${text && html`<p>${text}</p>`}${action}
   </div>`;
 }
 
-/** The column of a row's buttons: `of(row)` gives [label, run] each, or something falsy. */
-export function buttonsColumn(of) {
-  const button = ([label, run]) => html`<button key=${label} onClick=${run}>${label}</button>`;
-  return {
-    title: html`<span class="unseen">${t("Actions")}</span>`,
-    class: "actions",
-    cell: (row) => of(row).filter(Boolean).map(button),
-  };
+/** A command or an address with a button that copies it. */
+export function Copyable({ text }) {
+  const code = useRef();
+  async function copy() {
+    getSelection().selectAllChildren(code.current);
+    try {
+      await navigator.clipboard.writeText(text);
+      toast(t("Copied."));
+    } catch {
+      toast(t("The text is selected. Copy it with the keyboard.")); // Browsers offer the clipboard only to secure sites.
+    }
+  }
+  return html`<div class="copyable">
+    <code ref=${code}>${text}</code>
+    <button type="button" class="plain" aria-label=${t("Copy")} title=${t("Copy")} onClick=${copy}><${Icon} name="copy" /></button>
+  </div>`;
 }
 
-/** `items`: [label, run] each. */
-export function Menu({ label, items }) {
+/** `items` holds [label, run, CSS class] for each entry, or is a function that returns them. An `icon` hides the label. */
+export function Menu({ label, icon, items }) {
   const menu = useRef();
-  const close = () => menu.current?.removeAttribute("open");
+  const [isOpen, setOpen] = useState(false);
+  const close = () => setOpen(false);
+  // The list has a fixed position, because a scrolling table would clip it.
+  function place() {
+    if (!menu.current?.open) return;
+    const [anchor, list] = [menu.current.getBoundingClientRect(), menu.current.lastElementChild];
+    const top = anchor.bottom + list.offsetHeight < innerHeight ? anchor.bottom + 2 : anchor.top - list.offsetHeight - 2;
+    Object.assign(list.style, { top: `${Math.max(top, 4)}px`, left: `${Math.max(anchor.right - list.offsetWidth, 4)}px` });
+  }
+  useLayoutEffect(place);
   useEffect(() => {
-    const outside = (event) => menu.current?.contains(event.target) || close();
-    addEventListener("pointerdown", outside);
-    addEventListener("focusin", outside);
-    return () => ["pointerdown", "focusin"].forEach((name) => removeEventListener(name, outside));
-  }, []);
+    if (!isOpen) return;
+    const listening = new AbortController();
+    const options = { capture: true, signal: listening.signal };
+    for (const name of ["pointerdown", "focusin"]) addEventListener(name, (event) => menu.current?.contains(event.target) || close(), options);
+    for (const name of ["scroll", "resize"]) addEventListener(name, place, options);
+    return () => listening.abort();
+  }, [isOpen]);
+  function toggle(event) {
+    event.preventDefault();
+    setOpen(!isOpen);
+  }
   function leave() {
     close();
     menu.current.firstElementChild.focus();
   }
-  if (!items.length) return null;
-  return html`<details class="menu" ref=${menu} onKeyDown=${(event) => event.key === "Escape" && leave()}>
-    <summary>${label}</summary>
-    <div>${items.map(([text, run]) => html`<button key=${text} onClick=${() => (leave(), run())}>${text}</button>`)}</div>
+  const entries = Array.isArray(items) ? items : isOpen && items();
+  if (entries && !entries.length) return null;
+  return html`<details class="menu" open=${isOpen} ref=${menu} onKeyDown=${(event) => event.key === "Escape" && leave()}>
+    <summary class=${icon && "plain"} aria-label=${icon && label} onClick=${toggle}>${icon ? html`<${Icon} name=${icon} />` : label}</summary>
+    <div>${entries && entries.map(([text, run, tone]) => html`<button key=${text} class=${tone} onClick=${() => (leave(), run())}>${text}</button>`)}</div>
   </details>`;
 }
 

@@ -14,9 +14,13 @@ const LABELS = {
 };
 const labelOf = (operation) => LABELS[operation.kind](operation.subject);
 
-/** Starts an operation and returns when it is recorded. A toast reports its end if the tab is still open. */
+/** Starts an operation and returns when it is recorded. */
 export async function startOperation(kind, body, success) {
-  const { operation } = await nova0.post(`/operations/${kind}`, body);
+  reportEnd((await nova0.post(`/operations/${kind}`, body)).operation, success);
+}
+
+/** Shows a toast when the operation ends, if the tab is still open. */
+export function reportEnd(operation, success) {
   attempt(async () => {
     const { status, error, results } = await operationEnded(operation.id);
     const reasons = results.filter((one) => one.error).map((one) => `${one.name}: ${one.error}`);
@@ -32,7 +36,7 @@ export function useOperations(...kinds) {
 }
 
 export function Operations({ of }) {
-  return of.map((one) => html`<div class="card" key=${one.id}>
+  return of.map((one) => html`<div class="operation" key=${one.id}>
     <${Meter} label=${labelOf(one)} used=${one.done} limit=${one.total} isProgress />
     <div class="heading">
       <small>${one.stage}</small>

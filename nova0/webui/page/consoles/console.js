@@ -4,6 +4,7 @@ import { ask, attempt } from "../dialog.js";
 import { t } from "../language.js";
 import { holding } from "../live.js";
 import { html, stored, useEffect, useRef, useState } from "../view.js";
+import { Empty } from "../widgets.js";
 import { LAYOUTS } from "./layouts.js";
 
 const WITH_CONSOLES = ["ACTIVE", "PAUSED", "RESCUE", "VERIFY_RESIZE", "REBOOT", "PASSWORD"];
@@ -52,7 +53,7 @@ export function Console({ server, kind }) {
       opened.current = null;
     };
   }, [runs, round]);
-  if (!runs) return html`<p class="empty">${t("The console opens when the server is running.")}</p>`;
+  if (!runs) return html`<${Empty} icon="terminal" title=${t("The console opens when the server is running.")} />`;
 
   const isOpen = phase === "connected";
   const then = (work) => attempt(async () => {
@@ -92,6 +93,6 @@ export function Console({ server, kind }) {
       </div>
     </div>
     <div class="display" ref=${display} role="application" aria-label=${kind === "screen" ? t("VNC console") : t("Serial console")} onKeyDownCapture=${leave}></div>
-    <small>${t("Most images have no password. To set one for root, choose More → Set a password.")}</small>
+    <small>${kind === "serial" && t("If the screen is empty, press Enter.")} ${t("Most images have no password. To set one for root, choose More → Set a password.")}</small>
   </div>`;
 }

@@ -1,11 +1,14 @@
 import { address, image, may, nova0, refusal, session, unanswered, unlessGone } from "../api.js";
 import { ask, attempt, toast } from "../dialog.js";
-import { bytes, byName, nameOf, time } from "../format.js";
+import { bytes, byName, nameOf } from "../format.js";
 import { t } from "../language.js";
 import { holding, useData } from "../live.js";
+import { statusBadge } from "../statuses.js";
+import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html, Shared, useRef, useState } from "../view.js";
-import { Badge, buttonsColumn, loaded, Meter, Screen, Table } from "../widgets.js";
-import { useOperations } from "../workflows.js";
+import { Badge, loaded, Meter, Screen } from "../widgets.js";
+import { reportEnd, useOperations } from "../workflows.js";
+import { listDistributions, startDownload } from "./launch/distributions.js";
 import { isDisk, isOwn, marked } from "./server/choices.js";
 
 const SAME = {
@@ -79,6 +82,17 @@ async function addByAddress() {
   });
 }
 
+function addDistribution(distributions, images) {
+  const releases = distributions.flatMap((distribution) => distribution.versions.map((version) => ({ distribution, version })));
+  ask({
+    title: t("Add a distribution"),
+    text: t("The controller downloads the official cloud image and verifies its checksum."),
+    fields: [{ name: "release", label: t("Distribution"), options: releases.map(({ distribution, version }, at) => [at, `${distribution.title} ${version}`]) }],
+    confirm: t("Download"),
+    run: ({ release }) => startDownload(releases[release], images).then(({ operation }) => reportEnd(operation, t("{name} was downloaded.", { name: operation.subject }))),
+  });
+}
+
 function Drop() {
   const input = useRef();
   const [isOver, setOver] = useState(false);
@@ -95,7 +109,7 @@ function Drop() {
       ${t("Drop a disk image or an ISO here, or")} <button onClick=${() => input.current.click()}>${t("Choose a file")}</button>
       <input type="file" multiple hidden ref=${input} onChange=${picked} />
     </div>
-    ${uploads.use().map((one) => html`<div class="card" key=${one.id}>
+    ${uploads.use().map((one) => html`<div class="operation" key=${one.id}>
       <${Meter} label=${one.name} used=${one.sent} limit=${one.size} show=${bytes} isProgress />
       <div class="buttons"><button onClick=${() => one.request.abort()}>${t("Cancel")}</button></div>
     </div>`)}`;
@@ -103,7 +117,7 @@ function Drop() {
 
 /** Shows the running imports, whichever client started them. */
 function Imports() {
-  return useOperations("import-image").map((one) => html`<div class="card" key=${one.id}>
+  return useOperations("import-image").map((one) => html`<div class="operation" key=${one.id}>
     ${one.total ? html`<${Meter} label=${one.subject} used=${one.done} limit=${one.total} show=${bytes} isProgress />` : html`<p>${one.subject}: ${bytes(one.done)}</p>`}
     <div class="buttons"><button onClick=${attempt(() => nova0.post(`/operations/${one.id}/cancel`))}>${t("Cancel")}</button></div>
   </div>`);
@@ -138,25 +152,27 @@ async function whyFailed(one) {
 export default function Images() {
   const state = useData(["images"], async () => byName((await image.list("/images", "images", { limit: 1000 })).filter(isDisk)));
   const failed = (one) => one.status === "queued" && one.os_glance_failed_import;
-  const tone = (one) => (failed(one) ? "bad" : ({ active: "good", saving: "busy", importing: "busy" }[one.status] ?? "idle"));
+  const distributions = useData([], listDistributions).data ?? [];
   const mayChange = (one) => may("admin") || isOwn(one);
   const columns = [
-    { title: t("Name"), cell: marked },
-    { title: t("Status"), cell: (one) => html`<${Badge} tone=${tone(one)}>${failed(one) ? t("failed") : one.status}<//>` },
+    { title: t("Name"), class: "main", cell: marked },
+    { title: t("Status"), cell: (one) => (failed(one) ? html`<${Badge} tone="bad">${t("failed")}<//>` : statusBadge(one)) },
     { title: t("Format"), class: "wide", cell: (one) => one.disk_format },
-    { title: t("Size"), class: "wide", cell: (one) => bytes(one.size) },
+    { title: t("Size"), class: "wide", cell: (one) => bytes(one.size), order: (one) => one.size },
     { title: t("Visibility"), class: "wide", cell: (one) => one.visibility },
-    { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
+    timeColumn(t("Created"), (one) => one.created_at),
     may("member") && buttonsColumn((one) => [
       one.status === "active" && [one.disk_format === "iso" ? t("Install") : t("Launch"), () => (location.hash = `#/launch/${one.id}`)],
       mayChange(one) && failed(one) && [t("Why?"), attempt(() => whyFailed(one))],
       mayChange(one) && [t("Edit"), () => edit(one)],
-      mayChange(one) && [t("Delete"), () => remove(one)],
+      mayChange(one) && [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
-  const actions = may("member") && html`<button onClick=${attempt(addByAddress)}>${t("Import from URL")}</button>`;
+  const actions = may("member") && html`<button onClick=${attempt(addByAddress)}>${t("Import from URL")}</button>
+    ${distributions.length > 0 && html`<button class="primary" onClick=${() => addDistribution(distributions, state.data ?? [])}>${t("Add a distribution")}</button>`}`;
+  const empty = { icon: "images", title: t("No images yet."), text: t("An image is the disk that a new server starts from. Add a distribution, or upload a file.") };
   return html`<${Screen} title=${t("Images")} actions=${actions} same=${SAME}>
     ${may("member") && html`<${Drop} /><${Imports} />`}
-    ${loaded(state, (rows) => html`<${Table} label=${t("Images")} columns=${columns} rows=${rows} empty=${t("No images yet.")} />`)}
+    ${loaded(state, (rows) => html`<${Table} label=${t("Images")} columns=${columns} rows=${rows} empty=${empty} />`)}
   <//>`;
 }

@@ -1,25 +1,28 @@
 import { compute, may, send } from "../api.js";
-import { ask } from "../dialog.js";
+import { ask, FieldError } from "../dialog.js";
 import { t } from "../language.js";
 import { useData } from "../live.js";
+import { buttonsColumn, Table } from "../table.js";
 import { html } from "../view.js";
-import { buttonsColumn, download, loaded, Screen, Table } from "../widgets.js";
+import { download, loaded, Screen } from "../widgets.js";
 
 const SAME = {
   openstack: ["openstack keypair list", "# openstack keypair create --public-key ~/.ssh/id_ed25519.pub NAME"],
   python: ["for key in cloud.compute.keypairs():", "    print(key.name, key.fingerprint)"],
 };
 
-function add() {
+/** Asks for a public key, and calls `imported` with its name. */
+export function importKey(imported) {
   ask({
     title: t("Import a public key"),
     fields: [
       { name: "name", label: t("Name") },
       { name: "public_key", label: t("Public key"), type: "textarea", hint: t("Paste the contents of a file such as ~/.ssh/id_ed25519.pub.") },
     ],
-    run({ name, public_key }) {
-      if (public_key.includes("PRIVATE KEY")) throw new Error(t("This is a private key, so it was not uploaded. Use the public key from the .pub file."));
-      return compute.post("/os-keypairs", { keypair: { name, public_key: public_key.trim() } });
+    async run({ name, public_key }) {
+      if (public_key.includes("PRIVATE KEY")) throw new FieldError("public_key", t("This is a private key, so it was not uploaded. Use the public key from the .pub file."));
+      await compute.post("/os-keypairs", { keypair: { name, public_key: public_key.trim() } });
+      imported?.(name);
     },
   });
 }
@@ -50,12 +53,13 @@ function remove({ name }) {
 export default function Keys() {
   const state = useData(["keypairs"], async () => (await compute.list("/os-keypairs", "keypairs")).map((one) => one.keypair));
   const columns = [
-    { title: t("Name"), cell: (one) => one.name },
+    { title: t("Name"), class: "main", cell: (one) => one.name },
     { title: t("Fingerprint"), class: "wide", cell: (one) => html`<code>${one.fingerprint}</code>` },
-    may("member") && buttonsColumn((one) => [[t("Delete"), () => remove(one)]]),
+    may("member") && buttonsColumn((one) => [[t("Delete"), () => remove(one), "destructive"]]),
   ];
-  const actions = may("member") && html`<button onClick=${make}>${t("Create a key pair")}</button><button class="primary" onClick=${add}>${t("Import a public key")}</button>`;
-  return html`<${Screen} title=${t("Keys")} actions=${actions} same=${SAME}>
-    ${loaded(state, (rows) => html`<${Table} label=${t("Keys")} columns=${columns} rows=${rows} empty=${t("No keys yet.")} />`)}
+  const actions = may("member") && html`<button onClick=${make}>${t("Create a key pair")}</button><button class="primary" onClick=${() => importKey()}>${t("Import a public key")}</button>`;
+  const empty = { icon: "keys", title: t("No keys yet."), text: t("A new server accepts SSH logins with the key that you choose for it. Import your public key, or create a key pair.") };
+  return html`<${Screen} title=${t("SSH keys")} actions=${actions} same=${SAME}>
+    ${loaded(state, (rows) => html`<${Table} label=${t("SSH keys")} columns=${columns} rows=${rows} empty=${empty} />`)}
   <//>`;
 }

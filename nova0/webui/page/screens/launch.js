@@ -1,74 +1,114 @@
-// One form whose defaults give a server: they are those of `nova0 launch`.
-import { compute, may, network, nova0 } from "../api.js";
-import { Field, useSubmit } from "../dialog.js";
-import { EXPIRES_AT, expiry, flavorSize, nameOf, quoted } from "../format.js";
+// The form that launches a server. Its defaults alone give a working one.
+import { may, nova0 } from "../api.js";
+import { Field, toast, useSubmit } from "../dialog.js";
+import { bytes, flavorSize, gib, mib, nameOf } from "../format.js";
+import { Icon } from "../icons.js";
 import { t } from "../language.js";
-import { servers, useData } from "../live.js";
-import { html, useState } from "../view.js";
-import { Card, loaded, Screen } from "../widgets.js";
-import { bootableImages, imageOptions, isOwn, marked } from "./server/choices.js";
+import { holding, servers, useData } from "../live.js";
+import { html, route, useState } from "../view.js";
+import { Card, Empty, Facts, loaded, Meter, Screen } from "../widgets.js";
+import { importKey } from "./keys.js";
+import { imageOf } from "./launch/distributions.js";
+import { commands, CUSTOM, fits, isIso, launch, minDisk, readChoices, releaseOf, withDefaults } from "./launch/request.js";
+import { marked, sizeFields } from "./server/choices.js";
+import { LanIsMissing } from "./server/connect.js";
 
-async function choices(imageId) {
-  const [images, flavors, networks, { keypairs }] = await Promise.all([
-    bootableImages(imageId),
-    compute.list("/flavors/detail", "flavors"),
-    network.list("/networks", "networks"),
-    compute.get("/os-keypairs"),
-  ]);
-  return {
-    images,
-    flavors: flavors.toSorted((a, b) => a.ram - b.ram || a.disk - b.disk || a.vcpus - b.vcpus),
-    networks: networks.filter((one) => isOwn(one) || one.shared || (!may("admin") && !one["router:external"])),
-    keys: keypairs.map((one) => one.keypair.name),
-  };
+/** A radio button or a checkbox in the form of a tile. */
+function Tile({ type = "radio", mark, title, text, ...input }) {
+  return html`<label class="tile">
+    <input type=${type} ...${input} />${mark}<span><b>${title}</b><small>${text}</small></span>
+  </label>`;
 }
 
-const neededGib = (image) => (image.disk_format === "iso" ? 1 : Math.ceil((image.virtual_size ?? 0) / 1024 ** 3));
-const leastGib = (image) => Math.max(image.min_disk, neededGib(image));
-const fits = (flavor, image, onVolume) =>
-  flavor.ram >= image.min_ram && ((onVolume && image.disk_format !== "iso") || flavor.disk >= leastGib(image) || (!flavor.disk && image.disk_format !== "iso"));
+const Section = ({ title, children }) => html`<fieldset class="card"><legend>${title}</legend>${children}</fieldset>`;
 
-function freeName(image, all) {
-  const stem = nameOf(image).toLowerCase().match(/[a-z0-9]+/)?.[0] ?? "server";
-  const taken = new Set(all.map((one) => one.name));
-  for (let number = 1; ; number++) if (!taken.has(`${stem}-${number}`)) return `${stem}-${number}`;
+function Images({ data, values: { image, release }, choose }) {
+  function distributionTile(distribution) {
+    const isChosen = release?.distribution.name === distribution.name;
+    const version = isChosen ? release.version : distribution.versions[0];
+    const state = imageOf({ distribution, version }, data.images) ? t("downloaded") : `↓ ${distribution.size_mb} MB`;
+    return html`<${Tile} key=${distribution.name} name="image" checked=${isChosen} title=${distribution.title} text=${`${version} · ${state}`}
+      mark=${html`<span class="mark ${distribution.name}" aria-hidden="true">${distribution.title[0]}</span>`}
+      onChange=${() => choose({ distribution: distribution.name, version: null, image: null })} />`;
+  }
+  const others = data.images.filter((one) => !releaseOf(one, data.distributions));
+  const imageTile = (one) => html`<${Tile} key=${one.id} name="image" value=${one.id} checked=${!release && one.id === image?.id} title=${marked(one)}
+    text=${[isIso(one) ? t("Installer ISO") : one.instance_uuid && t("Snapshot"), bytes(one.size)].filter(Boolean).join(" · ")}
+    mark=${html`<span class="mark"><${Icon} name="images" /></span>`} onChange=${() => choose({ image: one.id })} />`;
+  return html`<${Section} title=${t("Image")}>
+    ${data.distributions.length > 0 && html`<div class="tiles">${data.distributions.map(distributionTile)}</div>`}
+    ${release && html`<${Field} label=${t("Version")} value=${release.version} options=${release.distribution.versions.map((one) => [one, one])}
+      hint=${!image && t("This image is downloaded when you launch. Keep the tab open until the server appears.")}
+      onChange=${(event) => choose({ distribution: release.distribution.name, version: event.target.value, image: null })} />`}
+    ${others.length > 0 && html`<h3>${t("Images in this cloud")}</h3><div class="tiles scrolling">${others.map(imageTile)}</div>`}
+    ${isIso(image) && html`<small>${t("The server starts with an empty disk and this ISO in its CD drive. Run the installer in the VNC console.")}</small>`}
+  <//>`;
 }
 
-/** What the user chose, and for the rest the defaults. No stranger's image or network is ever a default. */
-function filled({ images, flavors, networks, keys }, chosen, all) {
-  const trusted = images.filter((one) => isOwn(one) || one.visibility === "public");
-  const usual = trusted.find((one) => one.disk_format !== "iso" && !one.instance_uuid) ?? trusted[0];
-  const image = chosen.image ? images.find((one) => one.id === chosen.image) : usual;
-  const fitting = image ? flavors.filter((one) => fits(one, image, chosen.onVolume)) : flavors;
-  const own = networks.filter((one) => isOwn(one) && !one["router:external"]);
-  const roomy = image?.disk_format === "iso" && fitting.find((one) => one.ram >= 2048 && one.disk >= 10); // for an installer
-  return {
-    image,
-    flavor: fitting.find((one) => one.id === chosen.flavor) ?? (roomy || fitting[0]),
-    name: chosen.name || (image ? freeName(image, all) : ""),
-    networkId: chosen.network ?? (own.find((one) => one.name === "private") ?? own[0])?.id ?? "auto",
-    rootGib: chosen.onVolume && image && image.disk_format !== "iso" ? (chosen.rootGib ?? Math.max(10, leastGib(image))) : null,
-    key: chosen.key ?? (keys.includes("nova0") ? "nova0" : (keys[0] ?? "")),
-  };
+function Size({ data, values: { flavor, size, needs, rootGib }, choose, errors }) {
+  const tile = (one) => html`<${Tile} key=${one.id} name="flavor" checked=${one.id === flavor?.id} disabled=${!fits(one, needs, rootGib !== null)}
+    title=${`${one.vcpus} vCPU · ${mib(one.ram)}`} text=${t("{disk} disk · {name}", { disk: gib(one.disk), name: one.name })} onChange=${() => choose({ flavor: one.id })} />`;
+  const fields = sizeFields({}, { ram: Math.max(needs.min_ram, 1), disk: Math.max(rootGib === null ? minDisk(needs) : 1, 1) });
+  return html`<${Section} title=${t("Size")}>
+    <div class="tiles scrolling">
+      ${data.flavors.map(tile)}
+      <${Tile} name="flavor" checked=${!flavor} title=${t("Custom")} text=${t("Choose each value")}
+        onChange=${() => choose({ flavor: CUSTOM, vcpus: size.vcpus, ram: size.ram, disk: size.disk })} />
+    </div>
+    ${!flavor && html`<div class="fields">
+      ${fields.map((one) => html`<${Field} ...${one} errors=${errors} value=${size[one.name]} onInput=${(event) => choose({ [one.name]: event.target.value })} />`)}
+    </div>`}
+  <//>`;
 }
 
-const rootVolume = (imageId, gib) => ({ boot_index: 0, source_type: "image", uuid: imageId, destination_type: "volume", volume_size: Number(gib) });
+function Network({ data, values: { lan, networkId }, choose, errors }) {
+  const networks = [...data.networks.map((one) => [one.id, marked(one)]), ["auto", t("Select or create automatically")], ["none", t("None")]];
+  const mark = (name) => html`<span class="mark"><${Icon} name=${name} /></span>`;
+  return html`<${Section} title=${t("Network")}>
+    <div class="tiles pairs">
+      <${Tile} name="lan" checked=${!lan} mark=${mark("networks")} title=${t("Private")} text=${t("Reachable through nova0 and exposed ports")} onChange=${() => choose({ lan: false })} />
+      <${Tile} name="lan" checked=${Boolean(lan)} disabled=${!data.lan} mark=${mark("external")} title=${t("LAN")}
+        text=${t("Open to every machine on the LAN")} onChange=${() => choose({ lan: true })} />
+    </div>
+    ${!data.lan && html`<small><${LanIsMissing} /></small>`}
+    ${!lan?.dhcp && html`<${Field} name="network" label=${t("Private network")} errors=${errors} value=${networkId} options=${networks}
+      onChange=${(event) => choose({ network: event.target.value })} />`}
+  <//>`;
+}
 
-function sameAs({ image, flavor, name, networkId, key, rootGib }) {
-  const [imageId, flavorId, isNamed] = [image?.id ?? "IMAGE", quoted(flavor?.id ?? "FLAVOR"), networkId.length > 4];
-  const nic = isNamed ? `--network ${networkId}` : `--nic ${networkId}`;
-  const text = JSON.stringify;
-  return {
-    openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${flavorId} ${nic}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
-    nova0: rootGib ? ["# For nova0 launch, use a flavor with nova0:root_on_volume=true"] : [`nova0 launch --flavor ${flavorId} --key ${quoted(key || "none")} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
-    python: [
-      "cloud.compute.create_server(",
-      `    name=${text(name)}, flavor_id=${text(flavor?.id ?? "FLAVOR")},${key && ` key_name=${text(key)},`}`,
-      rootGib ? `    block_device_mapping=[${text(rootVolume(imageId, rootGib))}],` : `    image_id="${imageId}",`,
-      `    networks=${isNamed ? `[{"uuid": "${networkId}"}]` : text(networkId)},`,
-      ")",
-    ],
-  };
+function Key({ data, values: { key }, choose }) {
+  return html`<${Section} title=${t("SSH key")}>
+    <div class="fields">
+      <${Field} label=${t("Key")} value=${key} optional options=${[...data.keys.map((one) => [one, one]), ["", t("None")]]} onChange=${(event) => choose({ key: event.target.value })} />
+      <div class="buttons"><button type="button" onClick=${() => importKey((name) => choose({ key: name }))}>${t("Import a public key")}</button></div>
+    </div>
+    ${!key && html`<small>${t("Without a key, you can log in only at the console.")}</small>`}
+  <//>`;
+}
+
+function Volumes({ data, values: { volumeIds }, choose }) {
+  const toggle = ({ id }) => choose({ volumeIds: volumeIds.includes(id) ? volumeIds.filter((one) => one !== id) : [...volumeIds, id] });
+  return html`<${Section} title=${t("Volumes")}>
+    ${data.volumes.length > 0 && html`<div class="tiles scrolling">${data.volumes.map((one) => html`<${Tile} key=${one.id} type="checkbox" checked=${volumeIds.includes(one.id)}
+      mark=${html`<span class="mark"><${Icon} name="volumes" /></span>`} title=${nameOf(one)} text=${gib(one.size)} onChange=${() => toggle(one)} />`)}</div>`}
+    <${Field} name="volumeGib" label=${t("New volume (GiB)")} type="number" min="1" optional hint=${t("The volume is kept when the server is deleted.")} />
+  <//>`;
+}
+
+function Options({ values: { image, needs, rootGib }, choose, errors }) {
+  return html`<${Section} title=${t("User data")}>
+    <${Field} name="user_data" label=${t("Script or cloud-config")} type="textarea" rows="4" placeholder="#cloud-config" optional errors=${errors} hint=${t("cloud-init runs this on the first boot.")} />
+    <details>
+      <summary>${t("More options")}</summary>
+      ${!isIso(image) && html`<${Field} name="onVolume" label=${t("Root disk on a volume")} type="checkbox" checked=${rootGib !== null}
+        onChange=${(event) => choose({ onVolume: event.target.checked })} hint=${t("The volume is kept when the server is deleted.")} />`}
+      ${rootGib !== null && html`<${Field} name="rootGib" label=${t("Size (GiB)")} type="number" min=${Math.max(1, minDisk(needs))} value=${rootGib}
+        onInput=${(event) => choose({ rootGib: event.target.value })} />`}
+      <${Field} name="count" label=${t("Count")} type="number" min="1" initial="1" errors=${errors} />
+      <${Field} name="hours" label=${t("Expires after (hours)")} type="number" min="0.1" max="100000" step="any" optional
+        hint=${t("An expired server is stopped, and deleted later.")} />
+    </details>
+  <//>`;
 }
 
 /** Why a host would be chosen: the scheduler is asked, and nothing is claimed. */
@@ -81,7 +121,7 @@ function Explanation({ image, flavor }) {
       ${order.length ? html`<p class="note">${order.length > 1 ? t("{host} has the highest sum of weights.", order[0]) : t("{host} is the only host that fits.", order[0])}</p>`
         : html`<p class="problem">${t("No host meets the requirements.")}</p>`}
       <ul class="lines">
-        ${order.slice(0, 5).map((one) => html`<li><b>${one.host}</b><span>${one.sum.toFixed(2)}</span><small>${reasons(one)}</small></li>`)}
+        ${order.slice(0, 5).map((one) => html`<li><b>${one.host}</b><span>${one.sum.toFixed(2)}</span>${reasons(one) && html`<small>${reasons(one)}</small>`}</li>`)}
         ${filters.filter((one) => one.removed.length).map((one) => html`<li>
           <span>${t("{name} excludes {hosts}", { name: one.name, hosts: one.removed.slice(0, 10).join(", ") })}</span><small>${one.lack}</small>
         </li>`)}
@@ -89,61 +129,55 @@ function Explanation({ image, flavor }) {
   <//>`;
 }
 
-const base64 = (text) => btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
-
-function Form({ data, chosen, choose, values: { image, flavor, name, networkId, key, rootGib } }) {
-  const { submit, busy, problem } = useSubmit(async ({ count, hours, user_data }) => {
-    const server = { name, imageRef: image.id, flavorRef: flavor.id, networks: networkId.length > 4 ? [{ uuid: networkId }] : networkId };
-    if (rootGib !== null) Object.assign(server, { imageRef: "", block_device_mapping_v2: [rootVolume(image.id, rootGib)] });
-    if (key) server.key_name = key;
-    if (user_data) server.user_data = base64(user_data);
-    if (count > 1) server.min_count = server.max_count = Number(count);
-    if (hours) server.metadata = { [EXPIRES_AT]: expiry(new Date(Date.now() + hours * 3600e3)) };
-    const { id } = (await compute.post("/servers", { server })).server;
-    location.hash = count > 1 ? "#/servers" : `#/servers/${id}/${image.disk_format === "iso" ? "screen" : "history"}`;
+function Form({ data, values, choose, typedName }) {
+  const { image, release, flavor, size, name, lan, key } = values;
+  const [progress, setProgress] = useState();
+  const { submit, busy, errors, problem } = useSubmit(async (form) => {
+    if (!image && !release) throw new Error(t("Choose an image."));
+    const isOnForm = () => route.value[0] === "launch";
+    try {
+      const ids = await holding(() => launch(data, values, form, setProgress));
+      if (isOnForm()) location.hash = ids.length > 1 ? "#/servers" : `#/servers/${ids[0]}/${isIso(image) ? "screen" : ""}`;
+    } catch (error) {
+      if (!isOnForm()) toast(`${name}: ${error.message}`, true);
+      throw error;
+    } finally {
+      setProgress();
+    }
   });
-  const choice = (field, label, value, options, more) =>
-    html`<${Field} label=${label} value=${value} options=${options} onChange=${(event) => choose(field, event.target.value)} ...${more} />`;
-  const networks = data.networks.map((one) => [one.id, marked(one)]);
-  return html`<form class="card" onSubmit=${submit}>
-    <${Field} label=${t("Name")} placeholder=${name} value=${chosen.name ?? ""} onInput=${(event) => choose("name", event.target.value)} optional />
-    ${choice("image", t("Image"), image?.id ?? "", imageOptions(data.images), {
-      hint: image?.disk_format === "iso" && t("The server starts with an empty disk and this ISO in its CD drive. Run the installer in the VNC console."),
-    })}
-    ${choice("flavor", t("Flavor"), flavor?.id ?? "", data.flavors.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, image && !fits(one, image, chosen.onVolume)]))}
-    ${choice("network", t("Network"), networkId, [...networks, ["auto", t("Select or create automatically")], ["none", t("None")]])}
-    ${choice("key", t("Key"), key, [...data.keys.map((one) => [one, one]), ["", t("None")]], {
-      optional: true,
-      hint: !data.keys.length && html`<a href="#/keys">${t("You need a key pair to connect with SSH.")}</a>`,
-    })}
-    <details>
-      <summary>${t("More")}</summary>
-      ${image && image.disk_format !== "iso" && html`<${Field} name="onVolume" label=${t("Root disk on a volume")} type="checkbox" checked=${Boolean(chosen.onVolume)}
-        onChange=${(event) => choose("onVolume", event.target.checked)} hint=${t("The volume is kept when the server is deleted.")} />`}
-      ${rootGib !== null && html`<${Field} name="rootGib" label=${t("Size (GiB)")} type="number" min=${Math.max(1, leastGib(image))} value=${rootGib}
-        onInput=${(event) => choose("rootGib", event.target.value)} />`}
-      <${Field} name="count" label=${t("Count")} type="number" min="1" initial="1" />
-      <${Field} name="hours" label=${t("Expires after (hours)")} type="number" min="0.1" max="100000" step="any" optional
-        hint=${t("An expired server is stopped, and deleted later.")} />
-      <${Field} name="user_data" label=${t("User data (cloud-init)")} type="textarea" optional />
-    </details>
-    ${problem}<button class="primary" aria-busy=${busy}>${t("Launch")}</button>
+  const shared = { data, values, choose, errors };
+  const facts = [
+    [t("Image"), release ? `${release.distribution.title} ${release.version}` : image && marked(image)],
+    [t("Size"), flavorSize(size)],
+    [t("Network"), lan ? t("LAN") : t("Private")],
+    [t("SSH key"), key || t("None")],
+  ];
+  return html`<form class="launch" onSubmit=${submit} onInvalidCapture=${(event) => event.target.closest("details")?.setAttribute("open", "")}>
+    <div>${[Images, Size, Network, Key, Volumes, Options].map((Part) => html`<${Part} ...${shared} />`)}</div>
+    <aside aria-label=${t("Summary")}>
+      <${Card} title=${t("Summary")}>
+        <${Field} name="name" label=${t("Name")} placeholder=${name} value=${typedName ?? ""} maxlength="255" optional errors=${errors} onInput=${(event) => choose({ name: event.target.value })} />
+        <${Facts} facts=${facts} />
+        ${progress && html`<${Meter} label=${t("Downloading")} used=${progress.done} limit=${progress.total} show=${bytes} isProgress />`}
+        ${problem}<button class="primary large" aria-busy=${busy}>${t("Launch")}</button>
+      <//>
+      ${may("admin") && image && flavor && html`<${Explanation} image=${image} flavor=${flavor} />`}
+    </aside>
   </form>`;
 }
 
 export default function Launch({ words: [imageId] }) {
-  const state = useData(["images", "flavors", "networks", "keypairs"], () => choices(imageId));
+  const state = useData(["images", "flavors", "networks", "keypairs", "volumes"], () => readChoices(imageId));
   const all = servers.use().data ?? [];
   const [chosen, setChosen] = useState({ image: imageId });
-  const choose = (field, value) => setChosen({ ...chosen, [field]: value });
+  const choose = (changes) => setChosen((before) => ({ ...before, ...changes }));
   if (!may("member")) return html`<h1>${t("Launch a server")}</h1><p class="note">${t("You have read-only access to this project. Ask an administrator for the member role.")}</p>`;
   return loaded(state, (data) => {
-    const values = filled(data, chosen, all);
-    return html`<${Screen} title=${t("Launch a server")} same=${sameAs(values)}>
-      ${data.images.length ? html`<div class="cards halves">
-        <${Form} data=${data} chosen=${chosen} choose=${choose} values=${values} />
-        ${may("admin") && values.image && values.flavor && html`<${Explanation} ...${values} />`}
-      </div>` : html`<p class="empty"><a href="#/images">${t("There are no images yet. Add an image first.")}</a></p>`}
+    const values = withDefaults(data, chosen, all);
+    return html`<${Screen} title=${t("Launch a server")} same=${commands(values, data.images)}>
+      ${data.images.length || data.distributions.length
+        ? html`<${Form} data=${data} values=${values} choose=${choose} typedName=${chosen.name} />`
+        : html`<${Empty} icon="images" title=${t("No images yet.")} action=${html`<a class="button" href="#/images">${t("Add an image")}</a>`} />`}
     <//>`;
   });
 }

@@ -1,16 +1,18 @@
 import { may, network, session } from "../api.js";
-import { ask } from "../dialog.js";
+import { ask, confirmDelete } from "../dialog.js";
 import { byName, nameOf, options } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
+import { buttonsColumn, Table } from "../table.js";
 import { html } from "../view.js";
-import { buttonsColumn, Card, loaded, Screen, Table } from "../widgets.js";
+import { Card, loaded, Screen } from "../widgets.js";
+import { groupName, ruleFields, ruleOf, Rules } from "./firewall.js";
 import { isOwn, marked } from "./server/choices.js";
 import { Topology } from "./topology.js";
 
 const SAME = {
   openstack: ["openstack network list", "openstack router list", "openstack security group rule list"],
-  nova0: ["# nova0 net trace SERVER ADDRESS"],
+  nova0: ["nova0 network", "# nova0 network add NAME", "# nova0 net trace SERVER ADDRESS"],
   python: ["for network in cloud.network.networks():", "    print(network.name, network.subnet_ids)"],
 };
 
@@ -29,10 +31,8 @@ async function read() {
   return { networks: byName(seen), subnets, routers: byName(routers), ports, floating, groups: byName(groups) };
 }
 
-const confirmDelete = (title, text, run) => ask({ title, text, confirm: t("Delete"), danger: true, run });
-
 /** Runs `work`; where that fails, what it was to complete is deleted. */
-async function orUndo(path, work) {
+export async function orUndo(path, work) {
   try {
     await work();
   } catch (error) {
@@ -47,7 +47,7 @@ function addNetwork({ subnets }) {
     title: t("Add a network"),
     fields: [
       { name: "name", label: t("Name") },
-      { name: "cidr", label: t("CIDR"), initial: ranges.find((range) => !subnets.some((one) => one.cidr === range)) },
+      { name: "cidr", label: t("Subnet"), initial: ranges.find((range) => !subnets.some((one) => one.cidr === range)) },
     ],
     async run({ name, cidr }) {
       const { id } = (await network.post("/networks", { network: { name } })).network;
@@ -95,15 +95,12 @@ function addRule({ groups }) {
   ask({
     title: t("Add an inbound rule"),
     fields: [
-      { name: "security_group_id", label: t("Security group"), options: options(groups), initial: groups.find((one) => one.name === "default")?.id },
-      { name: "protocol", label: t("Protocol"), options: ["tcp", "udp", "icmp"].map((one) => [one, one]) },
-      { name: "ports", label: t("Ports"), placeholder: "8000-8080", pattern: "\\d+(-\\d+)?", hint: t("Enter a port or a range, or leave this empty for all ports."), optional: true },
-      { name: "remote_ip_prefix", label: t("Source"), initial: "0.0.0.0/0" },
+      { name: "security_group_id", label: t("Security group"), options: groups.map((one) => [one.id, groupName(one)]), initial: groups.find((one) => one.name === "default")?.id },
+      ...ruleFields(),
     ],
-    run({ ports, ...rule }) {
-      const [least, most = least] = ports && rule.protocol !== "icmp" ? ports.split("-").map(Number) : [null];
-      const more = { direction: "ingress", ethertype: rule.remote_ip_prefix.includes(":") ? "IPv6" : "IPv4", port_range_min: least, port_range_max: most };
-      return network.post("/security-group-rules", { security_group_rule: { ...rule, ...more } });
+    run({ security_group_id, ...values }) {
+      const more = { security_group_id, direction: "ingress", ethertype: values.remote_ip_prefix.includes(":") ? "IPv6" : "IPv4" };
+      return network.post("/security-group-rules", { security_group_rule: { ...ruleOf(values), ...more } });
     },
   });
 }
@@ -113,39 +110,30 @@ function Lists({ data }) {
   const button = (label, add) => may("member") && html`<button onClick=${() => add(data)}>${label}</button>`;
   const named = (things, id) => nameOf(things.find((one) => one.id === id) ?? { id });
   const interfacesOf = (router) => ports.filter((one) => one.device_id === router.id && one.device_owner.includes("interface"));
-  const rules = groups.flatMap((group) => group.security_group_rules.filter((one) => one.direction === "ingress"));
-  const range = ({ port_range_min: least, port_range_max: most }) => (least == null ? t("all") : least === most ? least : `${least}-${most}`);
   const networkColumns = [
-    { title: t("Name"), cell: marked },
-    { title: t("CIDR"), cell: ({ id }) => subnets.filter((one) => one.network_id === id).map((one) => one.cidr).join(", ") },
+    { title: t("Name"), cell: (one) => (one["router:external"] ? nameOf(one) : marked(one)) },
+    { title: t("Subnet"), cell: ({ id }) => subnets.filter((one) => one.network_id === id).map((one) => one.cidr).join(", ") },
     may("member") && buttonsColumn((one) => [
-      isOwn(one) && [t("Delete"), () => confirmDelete(t("Delete this network?"), nameOf(one), () => network.delete(`/networks/${one.id}`))],
+      isOwn(one) && [t("Delete"), () => confirmDelete(t("Delete this network?"), nameOf(one), () => network.delete(`/networks/${one.id}`)), "destructive"],
     ]),
   ];
   const routerColumns = [
     { title: t("Name"), cell: nameOf },
     { title: t("Connected networks"), class: "wide", cell: (one) => [one.external_gateway_info, ...interfacesOf(one)].filter(Boolean).map(({ network_id }) => named(networks, network_id)).join(", ") },
-    may("member") && buttonsColumn((one) => [[t("Attach a subnet"), () => join(one, data)], [t("Delete"), () => removeRouter(one, interfacesOf(one))]]),
+    may("member") && buttonsColumn((one) => [[t("Attach a subnet"), () => join(one, data)], [t("Delete"), () => removeRouter(one, interfacesOf(one)), "destructive"]]),
   ];
-  const from = (one) => (one.remote_group_id ? named(groups, one.remote_group_id) : (one.remote_address_group_id ?? one.remote_ip_prefix ?? t("anywhere")));
-  const ruleColumns = [
-    { title: t("Security group"), cell: (one) => named(groups, one.security_group_id) },
-    { title: t("Protocol"), cell: (one) => `${one.protocol ?? t("all")} (${one.ethertype})` },
-    { title: t("Ports"), cell: range },
-    { title: t("Source"), cell: from },
-    may("member") && buttonsColumn((one) => [[t("Delete"), () =>
-      confirmDelete(t("Delete this rule?"), `${one.protocol ?? t("all")}, ${range(one)}, ${from(one)}`, () => network.delete(`/security-group-rules/${one.id}`))]]),
-  ];
-  return html`<div class="cards">
-      <${Card} title=${t("Networks")} actions=${button(t("Add a network"), addNetwork)}>
-        <${Table} label=${t("Networks")} columns=${networkColumns} rows=${networks} empty=${t("None")} />
+  const noNetworks = { title: t("No networks yet."), text: t("Servers on the same network can reach each other.") };
+  const noRouters = { title: t("No routers yet."), text: t("A router connects networks to each other or to the LAN.") };
+  return html`<div class="cards pairs">
+      <${Card} title=${t("Networks")} icon="networks" actions=${button(t("Add a network"), addNetwork)}>
+        <${Table} compact label=${t("Networks")} columns=${networkColumns} rows=${networks} empty=${noNetworks} />
       <//>
-      <${Card} title=${t("Routers")} actions=${button(t("Add a router"), addRouter)}>
-        <${Table} label=${t("Routers")} columns=${routerColumns} rows=${routers} empty=${t("None")} />
+      <${Card} title=${t("Routers")} icon="mesh" actions=${button(t("Add a router"), addRouter)}>
+        <${Table} compact label=${t("Routers")} columns=${routerColumns} rows=${routers} empty=${noRouters} />
       <//>
     </div>
-    <${Card} title=${t("Inbound rules")} actions=${button(t("Add an inbound rule"), addRule)}>
-      <${Table} label=${t("Inbound rules")} columns=${ruleColumns} rows=${rules} empty=${t("No issues.")} />
+    <${Card} title=${t("Firewall")} icon="firewall" actions=${button(t("Add an inbound rule"), addRule)}>
+      <${Rules} groups=${groups} known=${groups} />
     <//>`;
 }
 

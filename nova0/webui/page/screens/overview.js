@@ -1,94 +1,77 @@
-import { compute, may, nova0 } from "../api.js";
-import { gib, mib, time } from "../format.js";
+import { compute, may } from "../api.js";
+import { ago, gib, mib, percent, time } from "../format.js";
 import { t } from "../language.js";
 import { events, servers, useData } from "../live.js";
 import { html } from "../view.js";
-import { Card, loaded, Meter, Screen } from "../widgets.js";
-import { hypervisors } from "./admin/hypervisors.js";
-import { eventLabel } from "./server/action_labels.js";
-import { neverStarted, ServerLink, Status, taskOf } from "./server/status.js";
+import { Card, Empty, loaded, Meter, Screen } from "../widgets.js";
+import { useHosts } from "./admin/host_data.js";
+import { Health } from "./health.js";
+import { EventText } from "./server/action_labels.js";
+import { addressesOf, ServerLink, Status, taskOf } from "./server/status.js";
 
-const MOST = 8; // lines of a card
+const MAX_LINES = 8;
 const SAME = {
   openstack: ["openstack limits show --absolute", "openstack server list --status ERROR"],
   nova0: ["nova0 ps"],
   python: ["print(cloud.compute.get_limits().absolute)"],
 };
 
-function Lines({ items, empty }) {
-  if (!items.length) return html`<p class="muted">${empty}</p>`;
-  return html`<ul class="lines">
-    ${items.slice(0, MOST)}${items.length > MOST && html`<li class="muted">${t("and {count} more", { count: items.length - MOST })}</li>`}
-  </ul>`;
-}
-
+/** Shows the measured use of the hosts that accept servers. */
 function Capacity({ hosts }) {
-  const up = hosts.filter((one) => one.state === "up");
-  const sum = (key) => up.reduce((all, one) => all + one[key], 0);
-  return html`<${Meter} label=${t("vCPUs")} used=${sum("vcpus_used")} limit=${sum("vcpus")} />
-    <${Meter} label=${t("Memory")} used=${sum("memory_mb_used")} limit=${sum("memory_mb")} show=${mib} />
-    <${Meter} label=${t("Disk")} used=${sum("local_gb_used")} limit=${sum("local_gb")} show=${gib} />
-    <a href="#/hosts">${t("Hosts that are up: {up} of {all}", { up: up.length, all: hosts.length })}</a>`;
+  const usable = hosts.filter((one) => one.state === "up" && one.status === "enabled");
+  const measured = usable.filter((one) => one.cpu_percent != null);
+  const sum = (some, value) => some.reduce((total, one) => total + value(one), 0);
+  const [cpus, disk, free] = [sum(measured, (one) => one.cpus), sum(usable, (one) => one.disk_gb), sum(usable, (one) => one.disk_free_gb)];
+  const busy = cpus && sum(measured, (one) => one.cpu_percent * one.cpus) / cpus;
+  const unknown = measured.length ? null : usable.length ? t("measuring…") : t("Unknown");
+  return html`<${Meter} label=${t("CPU")} used=${busy} limit=${100} text=${unknown ?? t("{percent} of {count} CPUs", { percent: percent(busy), count: cpus })} />
+    <${Meter} label=${t("Memory")} used=${sum(measured, (one) => one.memory_used_mb)} limit=${sum(measured, (one) => one.memory_mb)} show=${mib} text=${unknown} />
+    <${Meter} label=${t("Disk")} used=${disk - free} limit=${disk} text=${t("{free} free of {total}", { free: gib(free), total: gib(disk) })} />
+    <a href="#/hosts">${t("{usable} of {all} hosts accept servers", { usable: usable.length, all: hosts.length })}</a>`;
 }
 
-function Quota({ absolute: of }) {
-  return html`<${Meter} label=${t("Servers")} used=${of.totalInstancesUsed} limit=${of.maxTotalInstances} />
+function Quota() {
+  const state = useData(["servers", "quotas"], () => compute.get("/limits"));
+  return html`<${Card} title=${t("This project")} icon="quotas">${loaded(state, ({ limits: { absolute: of } }) => html`
+    <${Meter} label=${t("Servers")} used=${of.totalInstancesUsed} limit=${of.maxTotalInstances} />
     <${Meter} label=${t("vCPUs")} used=${of.totalCoresUsed} limit=${of.maxTotalCores} />
     <${Meter} label=${t("Memory")} used=${of.totalRAMUsed} limit=${of.maxTotalRAMSize} show=${mib} />
-    <a href="#/quotas">${t("All quotas")}</a>`;
+    <a href="#/quotas">${t("All quotas")}</a>`)}<//>`;
 }
 
-function remedyOf(server) {
-  if (server.status === "UNKNOWN") return server.fault?.details;
-  return neverStarted(server) ? t("The server never started. Delete it and launch a new one.") : t("Hard restart, rebuild or delete the server.");
+function Servers() {
+  return html`<${Card} title=${t("Servers")} icon="servers">${loaded(servers.use(), (all) => {
+    if (!all.length) return html`<${Empty} compact title=${t("No servers yet.")} text=${t("Launch one from Debian, Ubuntu or another distribution.")} />`;
+    const shown = [...all.filter(taskOf), ...all.filter((one) => !taskOf(one))].slice(0, MAX_LINES);
+    return html`<ul class="lines ruled">
+      ${shown.map((one) => html`<li key=${one.id}><${ServerLink} server=${one} /><small>${addressesOf(one)[0]}</small><${Status} server=${one} /></li>`)}
+      ${all.length > MAX_LINES && html`<li><a href="#/servers">${t("and {count} more", { count: all.length - MAX_LINES })}</a></li>`}
+    </ul>`;
+  })}<//>`;
 }
 
-function wrong(all, hosts, troubles, platforms) {
-  const line = (who, what, remedy) => html`<li><p class="problem">${who}: ${what}<br /><small>${remedy}</small></p></li>`;
-  const link = (server) => html`<${ServerLink} server=${server} />`;
-  const host = (name) => html`<a href="#/hosts">${name}</a>`;
-  return [
-    ...hosts.filter((one) => one.state !== "up").map((one) =>
-      line(host(one.name), t("down"), t("Start the host, or run `nova0 up` on it. If it cannot be recovered, run `nova0 evacuate-host {name}`.", one))),
-    ...troubles.map((one) => {
-      const server = all.find(({ id }) => id === one.server);
-      return line(server ? link(server) : host(one.host), one.what, one.remedy);
-    }),
-    ...all.filter((one) => ["ERROR", "UNKNOWN"].includes(one.status)).map((one) =>
-      line(link(one), one.fault?.message ?? one.status, remedyOf(one))),
-    ...platforms.filter((one) => one.emulated).map((one) =>
-      line(one.hosts ? host(one.hosts.join(", ")) : one.architecture, t("Guests run without KVM and are slow."), one.reason)),
-  ];
+function Activity() {
+  useData([], async () => Date.now(), [], 30_000); // This keeps the relative times current.
+  const recent = events.use().filter(({ type }) => !/\.(start|exists)$/.test(type)).slice(0, MAX_LINES);
+  return html`<${Card} title=${t("Recent activity")} icon="events">
+    ${recent.length ? html`<ul class="lines ruled">
+      ${recent.map((one) => html`<li key=${one.id}><${EventText} event=${one} /><small title=${time(one.at)}>${ago(one.at)}</small></li>`)}
+    </ul>` : html`<${Empty} compact title=${t("Nothing yet.")} text=${t("Changes to servers and volumes appear here as they happen.")} />`}
+  <//>`;
+}
+
+function ForAdmin() {
+  const hosts = useHosts();
+  return html`<${Health} hosts=${hosts.data ?? null} />
+    <div class="cards pairs">
+      <${Card} title=${t("Cloud load")} icon="hosts">${loaded(hosts, (data) => html`<${Capacity} hosts=${data} />`)}<//>
+      <${Quota} /><${Servers} /><${Activity} />
+    </div>`;
 }
 
 export default function Overview() {
-  const state = servers.use();
-  const limits = useData(["servers", "quotas"], () => compute.get("/limits"));
-  const hosts = useData(["hosts", "servers"], async () => (may("admin") ? hypervisors() : []));
-  const troubles = useData(["hosts", "servers"], () => nova0.get("/troubles")).data?.troubles ?? [];
-  const platforms = useData(["hosts"], () => nova0.get("/platforms")).data?.platforms ?? [];
-  const lately = events.use().filter((one) => one.serverId && !one.type.endsWith(".start")).slice(0, MOST);
   const launch = may("member") && html`<a class="button primary" href="#/launch">${t("Launch a server")}</a>`;
-  const line = (one) => html`<li key=${one.id}><${ServerLink} server=${one} /><${Status} server=${one} /></li>`;
   return html`<${Screen} title=${t("Overview")} actions=${launch} same=${SAME}>
-    <div class="cards">
-      ${may("admin") && html`<${Card} title=${t("Cloud capacity")}>${loaded(hosts, (data) => html`<${Capacity} hosts=${data} />`)}<//>`}
-      <${Card} title=${t("This project")}>${loaded(limits, (data) => html`<${Quota} ...${data.limits} />`)}<//>
-      <${Card} title=${t("Health issues")}>
-        ${loaded(state, (all) => html`<${Lines} items=${wrong(all, hosts.data ?? [], troubles, platforms)} empty=${t("No issues.")} />`)}
-      <//>
-    </div>
-    <div class="cards">
-      <${Card} title=${t("Current servers")}>
-        ${state.data && html`<${Lines} empty=${t("No servers yet.")}
-          items=${[...state.data.filter(taskOf), ...state.data.filter((one) => !taskOf(one))].map(line)} />`}
-      <//>
-      <${Card} title=${t("Recent activity")}>
-        <${Lines} empty=${t("Nothing yet.")} items=${lately.map((one) => html`<li key=${one.id}>
-          <a href="#/servers/${one.serverId}/history/${one.requestId}">${one.name}</a>
-          <span>${eventLabel(one)}</span><small>${time(one.at)}</small>
-        </li>`)} />
-      <//>
-    </div>
+    ${may("admin") ? html`<${ForAdmin} />` : html`<${Health} hosts=${[]} /><div class="cards"><${Servers} /><${Activity} /><${Quota} /></div>`}
   <//>`;
 }

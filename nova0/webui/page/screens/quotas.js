@@ -77,7 +77,7 @@ export default function Quotas() {
     [t("Servers per group"), server_group_members.limit],
   ].map(([label, limit]) => [label, limit < 0 ? t("no limit") : limit]);
   return html`<${Screen} title=${t("Quotas")} actions=${actions} same=${same}>
-    ${loaded(state, (found) => html`<div class="cards tiles">
+    ${loaded(state, (found) => html`<div class="cards">
       ${found.map(({ title, labels, quotas }) => html`<${Card} title=${title}>${Object.entries(labels).map(meter(quotas))}<//>`)}
       <${Card} title=${t("Limits")}><${Facts} facts=${limits(found[0].quotas)} /><//>
     </div>`)}

@@ -1,10 +1,12 @@
 import { identity, may } from "../api.js";
-import { time } from "../format.js";
+import { ago, gib, mib } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
-import { html, useEffect, useMemo, useState } from "../view.js";
-import { loaded, Screen, Table } from "../widgets.js";
-import { offeredForAll } from "./server/operations.js";
+import { serverStatusLabel } from "../statuses.js";
+import { menuColumn, Table, timeColumn } from "../table.js";
+import { html, useEffect, useState } from "../view.js";
+import { loaded, Screen } from "../widgets.js";
+import { offeredFor, offeredForAll } from "./server/operations.js";
 import { addressesOf, hostOf, ServerLink, Status } from "./server/status.js";
 
 const same = () => ({
@@ -20,38 +22,40 @@ async function projectNames() {
 
 function List({ all }) {
   const projects = useData(["identity"], projectNames).data;
-  const [search, setSearch] = useState("");
   const [ticked, setTicked] = useState(new Set());
-  const rows = useMemo(() => {
-    const words = search.toLowerCase().split(/\s+/).filter(Boolean);
-    const known = (one) => [one.name, one.id, one.status, one.flavor?.original_name, hostOf(one), projects?.get(one.tenant_id)];
-    const text = (one) => [...known(one), ...addressesOf(one), ...(one.tags ?? [])].join(" ").toLowerCase();
-    return words.length ? all.filter((one) => words.every((word) => text(one).includes(word))) : all;
-  }, [all, search, projects]);
-  const chosen = rows.filter((one) => ticked.has(one.id)); // what the search hides is never acted on
   const tick = (id) => setTicked(new Set(ticked.has(id) ? [...ticked].filter((one) => one !== id) : [...ticked, id]));
-  const isAll = chosen.length === rows.length;
+  const chosenOf = (rows) => rows.filter((one) => ticked.has(one.id)); // An action never affects a row that the search hides.
+  function selectAll(rows) {
+    const isAll = chosenOf(rows).length === rows.length;
+    return html`<label><span class="unseen">${t("Select all")}</span><input type="checkbox" checked=${isAll}
+      onChange=${() => setTicked(new Set(isAll ? [] : rows.map((one) => one.id)))} /></label>`;
+  }
+  function toolbar(rows) {
+    const chosen = chosenOf(rows);
+    return chosen.length > 0 && html`<div class="buttons"><small>${t("{count} selected", { count: chosen.length })}</small>
+      ${offeredForAll(chosen).map(([label, run, tone]) => html`<button key=${label} class=${tone} disabled=${!run} onClick=${run}>${label}</button>`)}
+    </div>`;
+  }
+  const size = ({ flavor }) => flavor?.vcpus && `${flavor.vcpus} vCPU · ${mib(flavor.ram)} · ${gib(flavor.disk)}`;
   const columns = [
     may("member") && {
       class: "tick",
-      title: html`<label><span class="unseen">${t("Select all")}</span><input type="checkbox" checked=${isAll}
-        onChange=${() => setTicked(new Set(isAll ? [] : rows.map((one) => one.id)))} /></label>`,
+      title: selectAll,
       cell: (one) => html`<input type="checkbox" aria-label=${t("Select {name}", one)} checked=${ticked.has(one.id)} onChange=${() => tick(one.id)} />`,
     },
-    { title: t("Name"), cell: (one) => html`<${ServerLink} server=${one} />` },
-    { title: t("Status"), cell: (one) => html`<${Status} server=${one} />` },
+    { title: t("Name"), class: "main", text: (one) => one.name, cell: (one) => html`<${ServerLink} server=${one} /><small class="narrow">${addressesOf(one)[0]}</small>` },
+    { title: t("Status"), text: (one) => serverStatusLabel(one.status), cell: (one) => html`<${Status} server=${one} />` },
     { title: t("Addresses"), class: "wide", cell: (one) => addressesOf(one).join(", ") },
-    { title: t("Flavor"), class: "wide", cell: (one) => one.flavor?.original_name },
+    { title: t("Size"), class: "wide", cell: size, order: (one) => one.flavor?.ram },
     may("admin") && { title: t("Host"), class: "wide", cell: hostOf },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => projects?.get(one.tenant_id) },
-    { title: t("Created"), class: "wide", cell: (one) => time(one.created) },
+    { ...timeColumn(t("Created"), (one) => one.created), cell: (one) => ago(one.created) },
+    may("member") && menuColumn((one) => Object.values(offeredFor(one)).flat().sort((a, b) => Boolean(a[2]) - Boolean(b[2]))),
   ];
-  return html`<div class="heading">
-      <input type="search" aria-label=${t("Search")} placeholder=${t("Search")} value=${search} onInput=${(event) => setSearch(event.target.value)} />
-      <span class="muted">${t("{shown} of {all} shown, {chosen} selected", { shown: rows.length, all: all.length, chosen: chosen.length })}</span>
-      <div class="buttons">${offeredForAll(chosen).map(([label, run, tone]) => html`<button key=${label} class=${tone} disabled=${!run} onClick=${run}>${label}</button>`)}</div>
-    </div>
-    <${Table} label=${t("Servers")} columns=${columns} rows=${rows} empty=${all.length ? t("Nothing matches.") : t("No servers yet.")} />`;
+  const action = may("member") && html`<a class="button" href="#/launch">${t("Launch your first server")}</a>`;
+  const empty = { icon: "servers", title: t("No servers yet."), text: t("Launch one from Debian, Ubuntu or another distribution."), action };
+  const keywords = (one) => [one.id, one.status, one.flavor?.original_name, ...(one.tags ?? [])];
+  return html`<${Table} label=${t("Servers")} columns=${columns} rows=${all} toolbar=${toolbar} keywords=${keywords} empty=${empty} />`;
 }
 
 export default function Servers({ words: [id, ...words] }) {

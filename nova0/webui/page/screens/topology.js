@@ -1,11 +1,10 @@
 // Networks as lines, each with its servers below it; routers stand at the left, across the networks that they join.
 import { nameOf } from "../format.js";
 import { t } from "../language.js";
-import { html } from "../view.js";
+import { html, isPhone } from "../view.js";
 import { toneOf } from "./server/status.js";
 
 const BOX = { width: 150, height: 44, gap: 14 };
-const A_ROW = 5; // servers
 const MOST = 30; // servers of one network
 const ROUTER_PX = 110;
 
@@ -24,12 +23,13 @@ function Server({ server, port, x, y, floating }) {
 export function Topology({ networks, subnets, routers, ports, floating, servers }) {
   const byId = new Map(servers.map((one) => [one.id, one]));
   const left = 24 + routers.length * ROUTER_PX;
-  const width = left + A_ROW * (BOX.width + BOX.gap) + 24;
+  const perRow = isPhone.use() ? 2 - Math.min(routers.length, 1) : 5;
+  const width = left + perRow * (BOX.width + BOX.gap) + 24;
   let bottom = 0;
   const rows = networks.toSorted((a, b) => b["router:external"] - a["router:external"]).map((network) => {
     const plugged = ports.filter((one) => one.network_id === network.id && byId.has(one.device_id));
     const y = bottom + 44;
-    bottom = y + 12 + Math.max(Math.ceil(Math.min(plugged.length, MOST) / A_ROW), routers.length ? 0.7 : 0) * (BOX.height + BOX.gap);
+    bottom = y + 12 + Math.max(Math.ceil(Math.min(plugged.length, MOST) / perRow), routers.length ? 0.7 : 0) * (BOX.height + BOX.gap);
     return { network, plugged, y };
   });
 
@@ -38,8 +38,8 @@ export function Topology({ networks, subnets, routers, ports, floating, servers 
     const notes = [network["router:external"] && t("external"), ...ranges, plugged.length > MOST && t("and {count} more", { count: plugged.length - MOST })];
     const placed = plugged.slice(0, MOST).map((port, at) => ({
       port,
-      x: left + (at % A_ROW) * (BOX.width + BOX.gap),
-      y: y + 20 + Math.floor(at / A_ROW) * (BOX.height + BOX.gap),
+      x: left + (at % perRow) * (BOX.width + BOX.gap),
+      y: y + 20 + Math.floor(at / perRow) * (BOX.height + BOX.gap),
     }));
     return html`<g key=${network.id}>
       ${placed.map((one) => html`<path class="link" d="M${one.x + BOX.width / 2} ${y}V${one.y}" />`)}

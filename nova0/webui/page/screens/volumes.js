@@ -1,11 +1,13 @@
-// The project's volumes, their snapshots and backups; and those of one server, as a tab of its screen.
-import { compute, may, session, volume } from "../api.js";
+// The project's volumes, their snapshots and backups; and the card with the volumes of one server.
+import { compute, identity, may, session, volume } from "../api.js";
 import { ask, attempt } from "../dialog.js";
-import { byName, gib, nameOf, options, time } from "../format.js";
+import { byName, gib, nameOf, options, time, today } from "../format.js";
 import { t } from "../language.js";
-import { servers, useData } from "../live.js";
+import { holding, servers, sleep, useData } from "../live.js";
+import { statusBadge } from "../statuses.js";
+import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
-import { Badge, buttonsColumn, Card, loaded, Screen, Table } from "../widgets.js";
+import { Badge, Card, loaded, Screen } from "../widgets.js";
 import { bootableImages, imageOptions } from "./server/choices.js";
 
 const SAME = {
@@ -14,9 +16,9 @@ const SAME = {
   python: ["for volume in cloud.block_storage.volumes():", "    print(volume.name, volume.status)"],
 };
 const MESSAGES = 3;
+const POLL_INTERVAL_MS = 300;
 
-const toneOf = ({ status }) => (status.startsWith("error") ? "bad" : ({ "in-use": "good", available: "idle" }[status] ?? "busy"));
-const status = (one) => html`<${Badge} tone=${toneOf(one)}>${one.status}<//>`;
+const projectOf = (one) => one["os-vol-tenant-attr:tenant_id"] ?? session.value?.project.id;
 const act = (one, action, value) => volume.post(`/volumes/${one.id}/action`, { [action]: value });
 const attach = (serverId, volumeId) => compute.post(`/servers/${serverId}/os-volume_attachments`, { volumeAttachment: { volumeId } });
 const isFree = (one) => one.status === "available" || (one.multiattach && one.status === "in-use");
@@ -42,29 +44,50 @@ function detach(one, serverId) {
   });
 }
 
-function buttonsOf(one, own, backups) {
-  const title = (text, what) => [text, () => ask({ title: text, ...what })];
-  const rests = one.status === "available";
+/** Creates a volume and attaches it. If that fails, the volume is deleted again. */
+function addAttached(server) {
+  ask({
+    title: t("Add a volume"),
+    fields: [{ name: "name", label: t("Name"), initial: `${server.name}-data` }, sizeField(10, 1)],
+    run: ({ name, size }) => holding(async () => {
+      let created = (await volume.post("/volumes", { volume: { name, size: Number(size) } })).volume;
+      while (created.status === "creating") {
+        await sleep(POLL_INTERVAL_MS);
+        created = (await volume.get(`/volumes/${created.id}`)).volume;
+      }
+      await attach(server.id, created.id).catch(async (error) => {
+        await volume.delete(`/volumes/${created.id}`);
+        throw error;
+      });
+    }),
+  });
+}
+
+const dialogAction = (title, what) => [title, () => ask({ title, ...what }), what.danger && "destructive"];
+
+/** Returns the actions that work whether or not the volume is attached. */
+function copyActions(one, backups) {
+  const name = { name: "name", label: t("Name"), initial: `${nameOf(one)}-${today()}` };
+  const hasBackup = backups.some((backup) => backup.volume_id === one.id && backup.status === "available");
+  return ["available", "in-use"].includes(one.status) ? [
+    dialogAction(t("Extend"), { fields: [sizeField(one.size + 1, one.size + 1)], run: ({ size }) => act(one, "os-extend", { new_size: Number(size) }) }),
+    dialogAction(t("Take a snapshot"), { fields: [name], run: ({ name }) => volume.post("/snapshots", { snapshot: { name, volume_id: one.id } }) }),
+    dialogAction(t("Back up"), {
+      fields: [name, hasBackup && { name: "incremental", label: t("Incremental (changes since the last backup)"), type: "checkbox" }],
+      run: ({ name, incremental }) => volume.post("/backups", { backup: { name, volume_id: one.id, force: true, incremental: Boolean(incremental) } }),
+    }),
+  ] : [];
+}
+
+function buttonsOf(one, servers, backups) {
   return [
-    isFree(one) && title(t("Attach"), {
-      fields: [{ name: "serverId", label: t("Server"), options: options(byName(own)) }],
+    isFree(one) && dialogAction(t("Attach"), {
+      fields: [{ name: "serverId", label: t("Server"), options: options(byName(servers.filter((server) => server.tenant_id === projectOf(one)))) }],
       run: ({ serverId }) => attach(serverId, one.id),
     }),
     one.attachments.length === 1 && [t("Detach"), () => detach(one, one.attachments[0].server_id)],
-    (rests || one.status === "in-use") && title(t("Take a snapshot"), {
-      fields: [{ name: "name", label: t("Name"), initial: `${nameOf(one)}-${new Date().toISOString().slice(0, 10)}` }],
-      run: ({ name }) => volume.post("/snapshots", { snapshot: { name, volume_id: one.id } }),
-    }),
-    (rests || one.status === "in-use") && title(t("Back up"), {
-      fields: [
-        { name: "name", label: t("Name"), initial: `${nameOf(one)}-${new Date().toISOString().slice(0, 10)}` },
-        backups.some((backup) => backup.volume_id === one.id && backup.status === "available")
-          && { name: "incremental", label: t("Incremental (changes since the last backup)"), type: "checkbox" },
-      ],
-      run: ({ name, incremental }) => volume.post("/backups", { backup: { name, volume_id: one.id, force: true, incremental: Boolean(incremental) } }),
-    }),
-    (rests || one.status === "in-use") && title(t("Extend"), { fields: [sizeField(one.size + 1, one.size + 1)], run: ({ size }) => act(one, "os-extend", { new_size: Number(size) }) }),
-    !one.attachments.length && title(t("Delete"), {
+    ...copyActions(one, backups),
+    !one.attachments.length && dialogAction(t("Delete"), {
       text: t("All data on {name} will be lost.", { name: nameOf(one) }),
       danger: true,
       run: () => volume.delete(`/volumes/${one.id}`),
@@ -87,18 +110,18 @@ function Snapshots({ snapshots, volumes }) {
   });
   const remove = (one) => ask({ title: t("Delete"), text: nameOf(one), danger: true, run: () => volume.delete(`/snapshots/${one.id}`) });
   const columns = [
-    { title: t("Name"), cell: nameOf },
-    { title: t("Status"), cell: status },
-    { title: t("Volume"), cell: (one) => nameOf(volumeOf(one)) },
-    { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
+    { title: t("Name"), class: "main", cell: nameOf },
+    { title: t("Status"), cell: statusBadge },
+    { title: t("Volume"), class: "wide", cell: (one) => nameOf(volumeOf(one)) },
+    timeColumn(t("Created"), (one) => one.created_at),
     may("member") && buttonsColumn((one) => [
       one.status === "available" && [t("Create a volume"), () => copy(one)],
-      one.status === "available" && volumeOf(one).status === "available" && [t("Revert"), () => revert(one)],
-      [t("Delete"), () => remove(one)],
+      one.status === "available" && volumeOf(one).status === "available" && [t("Revert"), () => revert(one), "destructive"],
+      [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
-  return html`<${Card} title=${t("Snapshots")}>
-    <${Table} label=${t("Snapshots")} columns=${columns} rows=${snapshots} empty=${t("No snapshots yet.")} />
+  return html`<${Card} title=${t("Snapshots")} icon="images">
+    <${Table} compact label=${t("Snapshots")} columns=${columns} rows=${snapshots} empty=${{ title: t("No snapshots yet."), text: t("A snapshot keeps a volume's current state on the same host.") }} />
   <//>`;
 }
 
@@ -116,66 +139,72 @@ function Backups({ backups, volumes }) {
   const columns = [
     ...firstColumns(),
     { title: t("Volume"), class: "wide", cell: (one) => volumeOf(one) && nameOf(volumeOf(one)) },
-    { title: t("Created"), class: "wide", cell: (one) => time(one.created_at) },
+    timeColumn(t("Created"), (one) => one.created_at),
     may("member") && buttonsColumn((one) => [
       one.status === "available" && [t("Create a volume"), () => copy(one)],
-      one.status === "available" && ["available", "error_restoring"].includes(volumeOf(one)?.status) && [t("Restore"), () => overwrite(one)],
-      ["available", "error"].includes(one.status) && !one.has_dependent_backups && [t("Delete"), () => remove(one)],
+      one.status === "available" && ["available", "error_restoring"].includes(volumeOf(one)?.status) && [t("Restore"), () => overwrite(one), "destructive"],
+      ["available", "error"].includes(one.status) && !one.has_dependent_backups && [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
-  return html`<${Card} title=${t("Backups")}>
-    <${Table} label=${t("Backups")} columns=${columns} rows=${backups} empty=${t("No backups yet. Backups are kept when their volume is deleted.")} />
+  return html`<${Card} title=${t("Backups")} icon="backups">
+    <${Table} compact label=${t("Backups")} columns=${columns} rows=${backups} empty=${{ title: t("No backups yet."), text: t("Backups are kept when their volume is deleted.") }} />
   <//>`;
 }
 
 const firstColumns = () => [
-  { title: t("Name"), cell: nameOf },
-  { title: t("Status"), cell: status },
-  { title: t("Size"), cell: (one) => html`${gib(one.size)} ${one.encrypted && html`<${Badge} tone="idle">${t("Encrypted")}<//>`}` },
+  { title: t("Name"), class: "main", cell: nameOf },
+  { title: t("Status"), cell: statusBadge },
+  { title: t("Size"), class: "wide", order: (one) => one.size, cell: (one) => html`${gib(one.size)} ${one.encrypted && html`<${Badge} tone="idle">${t("Encrypted")}<//>`}` },
 ];
 
 export function ServerVolumes({ server }) {
   const whose = may("admin") ? { all_tenants: true, project_id: server.tenant_id } : {};
   const state = useData(["volumes", { kind: "servers", id: server.id }], async () => byName(await volume.list("/volumes/detail", "volumes", whose)));
   const here = (one) => one.attachments.find(({ server_id }) => server_id === server.id);
+  const [name, , size] = firstColumns();
   const columns = [
-    ...firstColumns(),
+    name,
+    { ...size, class: "" },
     { title: t("Device"), cell: (one) => here(one).device },
-    may("member") && buttonsColumn((one) => [[t("Detach"), () => detach(one, server.id)]]),
+    may("member") && buttonsColumn((one) => [[t("Detach"), () => detach(one, server.id)], ...copyActions(one, [])]),
   ];
-  return loaded(state, (all) => {
-    const free = all.filter((one) => isFree(one) && !here(one));
-    const choose = () => ask({
-      title: t("Attach"),
-      fields: [{ name: "volumeId", label: t("Volume"), options: options(free) }],
-      run: ({ volumeId }) => attach(server.id, volumeId),
-    });
-    return html`${may("member") && html`<div class="buttons">
-        <button disabled=${!free.length} onClick=${choose}>${t("Attach")}</button><a href="#/volumes">${t("Add a volume")}</a>
-      </div>`}
-      <${Table} label=${t("Volumes")} columns=${columns} rows=${all.filter(here)} empty=${t("None")} />`;
+  const free = (state.data ?? []).filter((one) => isFree(one) && !here(one));
+  const choose = () => ask({
+    title: t("Attach"),
+    fields: [{ name: "volumeId", label: t("Volume"), options: options(free) }],
+    run: ({ volumeId }) => attach(server.id, volumeId),
   });
+  const actions = may("member") && html`${free.length > 0 && html`<button onClick=${choose}>${t("Attach")}</button>`}
+    ${server.tenant_id === session.value?.project.id && html`<button onClick=${() => addAttached(server)}>${t("Add a volume")}</button>`}`;
+  const empty = { title: t("No volumes attached."), text: t("A volume is an extra disk that outlives its server.") };
+  return html`<${Card} title=${t("Volumes")} icon="volumes" actions=${actions}>
+    ${loaded(state, (all) => html`<${Table} brief label=${t("Volumes")} columns=${columns} rows=${all.filter(here)} empty=${empty} />`)}
+  <//>`;
 }
 
+/** An administrator gets the volumes of all projects, as with servers. */
 async function read() {
-  const [volumes, snapshots, backups, { messages }] = await Promise.all([
-    volume.list("/volumes/detail", "volumes"),
-    volume.list("/snapshots/detail", "snapshots"),
-    volume.list("/backups/detail", "backups"),
+  const scope = { all_tenants: may("admin") || null };
+  const [volumes, snapshots, backups, { messages }, projects] = await Promise.all([
+    ...["volumes", "snapshots", "backups"].map((kind) => volume.list(`/${kind}/detail`, kind, scope)),
     volume.get("/messages"),
+    may("admin") ? identity.list("/projects", "projects") : [],
   ]);
-  return { volumes: byName(volumes), snapshots, backups, messages };
+  return { volumes: byName(volumes), snapshots, backups, messages, projects };
 }
 
 export default function Volumes() {
   const state = useData(["volumes"], read);
-  const own = (servers.use().data ?? []).filter((one) => one.tenant_id === session.value?.project.id);
-  const link = ({ server_id: id }) => html`<a href="#/servers/${id}/volumes">${own.find((one) => one.id === id)?.name ?? id}</a> `;
+  const all = servers.use().data ?? [];
+  const placeOf = (one) => one["os-vol-host-attr:host"]?.split("#")[0].split("@") ?? [];
+  const link = ({ server_id: id }) => html`<a href="#/servers/${id}">${all.find((one) => one.id === id)?.name ?? id}</a> `;
   const columns = [
     ...firstColumns(),
     { title: t("Server"), class: "wide", cell: (one) => one.attachments.map(link) },
-    may("admin") && { title: t("Host"), class: "wide", cell: (one) => one["os-vol-host-attr:host"]?.split("#")[0] },
-    may("member") && buttonsColumn((one) => buttonsOf(one, own, state.data.backups)),
+    may("admin") && { title: t("Host"), class: "wide", cell: (one) => placeOf(one)[0] },
+    may("admin") && { title: t("Pool"), class: "wide", cell: (one) => placeOf(one)[1] },
+    may("admin") && { title: t("Project"), class: "wide", cell: (one) => state.data.projects.find(({ id }) => id === projectOf(one))?.name },
+    may("member") && buttonsColumn((one) => buttonsOf(one, all, state.data.backups)),
   ];
   const actions = may("member") && html`<button class="primary" onClick=${attempt(add)}>${t("Add a volume")}</button>`;
   function failures({ volumes, snapshots, backups, messages }) {
@@ -185,7 +214,7 @@ export default function Volumes() {
   }
   return html`<${Screen} title=${t("Volumes")} actions=${actions} same=${SAME}>
     ${loaded(state, (data) => html`${failures(data)}
-      <${Table} label=${t("Volumes")} columns=${columns} rows=${data.volumes} empty=${t("No volumes yet. A volume is a disk that outlives its server.")} />
+      <${Table} label=${t("Volumes")} columns=${columns} rows=${data.volumes} empty=${{ icon: "volumes", title: t("No volumes yet."), text: t("A volume is an extra disk that outlives its server.") }} />
       <${Snapshots} ...${data} />
       <${Backups} ...${data} />`)}
   <//>`;

@@ -18,7 +18,7 @@ export const update = (kind, one, change) => identity.patch(`/${kind}s/${one.id}
 export const grant = (projectId, userId, roleId) => identity.put(`/projects/${projectId}/users/${userId}/roles/${roleId}`);
 
 export function Standing({ of }) {
-  const [tone, word] = !of.enabled ? ["idle", t("disabled")] : hasExpired(of) ? ["bad", t("expired")] : ["good", t("enabled")];
+  const [tone, word] = !of.enabled ? ["idle", t("Disabled")] : hasExpired(of) ? ["bad", t("Expired")] : ["good", t("Enabled")];
   return html`<span class="status"><${Badge} tone=${tone}>${word}<//>
     ${of[EXPIRES_AT] && html`<small>${t("until {time}", { time: time(of[EXPIRES_AT]) })}</small>`}</span>`;
 }
@@ -47,5 +47,5 @@ export function resetPassword(user) {
 
 export function toggle(kind, one) {
   const title = one.enabled ? t("Disable") : t("Enable");
-  return [title, () => ask({ title, text: one.name, danger: one.enabled, run: () => update(kind, one, { enabled: !one.enabled }) })];
+  return [title, () => ask({ title, text: one.name, danger: one.enabled, run: () => update(kind, one, { enabled: !one.enabled }) }), one.enabled && "destructive"];
 }

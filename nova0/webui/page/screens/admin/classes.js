@@ -1,11 +1,12 @@
 // A class is the users and projects that bear its name: the same as those of `nova0 class` (docs/how-to/teaching.md).
 import { nova0 } from "../../api.js";
-import { ask, toast } from "../../dialog.js";
+import { ask, FieldError, toast } from "../../dialog.js";
 import { EXPIRES_AT, expiry } from "../../format.js";
 import { t } from "../../language.js";
 import { holding, servers, useData } from "../../live.js";
+import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
-import { buttonsColumn, Card, download, loaded, Menu, Screen, Table } from "../../widgets.js";
+import { Card, download, Empty, loaded, Menu, Screen } from "../../widgets.js";
 import { endOf, newPassword, readAccounts, resetPassword, Standing, update } from "./accounts.js";
 import { Operations, startOperation, useOperations } from "../../workflows.js";
 
@@ -21,7 +22,7 @@ const SAME = {
 /** Reads the list, and shows the accounts for confirmation. Throws if a name is invalid or belongs to somebody else. */
 async function preview(values) {
   const { name, count, names } = values;
-  if (!NAME.test(name)) throw new Error(t("{name}: a name must start with a letter or digit, and can contain up to 64 letters, digits and . _ - + @ characters.", { name }));
+  if (!NAME.test(name)) throw new FieldError("name", t("{name}: a name must start with a letter or digit, and can contain up to 64 letters, digits and . _ - + @ characters.", { name }));
   const numbered = Array.from({ length: count }, (_, at) => `${name}-${String(at + 1).padStart(2, "0")}`);
   const { students, notes } = await nova0.post("/class-lists/preview", { text: names.trim() ? names : numbered.join("\n") });
   if (students.length > MOST) throw new Error(t("You can create at most {count} at a time.", { count: MOST }));
@@ -39,7 +40,7 @@ async function preview(values) {
   ask({
     title: t("Create these accounts?"),
     text: html`${notes.map((note) => html`<p class="problem">${note}</p>`)}
-      <${Table} label=${name} columns=${columns} rows=${students.map((one) => ({ id: one.user, ...one }))} />`,
+      <${Table} brief label=${name} columns=${columns} rows=${students.map((one) => ({ id: one.user, ...one }))} />`,
     confirm: t("Create a class"),
     run: () => make(values, students, accounts),
   });
@@ -134,7 +135,7 @@ function remove(members) {
     confirm: t("Delete"),
     danger: true,
     run({ name }) {
-      if (name !== members.name) throw new Error(t("The name does not match."));
+      if (name !== members.name) throw new FieldError("name", t("The name does not match."));
       return startOperation("purge", { class: members.name });
     },
   });
@@ -149,17 +150,17 @@ function Class({ members, owned }) {
     { title: t("Servers"), cell: (one) => owned.get(one.default_project_id)?.length ?? 0 },
     buttonsColumn((one) => [
       [t("New password"), () => resetPassword(one)],
-      projectOf(one) && [t("Reset"), () => reset(projectOf(one).name, [projectOf(one)], { project_id: projectOf(one).id })],
+      projectOf(one) && [t("Reset"), () => reset(projectOf(one).name, [projectOf(one)], { project_id: projectOf(one).id }), "destructive"],
     ]),
   ];
   const items = [
     [t("Set the last day"), () => setLastDay(members)],
-    [t("Expire now"), () => expireNow(members)],
-    [t("Reset all"), () => reset(members.name, members.projects, { class: members.name })],
-    [t("Delete"), () => remove(members)],
+    [t("Expire now"), () => expireNow(members), "destructive"],
+    [t("Reset all"), () => reset(members.name, members.projects, { class: members.name }), "destructive"],
+    [t("Delete"), () => remove(members), "destructive"],
   ];
   return html`<${Card} title=${members.name} actions=${html`<${Menu} label=${t("Class actions")} items=${items} />`}>
-    <${Table} label=${members.name} columns=${columns} rows=${members.users} empty=${t("None")} />
+    <${Table} compact label=${members.name} columns=${columns} rows=${members.users} empty=${{ title: t("This class has no students.") }} />
   <//>`;
 }
 
@@ -178,6 +179,6 @@ export default function Classes() {
     <${Operations} of=${running} />
     ${loaded(state, (classes) => classes.length
       ? classes.map((one) => html`<${Class} key=${one.name} members=${one} owned=${owned} />`)
-      : html`<p class="empty">${t("No classes yet.")}</p>`)}
+      : html`<${Empty} icon="classes" title=${t("No classes yet.")} text=${t("A class gives each student an account, a project and a quota, and can expire at the end of the term.")} />`)}
   <//>`;
 }

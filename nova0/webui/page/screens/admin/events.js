@@ -1,8 +1,9 @@
-import { time } from "../../format.js";
 import { t } from "../../language.js";
 import { events } from "../../live.js";
+import { Table, timeColumn } from "../../table.js";
 import { html } from "../../view.js";
-import { Badge, Screen, Table } from "../../widgets.js";
+import { Screen } from "../../widgets.js";
+import { describeEvent, EventText } from "../server/action_labels.js";
 
 const SAME = {
   openstack: ["# openstack server event list SERVER"],
@@ -12,13 +13,13 @@ const SAME = {
 
 export default function Events() {
   const columns = [
-    { title: t("Time"), cell: (one) => time(one.at) },
-    { title: t("Event"), class: "literal", cell: (one) => (one.failed ? html`<${Badge} tone="bad">${one.type}<//>` : one.type) },
-    { title: t("Name"), cell: (one) => (one.serverId ? html`<a href="#/servers/${one.serverId}/history/${one.requestId}">${one.name}</a>` : one.name) },
+    timeColumn(t("Time"), (one) => one.at),
+    { title: t("Event"), class: "main", cell: (one) => html`<${EventText} event=${one} />`, text: describeEvent },
+    { title: t("Type of event"), class: "wide", cell: (one) => html`<code>${one.type}</code>` },
     { title: t("Host"), class: "wide", cell: (one) => one.host },
-    { title: t("Request"), class: "wide", cell: (one) => html`<code>${one.requestId}</code>` },
   ];
   return html`<${Screen} title=${t("Events")} same=${SAME}>
-    <${Table} label=${t("Events")} columns=${columns} rows=${events.use()} empty=${t("Nothing yet.")} />
+    <${Table} label=${t("Events")} columns=${columns} rows=${events.use()} keywords=${(one) => [one.requestId]}
+      empty=${{ icon: "events", title: t("Nothing yet."), text: t("Changes to servers and volumes appear here as they happen.") }} />
   <//>`;
 }

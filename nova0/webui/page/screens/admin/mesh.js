@@ -2,8 +2,9 @@
 import { mesh } from "../../api.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
+import { Table } from "../../table.js";
 import { html } from "../../view.js";
-import { Badge, loaded, Screen, Table } from "../../widgets.js";
+import { Badge, loaded, Screen } from "../../widgets.js";
 import { cut } from "../topology.js";
 
 const SAME = {
@@ -34,7 +35,7 @@ function Graph({ nodes, links }) {
     </g>`;
   }
   return html`<figure class="picture" tabindex="0">
-    <svg width=${2 * middleX} height=${2 * middleY} role="img" aria-label=${t("Nodes and their connections. The table below contains the same data.")}>
+    <svg class="fitted" width=${2 * middleX} viewBox="0 0 ${2 * middleX} ${2 * middleY}" role="img" aria-label=${t("Nodes and their connections. The table below contains the same data.")}>
       ${links.map(drawLink)}${nodes.map(drawNode)}
     </svg>
   </figure>`;
@@ -51,14 +52,14 @@ async function read() {
 
 export default function Mesh() {
   const state = useData(["hosts"], read);
-  return html`<${Screen} title=${t("Mesh")} same=${SAME}>
+  return html`<${Screen} title=${t("Mesh")} about=${t("The processes of the cluster and the connections between them.")} same=${SAME}>
     ${loaded(state, ({ nodes, links }) => {
       const dialled = Map.groupBy(links, (one) => one.from);
       const peers = ({ node }) => (dialled.get(node) ?? []).map((one) => (one.up ? one.to : `${one.to} (${one.trouble})`)).join(", ");
       const columns = [
         { title: t("Node"), cell: (one) => one.node },
         { title: t("Status"), cell: (one) => html`<${Badge} tone=${TONES[one.status] ?? "idle"}>${one.status}<//>` },
-        { title: t("Outgoing connections"), cell: (one) => one.error ?? peers(one) },
+        { title: t("Outgoing connections"), class: "prose", cell: (one) => one.error ?? peers(one) },
       ];
       return html`<${Graph} nodes=${nodes} links=${links} /><${Table} label=${t("Mesh")} columns=${columns} rows=${nodes} />`;
     })}

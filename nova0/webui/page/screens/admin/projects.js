@@ -1,9 +1,10 @@
 import { identity, nova0, session } from "../../api.js";
-import { ask, attempt } from "../../dialog.js";
+import { ask, attempt, FieldError } from "../../dialog.js";
 import { t } from "../../language.js";
 import { servers, useData } from "../../live.js";
+import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
-import { buttonsColumn, loaded, Screen, Table } from "../../widgets.js";
+import { loaded, Screen } from "../../widgets.js";
 import { editQuotas } from "../quotas.js";
 import { Standing, toggle } from "./accounts.js";
 import { Operations, startOperation, useOperations } from "../../workflows.js";
@@ -34,7 +35,7 @@ function remove(project) {
     confirm: t("Delete"),
     danger: true,
     run({ name }) {
-      if (name !== project.name) throw new Error(t("The name does not match."));
+      if (name !== project.name) throw new FieldError("name", t("The name does not match."));
       return startOperation("purge", { project_id: project.id });
     },
   });
@@ -46,14 +47,14 @@ export default function Projects() {
   const purges = useOperations("purge");
   const isCurrent = (one) => one.id === session.value?.project.id;
   const columns = [
-    { title: t("Name"), cell: (one) => one.name },
+    { title: t("Name"), class: "main", cell: (one) => one.name },
     { title: t("Status"), cell: (one) => html`<${Standing} of=${one} />` },
-    { title: t("Servers"), cell: (one) => owned.get(one.id)?.length ?? 0 },
+    { title: t("Servers"), class: "wide", cell: (one) => owned.get(one.id)?.length ?? 0 },
     { title: t("Description"), class: "wide", cell: (one) => one.description },
     buttonsColumn((one) => [
       [t("Quotas"), attempt(() => editQuotas(one))],
       !isCurrent(one) && toggle("project", one),
-      !isCurrent(one) && [t("Delete"), () => remove(one)],
+      !isCurrent(one) && [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
   return html`<${Screen} title=${t("Projects")} actions=${html`<button class="primary" onClick=${add}>${t("Add a project")}</button>`} same=${SAME}>

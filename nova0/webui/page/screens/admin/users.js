@@ -3,8 +3,9 @@ import { ask } from "../../dialog.js";
 import { options } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
+import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
-import { buttonsColumn, loaded, Screen, Table } from "../../widgets.js";
+import { loaded, Screen } from "../../widgets.js";
 import { grant, newPassword, readAccounts, resetPassword, showPassword, Standing, toggle } from "./accounts.js";
 
 const SAME = {
@@ -66,14 +67,14 @@ export default function Users() {
   const state = useData(["identity"], read);
   const { data } = state;
   const columns = [
-    { title: t("Name"), cell: (one) => one.name },
+    { title: t("Name"), class: "main", cell: (one) => one.name },
     { title: t("Status"), cell: (one) => html`<${Standing} of=${one} />` },
     { title: t("Roles"), class: "wide", cell: ({ id }) => data.grants.get(id)?.map((one) => `${one.scope.project.name}: ${one.role.name}`).join(", ") },
     buttonsColumn((one) => one.id === session.value?.user.id ? [] : [
       [t("Role"), () => setRole(one, data)],
       [t("New password"), () => resetPassword(one)],
       toggle("user", one),
-      [t("Delete"), () => remove(one)],
+      [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
   const actions = data && html`<button class="primary" onClick=${() => add(data)}>${t("Add a user")}</button>`;

@@ -1,5 +1,6 @@
 // Translated labels for server actions. The API names some actions differently in the history and in notifications.
 import { t } from "../../language.js";
+import { html } from "../../view.js";
 
 const labels = () => [
   [t("Launch"), "create"],
@@ -38,6 +39,8 @@ const labels = () => [
   [t("Extend volume"), "extend_volume", "volume_extend"],
   [t("Swap volume"), "swap_volume", "volume_swap"],
   [t("Trigger crash dump"), "trigger_crash_dump"],
+  [t("Attach"), "attach"],
+  [t("Detach"), "detach"],
   [t("Update"), "update"],
   [t("Usage report"), "exists"],
 ];
@@ -45,8 +48,34 @@ const labels = () => [
 /** Returns the label of an action, or its API name if it has no label. */
 export const actionLabel = (name) => labels().find(([, ...names]) => names.includes(name))?.[0] ?? name;
 
-/** Returns the label of a notification whose type is instance.ACTION or instance.ACTION.PHASE. */
-export function eventLabel({ type, failed }) {
-  const label = actionLabel(type.split(".")[1]);
-  return failed ? `${label}: ${t("failed")}` : label;
+const serverSentences = (values) => ({
+  create: t("{name} was created", values),
+  delete: t("{name} was deleted", values),
+  power_on: t("{name} was started", values),
+  power_off: t("{name} was stopped", values),
+  reboot: t("{name} was restarted", values),
+  rebuild: t("{name} was rebuilt", values),
+  resize: t("{name} was resized or moved", values),
+  live_migration: t("{name} was moved to another host", values),
+  evacuate: t("{name} was recovered on another host", values),
+  snapshot: t("A snapshot of {name} was taken", values),
+  volume_attach: t("A volume was attached to {name}", values),
+  volume_detach: t("A volume was detached from {name}", values),
+});
+
+/** Returns a sentence for a notification, whose type is KIND.ACTION or KIND.ACTION.PHASE. */
+export function describeEvent({ type, failed, name: given }) {
+  const [kind, action, phase] = type.split(".");
+  const kinds = { volume: t("Volume"), snapshot: t("Snapshot"), backup: t("Backup") };
+  const label = kind in kinds && action === "create" ? t("Create") : actionLabel(action);
+  const values = { name: [kinds[kind], given].filter(Boolean).join(" "), action: label };
+  if (failed) return t("{name}: {action} failed", values);
+  if (phase === "start") return t("{name}: {action} started", values);
+  const hasSentence = kind === "instance" || ["create", "delete"].includes(action);
+  return (hasSentence && serverSentences(values)[action]) || t("{name}: {action} finished", values);
+}
+
+export function EventText({ event }) {
+  const [text, style] = [describeEvent(event), event.failed ? "error" : null];
+  return event.serverId ? html`<a class=${style} href="#/servers/${event.serverId}/history/${event.requestId}">${text}</a>` : html`<span class=${style}>${text}</span>`;
 }

@@ -1,5 +1,6 @@
-// The images that a server can be made from, as the forms offer them.
-import { image, may, session, unlessGone } from "../../api.js";
+// The images and sizes that the forms offer for a server.
+import { image, may, nova0, session, unlessGone } from "../../api.js";
+import { FieldError } from "../../dialog.js";
 import { byName, nameOf } from "../../format.js";
 import { t } from "../../language.js";
 
@@ -19,3 +20,22 @@ export async function bootableImages(meant = "") {
 
 export const imageOptions = (images) =>
   images.map((one) => [one.id, one.disk_format === "iso" ? t("{name} (installer ISO)", { name: marked(one) }) : marked(one)]);
+
+/** Returns the fields of a server size. The values are in vCPUs, MiB and GiB. */
+export function sizeFields(initial, minimum = {}) {
+  const labels = { vcpus: t("vCPUs"), ram: t("Memory (MiB)"), disk: t("Disk (GiB)") };
+  return Object.entries(labels).map(([name, label]) => ({ name, label, type: "number", min: minimum[name] ?? 1, max: 2 ** 31 - 1, initial: initial[name] }));
+}
+
+/** Returns a flavor of this size, which the cloud creates if necessary. */
+export async function flavorOfSize({ vcpus, ram, disk }) {
+  const flavor = { vcpus: Number(vcpus), ram: Number(ram), disk: Number(disk) };
+  try {
+    return (await nova0.post("/custom-flavors", { flavor })).flavor;
+  } catch (error) {
+    const [field] = Object.entries({ vcpus: /\bcores\b/, ram: /\bram\b/, disk: /custom disk/ }).find(([, words]) => words.test(error.message)) ?? [];
+    throw field ? new FieldError(field, error.message) : error;
+  }
+}
+
+export const bySize = (flavors) => flavors.toSorted((a, b) => a.ram - b.ram || a.disk - b.disk || a.vcpus - b.vcpus);

@@ -3,8 +3,9 @@ import { compute, may, nova0, send } from "../../api.js";
 import { date, duration, time } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
+import { Table, timeColumn } from "../../table.js";
 import { html, useEffect, useState } from "../../view.js";
-import { Badge, Card, loaded, Table, Tabs } from "../../widgets.js";
+import { Badge, Card, loaded, Tabs } from "../../widgets.js";
 import { actionLabel } from "./action_labels.js";
 
 function Steps({ server, requestId }) {
@@ -14,12 +15,12 @@ function Steps({ server, requestId }) {
   const columns = [
     { title: t("Step"), cell: (one) => one.event },
     { title: t("Result"), cell: (one) => html`<${Badge} tone=${tones[one.result] ?? "busy"}>${one.result ?? t("in progress")}<//>` },
-    { title: t("Duration"), cell: (one) => one.finish_time && duration(date(one.finish_time) - date(one.start_time)) },
+    { title: t("Duration"), cell: (one) => one.finish_time && duration(date(one.finish_time) - date(one.start_time)), order: (one) => one.finish_time && date(one.finish_time) - date(one.start_time) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
     { title: t("Details"), class: "prose", cell: (one) => one.details },
   ];
   return loaded(state, ({ instanceAction: { events } }) =>
-    html`<${Table} label=${t("Steps")} columns=${columns} rows=${events.toReversed()} empty=${t("This action has no recorded steps.")} />`);
+    html`<${Table} brief label=${t("Steps")} columns=${columns} rows=${events.toReversed()} empty=${{ title: t("This action has no recorded steps.") }} />`);
 }
 
 /** As a picture, in which nothing can run. */
@@ -35,15 +36,15 @@ function Path({ server, requestId }) {
     svg: await (await send("GET", `nova0/v1/traces/${requestId}/diagram`, { headers: { Accept: "image/svg+xml" } })).text(),
   }));
   const columns = [
-    { title: t("Started"), cell: (one) => duration(one.start_ms) },
+    { title: t("Started"), cell: (one) => duration(one.start_ms), order: (one) => one.start_ms },
     { title: t("Direction"), cell: (one) => `${one.from} → ${one.to}` },
     { title: t("Step"), class: "prose", cell: (one) => (one.error ? `${one.name}: ${one.error}` : one.name) },
-    { title: t("Duration"), cell: (one) => (one.duration_ms == null ? t("in progress") : duration(one.duration_ms)) },
+    { title: t("Duration"), cell: (one) => (one.duration_ms == null ? t("in progress") : duration(one.duration_ms)), order: (one) => one.duration_ms },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
   ];
   return loaded(state, ({ svg, spans, missing }) => html`${missing.map((text) => html`<p class="note">${text}</p>`)}
     <${Diagram} svg=${svg} />
-    <details><summary>${t("Show as a table")}</summary><${Table} label=${t("Trace")} columns=${columns} rows=${spans} /></details>`);
+    <details><summary>${t("Show as a table")}</summary><${Table} brief label=${t("Trace")} columns=${columns} rows=${spans} /></details>`);
 }
 
 export function History({ server, words: [requestId, view] }) {
@@ -52,8 +53,8 @@ export function History({ server, words: [requestId, view] }) {
   const link = (action) => `#/servers/${server.id}/history/${action.request_id}`;
   const columns = [
     { title: t("Action"), cell: (one) => html`<a href=${link(one)}>${actionLabel(one.action)}</a>` },
-    { title: t("Time"), cell: (one) => time(one.start_time) },
-    { title: t("Result"), cell: (one) => one.message && html`<${Badge} tone="bad">${one.message}<//>` },
+    timeColumn(t("Time"), (one) => one.start_time, ""),
+    { title: t("Result"), class: "wide", cell: (one) => one.message && html`<${Badge} tone="bad">${one.message}<//>` },
     { title: t("Request"), class: "wide", cell: (one) => html`<code>${one.request_id}</code>` },
   ];
   return loaded(state, ({ instanceActions: actions }) => {
@@ -63,6 +64,6 @@ export function History({ server, words: [requestId, view] }) {
         <${Tabs} label=${t("Action details")} tabs=${[[link(open), t("Steps"), !isPath], [`${link(open)}/path`, t("Trace"), isPath]]} />
         <${isPath ? Path : Steps} key=${open.request_id} server=${server} requestId=${open.request_id} />
       <//>`}
-      <${Table} label=${t("Actions")} columns=${columns} rows=${actions} empty=${t("Nothing yet.")} />`;
+      <${Table} label=${t("History")} columns=${columns} rows=${actions} />`;
   });
 }

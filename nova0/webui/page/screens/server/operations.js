@@ -1,11 +1,11 @@
 // What can be done to servers from the page, and in which states: those of docs/reference/server-actions.md.
 import { compute, may, session } from "../../api.js";
-import { ask, attempt, toast } from "../../dialog.js";
-import { byName, flavorSize } from "../../format.js";
+import { ask, attempt, FieldError, toast } from "../../dialog.js";
+import { byName, flavorSize, today } from "../../format.js";
 import { t } from "../../language.js";
 import { holding } from "../../live.js";
 import { html } from "../../view.js";
-import { bootableImages, imageOptions } from "./choices.js";
+import { bootableImages, flavorOfSize, imageOptions, sizeFields } from "./choices.js";
 import { hostOf, neverStarted, taskOf } from "./status.js";
 
 const AT_ONCE = 4; // requests of one bulk action: the browser has few connections
@@ -63,7 +63,7 @@ function rename([server]) {
 export function snapshot([server]) {
   ask({
     title: t("Take a snapshot"),
-    fields: [{ name: "name", label: t("Name"), initial: `${server.name}-${new Date().toISOString().slice(0, 10)}` }],
+    fields: [{ name: "name", label: t("Name"), initial: `${server.name}-${today()}` }],
     run: ({ name }) => act(server, "createImage", { name }),
   });
 }
@@ -71,11 +71,19 @@ export function snapshot([server]) {
 async function resize([server]) {
   const others = (await compute.list("/flavors/detail", "flavors")).filter((one) => one.name !== server.flavor.original_name);
   const options = others.map((one) => [one.id, `${one.name}: ${flavorSize(one)}`, one.disk < server.flavor.disk]);
+  const { vcpus, ram, disk } = server.flavor;
   ask({
     title: t("Resize"),
     text: t("The server will restart. Afterwards, confirm or revert the resize."),
-    fields: [{ name: "flavorRef", label: t("Flavor"), options }],
-    run: (values) => act(server, "resize", values),
+    fields: [
+      { name: "flavorRef", label: t("Size"), options: [["", t("Custom size below")], ...options], optional: true },
+      ...sizeFields({ vcpus, ram, disk }, { disk }),
+    ],
+    async run({ flavorRef, ...size }) {
+      const isChanged = Object.entries(size).some(([name, value]) => Number(value) !== server.flavor[name]);
+      if (isChanged === Boolean(flavorRef)) throw new FieldError("flavorRef", t("Either choose a flavor or change the values below."));
+      await act(server, "resize", { flavorRef: flavorRef || (await flavorOfSize(size)).id });
+    },
   });
 }
 
@@ -129,7 +137,7 @@ function operations() {
     { label: t("Stop"), states: "ACTIVE ERROR", bulk: true, run: plain("os-stop") },
     { label: t("Restart"), states: "ACTIVE", bulk: true, run: plain("reboot", { type: "SOFT" }) },
     { label: t("Confirm"), states: "VERIFY_RESIZE", first: true, run: plain("confirmResize") },
-    { label: t("Revert"), states: "VERIFY_RESIZE", first: true, run: revert },
+    { label: t("Revert"), states: "VERIFY_RESIZE", first: true, tone: "destructive", run: revert },
     { label: t("Unpause"), states: "PAUSED", first: true, run: plain("unpause") },
     { label: t("Resume"), states: "SUSPENDED", first: true, run: plain("resume") },
     { label: t("Unshelve"), states: "SHELVED SHELVED_OFFLOADED", first: true, run: plain("unshelve") },
@@ -140,7 +148,7 @@ function operations() {
     { label: t("Shelve"), states: whole, run: plain("shelve") },
     { label: t("Take a snapshot"), states: whole, run: snapshot },
     { label: t("Resize"), states: "ACTIVE SHUTOFF", run: resize },
-    { label: t("Rebuild"), states: "ACTIVE ERROR SHUTOFF", run: rebuild },
+    { label: t("Rebuild"), states: "ACTIVE ERROR SHUTOFF", tone: "destructive", run: rebuild },
     { label: t("Rescue"), states: "ACTIVE ERROR SHUTOFF", run: plain("rescue") },
     { label: t("Set a password"), states: "ACTIVE", run: setPassword },
     may("admin") && { label: t("Migrate"), states: "ACTIVE PAUSED SHUTOFF", run: move },

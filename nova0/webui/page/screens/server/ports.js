@@ -4,8 +4,10 @@ import { ask, attempt } from "../../dialog.js";
 import { nameOf, options } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
+import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
-import { Badge, buttonsColumn, loaded, Table } from "../../widgets.js";
+import { Badge, loaded } from "../../widgets.js";
+import { groupName } from "../firewall.js";
 import { marked } from "./choices.js";
 
 export function Ports({ server }) {
@@ -44,17 +46,17 @@ export function Ports({ server }) {
     const unfloat = (port) => attempt(() => network.put(`/floatingips/${floatingOf(port).id}`, { floatingip: { port_id: null } }));
     const columns = [
       { title: t("Network"), cell: (one) => named(networks, one.network_id) },
-      { title: t("Status"), cell: (one) => html`<${Badge} tone=${one.status === "ACTIVE" ? "good" : "idle"}>${one.status}<//>` },
+      { title: t("Status"), class: "wide", cell: (one) => html`<${Badge} tone=${one.status === "ACTIVE" ? "good" : "idle"}>${one.status === "ACTIVE" ? t("up") : t("down")}<//>` },
       { title: t("Addresses"), cell: (one) => one.fixed_ips.map((fixed) => fixed.ip_address).join(", ") },
       { title: t("Floating IP"), cell: (one) => floatingOf(one)?.floating_ip_address },
       { title: "MAC", class: "wide", cell: (one) => one.mac_address },
-      { title: t("Security groups"), class: "wide", cell: (one) => one.security_groups.map((id) => named(groups, id)).join(", ") },
+      { title: t("Security groups"), class: "wide", cell: (one) => one.security_groups.map((id) => groupName(groups.find((group) => group.id === id) ?? { id })).join(", ") },
       may("member") && buttonsColumn((one) => [
         floatingOf(one) ? [t("Remove the floating IP"), unfloat(one)] : external.length && [t("Add a floating IP"), () => float(one)],
-        [t("Detach"), () => detach(one)],
+        [t("Detach"), () => detach(one), "destructive"],
       ]),
     ];
     return html`${may("member") && html`<div class="buttons"><button onClick=${attach}>${t("Attach a network")}</button></div>`}
-      <${Table} label=${t("Interfaces")} columns=${columns} rows=${ports} empty=${t("The server has no network interfaces.")} />`;
+      <${Table} label=${t("Interfaces")} columns=${columns} rows=${ports} empty=${{ icon: "networks", title: t("The server has no network interfaces."), text: t("Attach a network to give it an address.") }} />`;
   });
 }

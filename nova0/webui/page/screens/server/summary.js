@@ -1,0 +1,128 @@
+// The first tab of a server: how to connect, its graphs, and everything that is attached to it.
+import { image, may, network, nova0, session, unlessGone } from "../../api.js";
+import { ask, attempt, confirmDelete } from "../../dialog.js";
+import { bytes, EXPIRES_AT, flavorSize, nameOf, time } from "../../format.js";
+import { t } from "../../language.js";
+import { useData } from "../../live.js";
+import { statusBadge } from "../../statuses.js";
+import { buttonsColumn, Table } from "../../table.js";
+import { html } from "../../view.js";
+import { Card, Facts, loaded } from "../../widgets.js";
+import { addPlan, errorsOf, listPlans, removePlan, scheduleOf } from "../backups.js";
+import { ruleFields, ruleOf, Rules } from "../firewall.js";
+import { ServerVolumes } from "../volumes.js";
+import { bootableImages, marked } from "./choices.js";
+import { Connect } from "./connect.js";
+import { Metrics } from "./metrics.js";
+import { rebuild, snapshot } from "./operations.js";
+import { hostOf } from "./status.js";
+
+function CdDrive({ server }) {
+  const path = `/servers/${server.id}/cdrom`;
+  const { data } = useData([{ kind: "servers", id: server.id }, "images"], async () => ({
+    ...(await nova0.get(path)).cdrom,
+    isos: (await bootableImages()).filter((one) => one.disk_format === "iso"),
+  }));
+  if (!data || !(data.image_id || data.isos.length)) return null;
+  const set = (cdrom) => nova0.put(path, { cdrom });
+  const fromCd = data.boot_order[0] === "cdrom";
+  const insert = () => ask({
+    title: t("Insert"),
+    fields: [{ name: "image_id", label: t("Image"), options: data.isos.map((one) => [one.id, marked(one)]) }],
+    run: set,
+  });
+  const medium = data.image_id && nameOf(data.isos.find((one) => one.id === data.image_id) ?? { id: data.image_id });
+  return html`<${Card} title=${t("CD drive")} icon="images">
+    <${Facts} facts=${[[t("Media"), medium || t("nothing")], [t("Boot order"), fromCd ? t("CD, then disk") : t("disk, then CD")]]} />
+    ${may("member") && html`<div class="buttons">
+      <button onClick=${insert} disabled=${!data.isos.length}>${t("Insert")}</button>
+      <button onClick=${attempt(() => set({ image_id: null }))} disabled=${!data.image_id}>${t("Eject")}</button>
+      <button onClick=${attempt(() => set({ boot_order: data.boot_order.toReversed() }))}>
+        ${fromCd ? t("Boot from the disk first") : t("Boot from the CD first")}
+      </button>
+    </div><small>${t("A new boot order applies at the next start or hard restart.")}</small>`}
+  <//>`;
+}
+
+function Details({ server, source }) {
+  const { flavor } = server;
+  const facts = [
+    [t("Image"), source ? nameOf(source) : server.image?.id],
+    [t("Size"), flavor.original_name.startsWith("custom-") ? flavorSize(flavor) : `${flavorSize(flavor)} (${flavor.original_name})`],
+    [t("SSH key"), server.key_name],
+    [t("Host"), hostOf(server)],
+    [t("Created"), time(server.created)],
+    [t("Expires"), time(server.metadata?.[EXPIRES_AT])],
+    [t("Locked"), server.locked && (server.locked_reason || t("yes"))],
+    [t("Description"), server.description],
+    [t("Tags"), server.tags?.join(", ")],
+    ["ID", server.id],
+  ];
+  return html`<${Card} title=${t("Details")} icon="info"><${Facts} facts=${facts} /><//>`;
+}
+
+function Firewall({ server }) {
+  const state = useData(["networks"], () => Promise.all([
+    network.list("/ports", "ports", { device_id: server.id }),
+    network.list("/security-groups", "security_groups", { project_id: server.tenant_id }),
+  ]));
+  const add = () => ask({
+    title: t("Add an inbound rule"),
+    text: t("The rule applies only to {name}.", server),
+    fields: ruleFields(),
+    run: (values) => nova0.post(`/servers/${server.id}/firewall-rules`, { rule: ruleOf(values) }),
+  });
+  return html`<${Card} title=${t("Firewall")} icon="firewall" actions=${may("member") && html`<button onClick=${add}>${t("Add an inbound rule")}</button>`}>
+    ${loaded(state, ([ports, groups]) => html`
+      ${ports.some((one) => !one.port_security_enabled) && html`<p class="note">${t("An interface has port security disabled, so it accepts all traffic.")}</p>`}
+      <${Rules} brief groups=${groups.filter(({ id }) => ports.some((one) => one.security_groups.includes(id)))} known=${groups} />`)}
+  <//>`;
+}
+
+/** Lists the images that were made from the server, with the actions on them. */
+function Copies({ server, label, rows, empty }) {
+  const remove = (one) => confirmDelete(t("Delete this image?"), nameOf(one), () => image.delete(`/images/${one.id}`));
+  const columns = [
+    { title: t("Name"), class: "main", cell: nameOf },
+    { title: t("Status"), cell: statusBadge },
+    { title: t("Size"), class: "wide", cell: (one) => bytes(one.size), order: (one) => one.size },
+    may("member") && buttonsColumn((one) => [
+      one.status === "active" && [t("Launch a copy"), () => (location.hash = `#/launch/${one.id}`)],
+      one.status === "active" && [t("Restore"), attempt(() => rebuild([server], one.id)), "destructive"],
+      [t("Delete"), () => remove(one), "destructive"],
+    ]),
+  ];
+  return html`<${Table} brief label=${label} columns=${columns} rows=${rows} empty=${empty} />`;
+}
+
+function SnapshotsAndBackups({ server }) {
+  const state = useData(["images"], () => image.list("/images", "images", { instance_uuid: server.id, owner: server.tenant_id }));
+  const plans = (useData(["backup_plans"], listPlans).data ?? []).filter((one) => one.server_id === server.id || server.tags?.includes(one.tag));
+  const mayPlan = may("member") && server.tenant_id === session.value?.project.id;
+  const copies = (label, isBackup, empty) => loaded(state, (all) =>
+    html`<${Copies} server=${server} label=${label} rows=${all.filter((one) => (one.image_type === "backup") === isBackup)} empty=${empty} />`);
+  return html`<${Card} title=${t("Snapshots")} icon="images" actions=${may("member") && html`<button onClick=${() => snapshot([server])}>${t("Take a snapshot")}</button>`}>
+      ${copies(t("Snapshots"), false, { title: t("No snapshots yet."), text: t("A snapshot is a copy of the server's disk that you can return to.") })}
+    <//>
+    <${Card} title=${t("Backups")} icon="backups"
+      actions=${mayPlan && html`<button onClick=${() => addPlan([[{ server_id: server.id }, server.name]])}>${t("Add a backup plan")}</button>`}>
+      ${plans.length > 0 && html`<ul class="lines">${plans.map((one) => html`<li key=${one.id}>
+        <span>${scheduleOf(one)} <small class="error">${errorsOf(one)[0]}</small></span>
+        ${mayPlan && !one.tag && html`<button class="destructive" onClick=${() => removePlan(one)}>${t("Delete the plan")}</button>`}
+      </li>`)}</ul>`}
+      ${copies(t("Backups"), true, { title: t("No backups yet."), text: !plans.length && t("A backup plan copies the server's disk every day or week.") })}
+    <//>`;
+}
+
+export function Summary({ server }) {
+  const imageId = server.image?.id;
+  const source = useData([], async () => (imageId ? image.get(`/images/${imageId}`).catch(unlessGone) : null), [imageId]).data;
+  const properties = Object.entries(server.metadata ?? {});
+  return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} /></div>
+    <${Metrics} server=${server} />
+    <div class="cards pairs">
+      <${ServerVolumes} server=${server} /><${Firewall} server=${server} /><${SnapshotsAndBackups} server=${server} />
+      ${properties.length > 0 && html`<${Card} title=${t("Properties")} icon="events"><${Facts} facts=${properties} /><//>`}
+      <${CdDrive} server=${server} />
+    </div>`;
+}
