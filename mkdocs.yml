@@ -35,6 +35,7 @@ nav:
       - how-to/troubleshooting.md
       - how-to/trace.md
       - how-to/servers.md
+      - how-to/from-incus.md
       - how-to/images.md
       - how-to/install-from-iso.md
       - how-to/image-stores.md
@@ -43,6 +44,7 @@ nav:
       - how-to/volume-backups.md
       - how-to/encrypt-volumes.md
       - how-to/volume-pools.md
+      - how-to/lan.md
       - how-to/networks.md
       - how-to/floating-ips.md
       - how-to/provider-networks.md
