@@ -48,7 +48,11 @@ def paste(cloud: Machine, text: str) -> str:
 
 
 def test_the_hint_of_expose_opens_the_port(cloud: Machine) -> None:
-    paste(cloud, cloud.run("expose", "web", "80").stdout)
+    quota = "openstack --os-cloud nova0-admin quota set --force --secgroups {} demo"
+    paste(cloud, quota.format(1))  # This leaves no room for the group in which expose would add the rule.
+    hint = cloud.run("expose", "web", "80").stdout
+    paste(cloud, quota.format(10))
+    paste(cloud, hint)
     assert [one["blocked"] for one in cloud.json("expose")] == [None]
 
 

@@ -41,7 +41,7 @@ def test_no_range_left_is_said():
         free_range.Network("172.16.0.0/12"),
         free_range.Network("192.168.0.0/16"),
     ]
-    with pytest.raises(Failure, match="openstack --os-cloud nova0 network create"):
+    with pytest.raises(Failure, match="nova0 network add NAME SUBNET"):
         seed.choose_range(everything)
 
 
