@@ -13,7 +13,6 @@ from nova0.cli.servers import servers
 BRIEF_WAIT_S = 2.0
 START_GRACE_S = 30.0  # A guest that has not started cloud-init this long after its login prompt has none.
 POLL_INTERVAL_S = 0.5
-_CLOUD_INIT = r"Cloud-init v\. \S+ "
 
 
 class Outcome(NamedTuple):
@@ -33,17 +32,19 @@ def outcome(console: str, *, has_user_data: bool) -> Outcome:
             return Outcome(True, True, "the tiny image runs user data only if it starts with #!")
         return Outcome(True, not has_user_data)
     failure = None
-    if re.search(r"(?:Failed to run|Running) module scripts[-_]user.*(?:\)|failed)", console):
+    if re.search(r"(?:Failed to run|Running) module scripts[-_]user.{0,300}(?:\)|failed)", console):
         failure = "cloud-init reports that the user data script failed"
-    elif module := re.search(r"Running module ([a-z_-]{1,64}) .* failed", console):
+    elif module := re.search(r"Running module ([a-z_-]{1,64}) .{0,300} failed", console):
         failure = f"cloud-init reports that its module {module[1]} failed"
     elif "Failed loading yaml blob" in console:
         failure = "cloud-init reports that the user data is not valid YAML"
     elif "Unhandled non-multipart" in console:
         failure = "cloud-init ignored the user data, which must start with #! or #cloud-config"
     # User data can replace the final message, so the end of the systemd unit counts too.
-    has_ended = re.search(rf"{_CLOUD_INIT}finished at|(?:Finished|Failed to start) .*cloud-final", console)
-    return Outcome(bool(re.search(_CLOUD_INIT, console)), bool(has_ended), failure)
+    has_ended = re.search(
+        r"Cloud-init v\. \S{1,80} finished at|(?:Finished|Failed to start) .{0,200}cloud-final", console
+    )
+    return Outcome("Cloud-init v. " in console, bool(has_ended), failure)
 
 
 def early_failure(cloud: Cloud, server_id: str) -> str | None:
