@@ -16,6 +16,7 @@ from gevent import pywsgi, socket
 from gevent.pool import Pool
 
 from nova0.host.metadata import vendor_data
+from nova0.host.metadata.tokens import Tokens
 from nova0.mesh.errors import MeshError
 from nova0.objects import metadata
 from nova0.objects.instance import Instance
@@ -44,6 +45,7 @@ class MetadataServer:
     def __init__(self, host: str, lookup: Lookup, port: int = 80, address: str = "169.254.169.254") -> None:
         self.host, self._lookup, self._port, self._address = host, lookup, port, address
         self.keep_password: Callable[[str, str], bool] = lambda uuid, encrypted: False  # set by who can keep one
+        self._tokens = Tokens()
         self._listeners: dict[str, _Server] = {}
         self.refused: dict[str, str] = {}  # network -> why it can't be listened for
 
@@ -109,11 +111,14 @@ class MetadataServer:
     def _application(self, network_id: str) -> Callable[..., Iterable[bytes]]:
         def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
             instance = self._lookup(network_id, environ["REMOTE_ADDR"].removeprefix("::ffff:").partition("%")[0])
-            if instance and environ["REQUEST_METHOD"] == "POST" and environ["PATH_INFO"].strip("/") in PASSWORD:
+            more: list[tuple[str, str]] = []
+            if instance and (intercepted := self._tokens.intercept(instance.uuid, environ)):
+                (status, body, more), kind = intercepted, "text/plain"
+            elif instance and environ["REQUEST_METHOD"] == "POST" and environ["PATH_INFO"].strip("/") in PASSWORD:
                 status, kind, body = self._posted(instance, environ["wsgi.input"].read(MOST_PASSWORD + 1))
             else:
                 status, kind, body = answer(instance, environ["REQUEST_METHOD"], environ["PATH_INFO"])
-            headers = [("Content-Type", kind), ("Content-Length", str(len(body)))]
+            headers = [("Content-Type", kind), ("Content-Length", str(len(body))), *more]
             if status.startswith("405"):
                 headers.append(("Allow", "GET, HEAD"))
             start_response(status, headers)
