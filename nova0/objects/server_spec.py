@@ -30,6 +30,8 @@ class ServerSpec(GuestSpec, frozen=True, kw_only=True, gc=False):
     disk_config: Short = "MANUAL"  # or "AUTO"
     access_ip_v4: Short | None = None
     access_ip_v6: Short | None = None
+    deletion_protected: bool = False  # Only a forced delete removes the server. EC2 sets this and the next field.
+    delete_on_shutdown: bool = False  # The server is deleted when its guest powers off.
 
     def tags_by_position(self) -> dict[int, str]:
         """Device tags of its interfaces, by the position of the port."""

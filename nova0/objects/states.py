@@ -119,6 +119,7 @@ class PowerState(IntEnum):
     SUSPENDED = 7
 
 
+GUEST_POWERED_OFF = "the guest powered off"  # A host reports this reason only when it has observed the event.
 _STATUS = {
     VmState.BUILDING: "BUILD",
     VmState.ACTIVE: "ACTIVE",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+from contextlib import suppress
 from enum import Enum, auto
 from typing import Any
 
@@ -12,12 +13,14 @@ from peewee import fn
 
 from nova0.controller.changes.batch import ADMINS
 from nova0.controller.changes.publication import publish
+from nova0.controller.compute import server_actions
 from nova0.controller.compute.server_actions import system_context
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ActionRow, ClaimRow, HostRow, InstanceRow, PastInstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Topic, after_commit, notify
+from nova0.controller.errors import ApiError
 from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import kept_copies
@@ -25,7 +28,7 @@ from nova0.controller.scheduler.hosts import capacity, claims
 from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.instance import disk_on
-from nova0.objects.states import AT_ITS_HOST, PowerState, TaskState, VmState
+from nova0.objects.states import AT_ITS_HOST, GUEST_POWERED_OFF, PowerState, TaskState, VmState
 
 log = logging.getLogger(__name__)
 
@@ -205,7 +208,11 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "no reason was reported")
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         if not by_person:  # else its host's journal has it
-            _happened("stop", row, reason or f"the server stopped by itself on {row.host}")
+            is_usual = reason in ("", GUEST_POWERED_OFF)
+            _happened("stop", row, f"the server stopped by itself on {row.host}" if is_usual else reason)
+        if reason == GUEST_POWERED_OFF and row.shown_spec.delete_on_shutdown and not row.locked_by:
+            with suppress(ApiError):  # The server then stays stopped.
+                server_actions.begin("forceDelete", row.uuid, system_context(row))
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING and by_person:
         InstanceRow.update(vm_state=VmState.ACTIVE, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
     elif row.vm_state == VmState.STOPPED and power_state == PowerState.RUNNING:

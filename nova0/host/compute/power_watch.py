@@ -12,6 +12,7 @@ from nova0.host.compute.disk_errors import DiskErrors
 from nova0.host.guests.guests import Guests
 from nova0.host.virt.driver import GuestEvent
 from nova0.mesh.errors import MeshError
+from nova0.objects.states import GUEST_POWERED_OFF
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -25,6 +26,7 @@ class PowerWatch:
     def __init__(self, guests: Guests) -> None:
         self._guests = guests
         self._waiting: Queue = Queue()
+        self._powered_off: set[str] = set()  # These guests shut down outside an operation, and are not reported yet.
         self._disk_errors = DiskErrors(guests, self._waiting.put)
         self._greenlet: gevent.Greenlet | None = None
 
@@ -47,11 +49,14 @@ class PowerWatch:
         ):  # the copy of its disk may have filled the host
             self._disk_errors.look_after(event.uuid)
         if not self._guests.locks.held(event.uuid) and self._waiting.qsize() < MOST:
+            (self._powered_off.add if event.by_guest else self._powered_off.discard)(event.uuid)
             self._waiting.put(event.uuid)
 
     def _tell(self) -> None:
         while True:
             uuid = self._waiting.get()
+            reason = GUEST_POWERED_OFF if uuid in self._powered_off else ""
+            self._powered_off.discard(uuid)
             try:
                 found = self._guests.driver.find(uuid)
                 if found is not None and found.disk_error:
@@ -60,7 +65,7 @@ class PowerWatch:
                 if now.by_person or uuid in self._guests.lease.cut or self._guests.lease.has_ended_for(uuid):
                     continue  # the comparison that follows says whose wish it was, or starts it again
                 conductor: ConductorAPI = self._guests.conductor()
-                conductor.power_changed(uuid, now.generation, now.power_state, now.reason)
+                conductor.power_changed(uuid, now.generation, now.power_state, now.reason or reason)
             except MeshError as error:
                 LOG.info(
                     "%s: power state of %s not reported (%s): the next reconciliation will report it",

@@ -111,10 +111,14 @@ class Found:
 
 @dataclass(frozen=True, kw_only=True)
 class GuestEvent:
-    """Something a guest did by itself. kind: started, stopped, paused, resumed, crashed."""
+    """Something a guest did by itself. kind: started, stopped, paused, resumed, crashed.
+
+    `by_guest` is True only if the guest's operating system has powered it off, and not a signal or its host.
+    """
 
     uuid: str
     kind: str
+    by_guest: bool = False
 
 
 class Driver(ABC):

@@ -5,12 +5,13 @@ from __future__ import annotations
 import gevent
 import pytest
 from gevent.lock import RLock
+from msgspec import structs
 
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo, UnassignedGuest
-from nova0.objects.states import PowerState, VmState
+from nova0.objects.states import GUEST_POWERED_OFF, PowerState, VmState
 from nova0.rpcapi.conductor import ConductorAPI
 from tests.waiting import wait_until
 
@@ -129,6 +130,19 @@ def test_a_guest_that_stopped_by_itself_shows_shutoff(cloud):
     host.guests_here[uuid] = PowerState.SHUTDOWN
     host.bus.stub(ConductorAPI, "ctl").power_changed(uuid, 1, int(PowerState.SHUTDOWN))
     wait_until(lambda: cloud.row(uuid).vm_state == VmState.STOPPED)
+
+
+@pytest.mark.parametrize("reason", [GUEST_POWERED_OFF, ""])
+def test_delete_on_shutdown_applies_only_if_the_guest_powered_itself_off(cloud, reason):
+    host = cloud.host("lab1")
+    uuid = cloud.boot()
+    cloud.settled(uuid)
+    spec = structs.replace(cloud.row(uuid).spec, delete_on_shutdown=True)
+    cloud.store.write(lambda: InstanceRow.change({"uuid": uuid}, spec=spec))
+    host.guests_here[uuid] = PowerState.SHUTDOWN
+    host.bus.stub(ConductorAPI, "ctl").power_changed(uuid, 1, int(PowerState.SHUTDOWN), reason)
+    wait_until(lambda: cloud.row(uuid).vm_state != VmState.ACTIVE and not unfinished(cloud))
+    assert cloud.row(uuid).vm_state == (VmState.DELETED if reason else VmState.STOPPED)
 
 
 @pytest.mark.covers("S290")

@@ -43,11 +43,13 @@ MOVABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED)
 class ResizeOptions(msgspec.Struct, frozen=True, kw_only=True):
     flavor_id: str
     disk_config: str | None = None
+    confirm: bool = False
 
 
 class ResizeState(MoveState):
     ephemeral_disks: int = field(name="carries", default=0)
     ephemeral_disks_sent: int = field(name="carried", default=0)
+    confirm: bool = False
 
 
 class Resize(Move[ResizeState]):
@@ -73,7 +75,7 @@ class Resize(Move[ResizeState]):
         data["spec"]["blanks"] = msgspec.to_builtins(blank_disks.of_resize(row, new))
         if body.disk_config:
             data["spec"]["disk_config"] = body.disk_config
-        return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host]}
+        return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host], "confirm": body.confirm}
 
     @classmethod
     def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
@@ -129,6 +131,11 @@ class Resize(Move[ResizeState]):
         migrations.set_status(self.state.migration_id, "finished")
         if self.target != old.host:
             deferred_calls.enqueue(self.source).drop_disk(self.uuid, old.generation, self.state.disk)
+
+    def finished(self) -> None:
+        super().finished()
+        if self.state.confirm:
+            self.follow_with("confirmResize")
 
     def did_not_start(self) -> None:
         """Back, unless the target may be running it. Either way it is never confirmed but by a person."""

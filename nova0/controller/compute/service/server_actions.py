@@ -99,8 +99,12 @@ def change_password(caller: Caller, server_id: str, password: str) -> OperationR
 
 
 @service_call(f"{_ACTION} resize", needs="member", resource="server")
-def resize(caller: Caller, server_id: str, flavor_id: str, *, disk_config: str | None = None) -> OperationRow:
-    return _begin(caller, "resize", server_id, ResizeOptions(flavor_id=flavor_id, disk_config=disk_config))
+def resize(
+    caller: Caller, server_id: str, flavor_id: str, *, disk_config: str | None = None, confirm: bool = False
+) -> OperationRow:
+    """Begin a resize. With `confirm`, it is confirmed as soon as it has succeeded."""
+    options = ResizeOptions(flavor_id=flavor_id, disk_config=disk_config, confirm=confirm)
+    return _begin(caller, "resize", server_id, options)
 
 
 @service_call(f"{_ACTION} migrate", needs="manager", resource="server")

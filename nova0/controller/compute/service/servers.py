@@ -89,6 +89,8 @@ def update(
 @service_call("compute DELETE /servers/{id}", needs="member", resource="server")
 @transactional
 def delete(caller: Caller, server_id: str) -> None:
+    if instances.get(server_id, caller.context).shown_spec.deletion_protected:
+        raise Conflict(f"Instance {server_id} has EC2's termination protection. Disable that, or force the deletion.")
     soft_delete.delete(server_id, caller.context)
 
 

@@ -16,6 +16,7 @@ KINDS = {  # VIR_DOMAIN_EVENT_...
     5: "stopped",
     8: "crashed",
 }
+SHUTDOWN_BY_GUEST = (6, 1)  # VIR_DOMAIN_EVENT_SHUTDOWN with the detail GUEST comes just before "stopped".
 CRASHES = (2, 5)  # details of "stopped": CRASHED, FAILED
 
 
@@ -33,6 +34,7 @@ class Events:
     def __init__(self, ours: Callable[[str], bool], heard: Callable[[GuestEvent], None]) -> None:
         self._ours, self._received = ours, heard
         self.paused: set[str] = set()
+        self._shutting_down: set[str] = set()  # Only libvirt's thread uses this.
         self._mailbox = threads.Mailbox(self._tell)
 
     def subscribe(self, conn: Any) -> None:
@@ -44,10 +46,15 @@ class Events:
 
     def _on_libvirt_thread(self, conn: Any, domain: Any, event: int, detail: int, opaque: Any) -> None:
         word = kind(event, detail)
-        if word is not None:
-            self._mailbox.post(domain.UUIDString(), word)
+        if (event, detail) == SHUTDOWN_BY_GUEST:
+            self._shutting_down.add(domain.UUIDString())
+        elif word is not None:
+            uuid = domain.UUIDString()
+            by_guest = word == "stopped" and uuid in self._shutting_down
+            self._shutting_down.discard(uuid)
+            self._mailbox.post(uuid, word, by_guest)
 
-    def _tell(self, uuid: str, word: str) -> None:
+    def _tell(self, uuid: str, word: str, by_guest: bool = False) -> None:
         if word == "resumed" and uuid not in self.paused:
             return
         if word == "paused":
@@ -55,4 +62,4 @@ class Events:
         else:
             self.paused.discard(uuid)
         if self._ours(uuid):
-            self._received(GuestEvent(uuid=uuid, kind=word))
+            self._received(GuestEvent(uuid=uuid, kind=word, by_guest=by_guest))
