@@ -54,6 +54,8 @@ nav:
       - how-to/roles.md
       - how-to/authentication.md
       - how-to/teaching.md
+      - how-to/aws.md
+      - how-to/certificates.md
       - how-to/testing.md
   - Reference:
       - reference/commands.md
@@ -65,6 +67,7 @@ nav:
       - reference/server-actions.md
       - reference/operations.md
       - reference/api-differences.md
+      - reference/aws.md
       - reference/api-extensions.md
       - reference/agent-api.md
       - reference/surfaces.md

@@ -41,6 +41,7 @@ setup(
         "prometheus_client>=0.20",
         "PyYAML>=6",
         "ruamel.yaml>=0.18",
+        "anycrc>=2",
         "os-traits>=3",
         "os-resource-classes>=1.1",
     ],
@@ -50,7 +51,7 @@ setup(
         "libvirt": ["libvirt-python>=9"],
         "postgresql": ["psycopg[binary]>=3.2,<4"],
         "s3": ["boto3>=1.36,<2"],
-        "fixture": ["pytest>=8", "openstacksdk>=4"],
+        "fixture": ["pytest>=8", "openstacksdk>=4", "boto3>=1.36,<2"],
         "test": [
             "psycopg[binary]>=3.2,<4",
             "boto3>=1.36,<2",

@@ -21,7 +21,16 @@ SIGNS = {
 # The full tier runs the tests of these directories a second time, on PostgreSQL.
 USE_THE_STORE = tuple(
     f"tests/{name}/"
-    for name in ("api", "faults", "operations", "unit/conductor", "unit/controller", "unit/scheduler", "unit/store")
+    for name in (
+        "api",
+        "aws",
+        "faults",
+        "operations",
+        "unit/conductor",
+        "unit/controller",
+        "unit/scheduler",
+        "unit/store",
+    )
 )
 # Files of these directories start first, because they take longest and would otherwise finish alone.
 LONGEST_FIRST = ("vm", "conformance", "ui", "upgrade", "faults", "operations", "mesh", "api")

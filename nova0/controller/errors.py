@@ -45,6 +45,13 @@ class ApiError(Exception):
         return HTTPStatus(self.code).phrase
 
 
+class AwsError(ApiError):
+    """An error of the EC2 or S3 API. Its `kind` is AWS's error code, such as InvalidVpcID.NotFound."""
+
+    def __init__(self, kind: str, message: str, code: int = 400) -> None:
+        super().__init__(code, message, kind=kind)
+
+
 class Refused(ApiError):
     """Root of errors with a status of their own. `kind`: Neutron's error type, where it is not the usual one."""
 

@@ -15,8 +15,10 @@ from nova0.controller.db import ageing
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store, Topic
+from nova0.controller.ec2 import cleanup as ec2_cleanup
 from nova0.controller.image import cache, catalogue, copies, imports
 from nova0.controller.notifications import outbox
+from nova0.controller.s3 import files as s3_files
 from nova0.controller.volume.backups import kept
 from nova0.system.threads import Mailbox, offload
 
@@ -70,6 +72,8 @@ class Upkeep:
 
         catalogue.sweep(self._store, self._state_dir)
         imports.sweep(self._store, self._state_dir)
+        s3_files.sweep(self._store, self._state_dir)
+        ec2_cleanup.sweep(self._store)
         offload(cache.trim, self._state_dir)
         self._deleted.set()
         believed = self._store.write(look)

@@ -16,6 +16,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.api.application import WsgiApp, known_apis
+from nova0.controller.api.aws import routing
 from nova0.controller.api.http import server
 from nova0.controller.numbers import whole
 from nova0.processes import node_options  # noqa: F401  (declares what is read here)
@@ -24,6 +25,7 @@ log = logging.getLogger(__name__)
 
 RELEASE_TIMEOUT_S = 10.0
 CUSTOMARY = {"identity": 5000, "image": 9292, "network": 9696, "placement": 8778, "volume": 8776}
+CUSTOMARY |= {"ec2": 8773, "s3": 3333}
 
 declare(
     [
@@ -31,7 +33,8 @@ declare(
             "own_ports",
             default=[],
             help="APIs to also serve on a dedicated port, which the service catalog then lists: identity (5000), image "
-            "(9292), network (9696), placement (8778), volume (8776), or NAME:PORT.",
+            "(9292), network (9696), placement (8778), volume (8776), or NAME:PORT. The AWS APIs ec2 (8773) and s3 "
+            "(3333) can have ports too, which `nova0 aws env` reports.",
         ),
         cfg.ListOpt(
             "enabled_ssl_apis",
@@ -109,13 +112,16 @@ def listen_when_released(places: list[Place]) -> list[socket.socket]:
 def serve(app: WsgiApp, places: list[Place], listeners: list[socket.socket], processes: int = 1) -> server.Handle:
     ports = [
         server.Port(
-            listener, partial(_below, app, f"/{one.api}") if one.api else app, one.tls and server.tls_context(*one.tls)
+            listener, partial(_below, app, one.api) if one.api else app, one.tls and server.tls_context(*one.tls)
         )
         for one, listener in zip(places, listeners, strict=True)
     ]
     return server.serve_at(ports, CONF.api.connections_per_address, processes)
 
 
-def _below(app: WsgiApp, prefix: str, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-    environ["PATH_INFO"] = f"{prefix}/{environ['PATH_INFO'].removeprefix('/')}"
+def _below(app: WsgiApp, api: str, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+    if api in routing.REQUIRED_APIS:  # An AWS signature covers the path, so it must stay as it is.
+        environ[routing.OWN_PORT] = api
+    else:
+        environ["PATH_INFO"] = f"/{api}/{environ['PATH_INFO'].removeprefix('/')}"
     return app(environ, start_response)

@@ -52,6 +52,31 @@ class EphemeralCloud:
         """The variables by which a client that is another program finds it, as the user demo."""
         return dict(self.facts["environment"])
 
+    @property
+    def aws_environment(self) -> dict[str, str]:
+        """Return the variables with which an AWS client in another program uses the cloud, as the user demo."""
+        return dict(self.facts["aws_environment"])
+
+    def boto3_session(self) -> Any:
+        """Return a boto3 session whose clients use this cloud. It ignores your AWS files and credentials."""
+        import boto3
+        import botocore.session
+
+        variables, url = self.aws_environment, self.url
+
+        class Session(botocore.session.Session):  # type: ignore[misc]
+            def create_client(self, *args: Any, endpoint_url: str | None = None, **more: Any) -> Any:
+                return super().create_client(*args, endpoint_url=endpoint_url or url, **more)
+
+        ignored = {name: (None, None, os.devnull, None) for name in ("config_file", "credentials_file")}
+        fixed = {"profile": (None, None, None, None), "defaults_mode": (None, None, "legacy", None)}
+        return boto3.Session(
+            aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
+            aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
+            region_name=variables["AWS_REGION"],
+            botocore_session=Session(ignored | fixed),
+        )
+
     def settings(self, name: str = "nova0") -> dict[str, Any]:
         """That entry of its clouds.yaml: nova0 (the user demo) or nova0-admin."""
         entry = self.facts["clouds"][name]

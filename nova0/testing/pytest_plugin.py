@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -25,3 +26,9 @@ def nova0_cloud(nova0_session_cloud: EphemeralCloud) -> EphemeralCloud:
         nova0_session_cloud.stop()
         nova0_session_cloud.start()
     return nova0_session_cloud
+
+
+@pytest.fixture
+def nova0_boto3(nova0_cloud: EphemeralCloud) -> Any:
+    """A boto3 session for the EC2 and S3 APIs of `nova0_cloud`."""
+    return nova0_cloud.boto3_session()

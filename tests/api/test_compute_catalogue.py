@@ -296,7 +296,7 @@ def test_extensions_and_removed_calls(cloud, compute):
         "os-cells/detail",
         "os-fixed-ips/10.0.0.1",
         "os-fping",
-        "os-certificates/root",
+        "os-certificates/other",
         "os-agents",
     ):
         answer = cloud.admin.get(f"/v2.1/{path}", version=HIGHEST)

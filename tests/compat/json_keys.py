@@ -188,6 +188,11 @@ def _servers(cli: Scenario) -> None:
         image add --list
         image list
         image quota demo
+        aws quota demo
+        aws env
+        cert issue certificate.pem
+        cert root
+        cert
         import disk.raw imported --yes
         cdrom web --eject
         rm imported

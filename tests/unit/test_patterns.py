@@ -21,6 +21,7 @@ MADE = {
     "nova0/cli/servers/acting.py": 1,  # built from a fixed table of plain phrases
     "nova0/controller/compute/extra_specs.py": 2,  # of a fixed table
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2
+    "nova0/controller/ec2/filters.py": 1,  # RE2 compiles the user's wildcards.
     "nova0/controller/identity/passwords.py": 2,  # the operator's
     "nova0/host/network/dnsmasq.py": 1,  # of labels that stand beside it
     "nova0/controller/network/extensions/dns.py": 1,  # the same

@@ -6,6 +6,7 @@ import time
 from contextlib import suppress
 from functools import cache
 from typing import Any
+from uuid import UUID
 
 from nova0.cli.backups.repository import Damaged, Repository
 from nova0.cli.output import Progress
@@ -61,7 +62,11 @@ def prune(repository: Repository, keep: int) -> tuple[list[str], int]:
     with repository.locked():
         for number, name in enumerate(repository.names()):
             manifest = repository.manifest(name)
-            saved = {item.id for item in manifest.items()} | set(manifest.images)
+            saved = (
+                {item.id for item in manifest.items()}
+                | set(manifest.images)
+                | {str(UUID(id)) for id in manifest.objects}
+            )
             if number >= keep and failed.isdisjoint(saved):
                 obsolete.append(name)
                 continue

@@ -66,11 +66,13 @@ class Manifest(msgspec.Struct, kw_only=True):
     servers: dict[Uuid, ServerBackup] = {}
     volumes: dict[Uuid, VolumeBackup] = {}
     failed: dict[Uuid, str] = {}
+    objects: dict[Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")], Blob] = {}  # These are S3's data files.
 
     def blobs(self) -> Iterator[tuple[str, Blob]]:
         """Yield everything that has blocks, each with a description."""
         yield "the controller", self.controller
         yield from ((f"image {id}", blob) for id, blob in self.images.items())
+        yield from ((f"S3 file {id}", blob) for id, blob in self.objects.items())
         for server in self.servers.values():
             yield from ((f"server {server.saved.instance.name} {name}", blob) for name, blob in server.disks.items())
         yield from ((f"volume {one.saved.label.name or id}", one.disk) for id, one in self.volumes.items())

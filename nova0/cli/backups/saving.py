@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 from nova0.cli.backups.client import Capture, Client, title
 from nova0.cli.backups.repository import Blob, Damaged, Manifest, Repository, ServerBackup, VolumeBackup
@@ -16,6 +17,7 @@ from nova0.cli.output import Progress, counted
 from nova0.cli.store import access
 from nova0.controller.db.transfer import archive
 from nova0.controller.image import storage
+from nova0.controller.s3 import files as s3_files
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
@@ -37,6 +39,7 @@ class Backup:
                 older = repository.manifest(name)
                 self._previous.servers = older.servers | self._previous.servers
                 self._previous.volumes = older.volumes | self._previous.volumes
+                self._previous.objects = self._previous.objects or older.objects
                 if not older.failed:
                     break
         self._previous.volumes = {
@@ -54,7 +57,11 @@ class Backup:
             self.manifest.failed.pop(item.id, None)
 
     def save_controller(self, state_path: Path, *, images: bool) -> list[str]:
-        """Save the store, the keys and the images. Return lines about what the backup does not contain."""
+        """Save the store, the keys, the images and the S3 objects. Return lines about what the backup lacks."""
+        with s3_files.retained(state_path):
+            return self._save_controller(state_path, images=images)
+
+    def _save_controller(self, state_path: Path, *, images: bool) -> list[str]:
         scratch = self._repository.path / "scratch"
         shutil.rmtree(scratch, ignore_errors=True)
         scratch.mkdir(mode=0o700)
@@ -65,6 +72,7 @@ class Backup:
             self.manifest.controller = self._repository.write_file(scratch / "tar")
             with access.connected(scratch / archive.STORE) as copy:
                 image_ids, counts = archive.stored_images(copy), archive.count_disks(copy)
+                file_ids = archive.s3_files(copy)
         finally:
             shutil.rmtree(scratch)
         notes = archive.left_out(written.elsewhere)
@@ -79,7 +87,21 @@ class Backup:
                 self.manifest.images[id] = self._repository.write_file(storage.path(state_path, id))
             except FileNotFoundError:
                 self.manifest.failed[id] = f"image {id}: its file is missing, or it was deleted during the backup"
+        for id in file_ids:
+            self._save_object_file(state_path, id)
         return notes
+
+    def _save_object_file(self, state_path: Path, id: str) -> None:
+        """Save a data file of S3. Such files never change, so one that the previous backup has is not read again."""
+        self._progress.stage("S3 objects")
+        blob = self._previous.objects.get(id)
+        try:
+            is_saved = blob is not None and self._repository.has_all([blob])
+            self.manifest.objects[id] = (
+                blob if blob and is_saved else self._repository.write_file(s3_files.path(state_path, id))
+            )
+        except FileNotFoundError:
+            self.manifest.failed[str(UUID(id))] = f"the S3 file {s3_files.path(state_path, id)} is missing"
 
     def _try(self, item: Item) -> bool:
         """Save an item, and return False if another attempt is worthwhile."""

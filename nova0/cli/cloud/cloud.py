@@ -153,6 +153,10 @@ class Cloud:
         version = {"identity": "/v3", "image": "/v2", "network": "/v2.0"}.get(service, "")
         return url if not version or url.endswith(version) else url + version
 
+    def catalog_url(self, service: str) -> str | None:
+        """Return the public URL of a service type, or None if the catalog does not have it."""
+        return self._endpoints.get(service)
+
     def get(self, service: str, path: str, **query: Any) -> Any:
         return self.ask("GET", service, path, params=query).json()
 

@@ -82,11 +82,14 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
         disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}
+        disks["objects_left_out"] = counts["S3 object"]
         show_json({"file": file, "bytes": size, "rows": manifest.rows} | images | disks)
         return 0
     print(f"{file}: the database, {counted(image_count, 'image')}, the cluster's keys; {size / 1e6:.1f} MB")
     omitted = f"{counted(counts['server'], 'server')} and {counted(counts['volume'], 'volume')}"
     print(f"not in the backup: the disks of {omitted}; `nova0 backup --all DIR` includes them")
+    if counts["S3 object"]:
+        print(f"not in the backup: the data of {counted(counts['S3 object'], 'S3 object')}; --all includes it too")
     for line in archive.left_out(manifest.elsewhere):
         print(line)
     for image in gone:

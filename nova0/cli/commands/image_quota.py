@@ -15,6 +15,8 @@ Example:
 
 import argparse
 
+from nova0.cli.cloud import project_quotas
+
 JSON = True
 OPTIONS = {
     "count": ("image_count_total", "maximum number of images"),
@@ -25,40 +27,8 @@ OPTIONS = {
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("project", metavar="PROJECT", help="project name or ID")
-    for option, (_, what) in OPTIONS.items():
-        parser.add_argument(f"--{option.replace('_', '-')}", metavar="N", help=what)
+    project_quotas.configure(parser, OPTIONS)
 
 
 def run(args: argparse.Namespace) -> int:
-    from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.failure import Failure
-    from nova0.cli.machine import settings
-    from nova0.cli.output import show_json, show_table
-
-    wanted = {}
-    for option, (name, _) in OPTIONS.items():
-        given = getattr(args, option)
-        if given is None:
-            continue
-        try:
-            wanted[name] = None if given == "default" else int(given)
-        except ValueError:
-            flag = f"--{option.replace('_', '-')}"
-            raise Failure(f"{flag} {given}: give a number, -1 for no limit, or default", code=2) from None
-    settings.load(args)
-    cloud = Cloud.named()
-    projects = cloud.get("identity", "/projects")["projects"]
-    found = [project["id"] for project in projects if args.project in (project["id"], project["name"])]
-    if len(found) != 1:
-        raise Failure(f"found {len(found)} projects named {args.project}: see `{cloud.openstack} project list`")
-    path = f"/image-quotas/{found[0]}"
-    answer = cloud.ask("PUT", "nova0", path, json=wanted).json() if wanted else cloud.get("nova0", path)
-    if args.json:
-        show_json(answer)
-        return 0
-    show_table(
-        ["QUOTA", "LIMIT", "USED"],
-        [[name, limit, answer["used"].get(name, "-")] for name, limit in answer["limits"].items()],
-    )
-    return 0
+    return project_quotas.run(args, OPTIONS, "/image-quotas")

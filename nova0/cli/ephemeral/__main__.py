@@ -67,7 +67,7 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
     """Give it what `nova0 up` gives a new cloud, but for a key, and a clouds.yaml. Returns its facts."""
     import gevent
 
-    from nova0.cli.cloud import clouds, seed
+    from nova0.cli.cloud import aws, clouds, seed
     from nova0.cli.cloud.cloud import Cloud
     from nova0.system import atomic_file
 
@@ -86,6 +86,7 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
         "pid": os.getpid(),
         "folder": str(folder),
         "environment": {"OS_CLIENT_CONFIG_FILE": str(path), "OS_CLOUD": "nova0"},
+        "aws_environment": aws.environment(demo),
         "clouds": entries,
         "token": admin.token,
     }

@@ -25,6 +25,7 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer import archive, copying
 from nova0.controller.image import storage
+from nova0.controller.s3 import files as s3_files
 from nova0.system import atomic_file
 
 GONE_WITHIN_S = 3.0
@@ -159,8 +160,11 @@ def _refuse_if_in_use(database: Connection) -> None:
 def _put_files(scratch: Path, state_path: Path) -> None:
     """Only what is not there: keys of a machine that lives are newer than the backup's, and images never change."""
     storage.make_folder(state_path)
-    for name in (*(str(path.relative_to(scratch)) for path in (scratch / archive.IMAGES).glob("*")), *archive.IDENTITY):
+    data = [*(scratch / archive.IMAGES).glob("*"), *(scratch / s3_files.DIRECTORY).glob("*/*")]
+    for name in (*(str(path.relative_to(scratch)) for path in data), *archive.IDENTITY):
         source, place = scratch / name, state_path / name
+        if name.startswith(s3_files.DIRECTORY):
+            s3_files.make_directories(state_path, place.parent)
         if source.exists() and not (any(place.iterdir()) if place.is_dir() else place.exists()):
             if source.is_dir():
                 source.chmod(0o755 if name == "tls" else 0o700)

@@ -17,6 +17,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
 from nova0.controller.api import nova0 as own
+from nova0.controller.api.aws import routing
 from nova0.controller.api.placement.service import PlacementService
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
 from nova0.controller.api.service import Service
@@ -26,7 +27,9 @@ from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
 from nova0.controller.api.volume.service import VolumeService
+from nova0.controller.ec2 import policy as ec2_policy
 from nova0.controller.identity.policy import Policy, call_name
+from nova0.controller.s3 import access as s3_access
 from nova0.controller.services import Services
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
@@ -76,7 +79,8 @@ def calls() -> dict[str, str]:
     """By name, each with the role that it needs; where microversions differ in that, the higher one."""
     named = ((name, files) for name, packages in APIS.items() for files in packages if name != "mesh")
     routes = sorted(((name, one) for name, files in named for one in routes_of(files)), key=_rank)
-    return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes}
+    aws_calls = ec2_policy.CALLS | s3_access.CALLS
+    return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes} | aws_calls
 
 
 def _rank(named: tuple[str, Route]) -> int:
@@ -123,12 +127,18 @@ def make_app(services: Services) -> WsgiApp:
     apis = [one for _, one in mounted]
     for _, one in mounted:
         one.is_enabled = one.name in enabled
+    aws_apis = known_apis("[aws] apis", CONF.aws.apis, routing.REQUIRED_APIS)
+    aws = routing.Router(services, [name for name in aws_apis if routing.REQUIRED_APIS[name] in enabled])
 
     def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path: str = environ["PATH_INFO"]
         environ["nova0.apis"] = apis
+        if api := aws.api_of(environ):
+            return aws.serve(api, environ, start_response)
         for mount, app in mounted:
             if path == mount or path.startswith(mount + "/"):
+                if not mount and aws.names_a_bucket(environ):
+                    return aws.serve("s3", environ, start_response)
                 environ["SCRIPT_NAME"], environ["PATH_INFO"] = mount, path[len(mount) :] or "/"
                 return app(environ, start_response)
         return mounted[-1][1](environ, start_response)

@@ -19,6 +19,7 @@ Kind = Literal[
     "metrics",
     "operations",
     "backup_plans",
+    "buckets",
 ]
 KINDS: tuple[str, ...] = get_args(Kind)
 EVERYONE, ADMINS = "*", "!"  # audiences, beside the id of a project or user

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import time
 
 
 def iso_z(seconds: float) -> str:
@@ -30,3 +31,8 @@ def seconds_of(text: str) -> float:
 
 def _utc(seconds: float) -> datetime.datetime:
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC)
+
+
+def timestamp(seconds: float) -> str:
+    """Return a time as the AWS APIs write it, such as 2030-01-31T12:00:00.000Z."""
+    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(seconds))

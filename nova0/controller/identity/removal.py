@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.compute import custom_flavors
+from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import (
     BackupPlanRow,
     InstanceRow,
@@ -41,7 +42,10 @@ from nova0.controller.db.network_tables import (
     SubnetRow,
 )
 from nova0.controller.db.sql.pages import TRUE
+from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.image import catalogue
+from nova0.controller.pki.tables import AuthorityRow, CertificateRow
+from nova0.controller.s3.tables import BucketRow
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeMessageRow
 
@@ -59,6 +63,7 @@ class StillUsed(Exception):
 def user(user_id: str) -> None:
     """Servers are their project's and stay; key pairs are the user's."""
     tables = (KeypairRow, ApplicationCredentialRow, AccessRuleRow, CredentialRow, MembershipRow, UserQuotaRow)
+    CertificateRow.change({"user_id": user_id, "revoked_at": None}, revoked_at=now())
     trusts = (TrustRow.trustor_user_id, TrustRow.trustee_user_id)
     _delete(user_id, *(table.user_id for table in tables), *trusts, AssignmentRow.actor_id, UserRow.id)
 
@@ -98,6 +103,9 @@ def project(project_id: str, tables: dict[str, Any]) -> None:
         BackupPlanRow,
         ApplicationCredentialRow,
         CredentialRow,
+        RecordRow,
+        AuthorityRow,
+        CertificateRow,
         TrustRow,
         VolumeDefaultTypeRow,
         VolumeMessageRow,
@@ -127,6 +135,7 @@ def holds(project_id: str, tables: dict[str, Any]) -> dict[str, int]:
         "volumes": VolumeRow.select().where(VolumeRow.project_id == project_id).count(),
         "backups": VolumeBackupRow.select().where(VolumeBackupRow.project_id == project_id).count(),
         "images": ImageRow.select().where(ImageRow.owner == project_id, ImageRow.deleted_at.is_null()).count(),
+        "buckets": BucketRow.select().where(BucketRow.project_id == project_id).count(),
     }
     for what, table in tables.items():
         rows = table.select().where(table.project_id == project_id)

@@ -17,7 +17,7 @@ import msgspec
 
 FRESH_S = 15 * 60  # between the time that a request names and ours
 _V4 = "AWS4-HMAC-SHA256"
-_V2_DIGESTS = {"HmacSHA256": "sha256", "HmacSHA1": "sha1"}
+V2_DIGESTS = {"HmacSHA256": "sha256", "HmacSHA1": "sha1"}
 
 
 class Signed(msgspec.Struct, kw_only=True):
@@ -50,9 +50,9 @@ def is_s3(encoded: str, signature: str, secret: str) -> bool:
             _, _, scope, _ = text.split("\n")
             if scope.split("/")[2:] != ["s3", "aws4_request"]:
                 return False
-            expected = _derived(secret, scope, text)
+            expected = sign_v4(secret, scope, text)
         else:
-            expected = _base64_hmac(secret, text, "sha1")
+            expected = sign_v2(secret, text, "sha1")
     except ValueError:
         return False
     return hmac.compare_digest(expected.encode(), signature.encode())
@@ -62,10 +62,10 @@ def _v2(request: Signed, secret: str) -> str:
     params = request.params
     if "Timestamp" in params:
         _check_age(params["Timestamp"])
-    elif _seconds(params["Expires"]) < time.time():
+    elif seconds(params["Expires"]) < time.time():
         raise ValueError("expired")
-    text = "\n".join((request.verb, request.host.lower(), request.path, _query(params, without="Signature")))
-    return _base64_hmac(secret, text, _V2_DIGESTS[params["SignatureMethod"]])
+    text = "\n".join((request.verb, request.host.lower(), request.path, canonical_query(params, without="Signature")))
+    return sign_v2(secret, text, V2_DIGESTS[params["SignatureMethod"]])
 
 
 def _v4(request: Signed, secret: str) -> str:
@@ -84,12 +84,19 @@ def _v4(request: Signed, secret: str) -> str:
     if len(set(names.split(";"))) != len(names.split(";")):
         raise ValueError("a header is listed twice")
     signed_headers = "".join(f"{name}:{headers[name]}\n" for name in names.split(";"))
-    canonical = (request.verb, request.path, _query(query, "X-Amz-Signature"), signed_headers, names, request.body_hash)
+    canonical = (
+        request.verb,
+        request.path,
+        canonical_query(query, "X-Amz-Signature"),
+        signed_headers,
+        names,
+        request.body_hash,
+    )
     digest = hashlib.sha256("\n".join(canonical).encode()).hexdigest()
-    return _derived(secret, scope, "\n".join((_V4, moment, scope, digest)))
+    return sign_v4(secret, scope, "\n".join((_V4, moment, scope, digest)))
 
 
-def _derived(secret: str, scope: str, text: str) -> str:
+def sign_v4(secret: str, scope: str, text: str) -> str:
     """`scope`: day/region/service/aws4_request."""
     key = f"AWS4{secret}".encode()
     for part in (*scope.split("/", 3), text):
@@ -97,20 +104,20 @@ def _derived(secret: str, scope: str, text: str) -> str:
     return key.hex()
 
 
-def _base64_hmac(secret: str, text: str, digest: str) -> str:
+def sign_v2(secret: str, text: str, digest: str) -> str:
     return base64.b64encode(hmac.digest(secret.encode(), text.encode(), digest)).decode()
 
 
-def _query(params: dict[str, str], without: str) -> str:
+def canonical_query(params: dict[str, str], without: str) -> str:
     pairs = (pair for pair in sorted(params.items()) if pair[0] != without)
     return "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in pairs)
 
 
-def _seconds(moment: str) -> float:
+def seconds(moment: str) -> float:
     read = datetime.datetime.fromisoformat(moment)
     return (read if read.tzinfo else read.replace(tzinfo=datetime.UTC)).timestamp()
 
 
 def _check_age(moment: str) -> None:
-    if abs(_seconds(moment) - time.time()) > FRESH_S:
+    if abs(seconds(moment) - time.time()) > FRESH_S:
         raise ValueError("stale")

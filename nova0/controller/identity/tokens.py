@@ -15,11 +15,12 @@ import hashlib
 import os
 import time
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from mmap import mmap
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 from cryptography.fernet import Fernet, InvalidToken
@@ -120,6 +121,7 @@ class Tokens:
         self._store = store
         self._fernet = Fernet(_key(state_dir / "token.key"))
         self._known: OrderedDict[str, tuple[float, bytes, Identity]] = OrderedDict()
+        self._loaded: OrderedDict[str, tuple[float, bytes, Any]] = OrderedDict()
         self._generation = bytearray(GENERATION_BYTES) if generation is None else generation
 
     def issue(self, claims: Claims) -> tuple[str, Identity]:
@@ -151,6 +153,16 @@ class Tokens:
         while len(self._known) > KEPT_MOST:
             self._known.popitem(last=False)
         return identity
+
+    def cached(self, key: str, load: Callable[[], T]) -> T:
+        """Return the result of `load`, which is reused for KEPT_S or until `forget`, like the holder of a token."""
+        generation = bytes(self._generation)
+        at, then, value = self._loaded.get(key, (-KEPT_S, b"", None))
+        if then != generation or time.monotonic() - at >= KEPT_S:
+            self._loaded[key] = (time.monotonic(), generation, value := load())
+            while len(self._loaded) > KEPT_MOST:
+                self._loaded.popitem(last=False)
+        return cast(T, value)
 
     def forget(self) -> None:
         """Something of users, projects, roles or tokens changed: look everything up again."""

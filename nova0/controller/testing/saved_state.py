@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 from pathlib import Path
 
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
 from nova0.controller.image import storage
+from nova0.controller.s3 import files
 from nova0.system import atomic_file
 from nova0.system.threads import offload
 
@@ -17,6 +19,7 @@ class SavedState:
 
     def __init__(self, store: Store, state_dir: Path) -> None:
         self._store, self._folder = store, storage.folder(state_dir)
+        self._objects = state_dir / files.DIRECTORY
         self._pages = sqlite3.connect(":memory:", check_same_thread=False)
         store.maintain(lambda: DATABASE.connection().backup(self._pages))
         self._images = {path: path.read_bytes() for path in self._files()}
@@ -25,6 +28,7 @@ class SavedState:
         """While nothing else is at work on the store."""
         self._store.maintain(self._restore_pages)
         offload(self._restore_images)
+        offload(shutil.rmtree, self._objects, ignore_errors=True)  # The saved state has no buckets.
 
     def _restore_pages(self) -> None:
         """The commit mark goes on: hosts obey no store that is older than one they knew."""

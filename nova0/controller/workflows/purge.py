@@ -21,7 +21,9 @@ from nova0.controller.db.network_tables import (
     SecurityGroupRow,
     SubnetPoolRow,
 )
-from nova0.controller.errors import NotFound
+from nova0.controller.ec2 import cleanup as ec2_cleanup
+from nova0.controller.ec2.tables import RecordRow
+from nova0.controller.errors import AwsError, NotFound
 from nova0.controller.identity.service import projects, users
 from nova0.controller.image.service import images
 from nova0.controller.network.routing.router_ports import INTERFACE
@@ -38,6 +40,8 @@ from nova0.controller.network.service import (
     security_groups,
     subnet_pools,
 )
+from nova0.controller.s3 import buckets
+from nova0.controller.s3.tables import BucketRow
 from nova0.controller.volume.service import backups, volumes
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow
 from nova0.controller.workflows.base import Progress, Workflow
@@ -63,6 +67,14 @@ def _delete_router(caller: Caller, id: str) -> None:
     routers.delete(caller, id)
 
 
+def _delete_bucket(caller: Caller, name: str) -> None:
+    try:
+        buckets.delete(caller, name, force=True)
+    except AwsError as error:
+        if error.kind != "NoSuchBucket":
+            raise
+
+
 # Each entry has the ID column, the owner column and the delete function. No resource depends on an earlier one.
 RESOURCES: dict[str, tuple[Any, Any, Callable[[Caller, str], object]]] = {
     "servers": (InstanceRow.uuid, InstanceRow.project_id, server_actions.force_delete),
@@ -77,6 +89,8 @@ RESOURCES: dict[str, tuple[Any, Any, Callable[[Caller, str], object]]] = {
     "security groups": (SecurityGroupRow.id, SecurityGroupRow.project_id, security_groups.delete),
     "address groups": (AddressGroupRow.id, AddressGroupRow.project_id, address_groups.delete),
     "QoS policies": (QosPolicyRow.id, QosPolicyRow.project_id, qos_policies.delete),
+    "buckets": (BucketRow.name, BucketRow.project_id, _delete_bucket),
+    "EC2 records": (RecordRow.project_id, RecordRow.project_id, ec2_cleanup.delete_all),
 }
 
 

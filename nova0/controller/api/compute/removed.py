@@ -11,7 +11,7 @@ from nova0.controller.errors import Gone
 _REMOVED = {  # collection -> what took its place
     "os-agents": "nothing",
     "os-cells": "nothing: this cloud has one cell",
-    "os-certificates": "nothing",
+    "os-certificates": "/nova0/v1/certificates, except for creating one and showing the root",
     "os-cloudpipe": "nothing",
     "os-fixed-ips": "the network service",
     "os-floating-ip-dns": "a DNS service",
@@ -33,7 +33,8 @@ def removed(request: Request, rest: str = "") -> NoReturn:
 
 for _collection in _REMOVED:
     for _method in ("GET", "POST", "PUT", "DELETE"):
-        route(_method, f"/{_collection}", needs="any", also=(410,))(removed)
+        if (_method, _collection) != ("POST", "os-certificates"):
+            route(_method, f"/{_collection}", needs="any", also=(410,))(removed)
         route(_method, f"/{_collection}/<rest:path>", needs="any", also=(410,))(removed)
 
 

@@ -14,7 +14,7 @@ ADDRESSES_MOST = 4096
 SHOWN_MOST = 512  # characters of a request line
 
 _SECRET_FIELD = re.compile(
-    r"(?i)([?&][^=?&\s]{0,64}(?:pass|secret|token|auth|key|data|credential)[^=?&\s]{0,64}=)[^&\s]*"
+    r"(?i)([?&][^=?&\s]{0,64}(?:pass|secret|token|auth|key|data|credential|signature)[^=?&\s]{0,64}=)[^&\s]*"
 )
 _CONSOLE_TOKEN = re.compile(r"(?i)(token%3D|os-console-auth-tokens/)[^&\s]*")
 _LONG = re.compile(r"[A-Za-z0-9_\-%=+.~]{64,}")  # no id or name of ours is so long; a token is

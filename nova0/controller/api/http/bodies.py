@@ -65,7 +65,7 @@ def read_json(
         raise ApiError(
             415, f"Content-Type {kind or '(none)'} is not supported here: send {' or '.join(content_types)}."
         )
-    raw = _whole(environ, length, most)
+    raw = read_whole(environ, length, most)
     if not raw:
         return None
     _check_tokens(raw, max_values)
@@ -118,7 +118,7 @@ def check_size(value: Any, max_values: int = JSON_MOST_VALUES) -> None:
     raise ApiError(400, f"The JSON body is nested deeper than {JSON_MOST_DEPTH} levels.")
 
 
-def _whole(environ: dict[str, Any], length: int | None, most: int) -> bytes:
+def read_whole(environ: dict[str, Any], length: int | None, most: int) -> bytes:
     connection, source = connections.of(environ), environ["wsgi.input"]
     began, got = time.monotonic(), bytearray()
     late = ApiError(408, f"The complete request body was not received within {JSON_WITHIN_S:.0f} s.")

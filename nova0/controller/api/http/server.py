@@ -23,12 +23,13 @@ from urllib.parse import unquote_to_bytes
 import gevent
 from gevent.pool import Pool
 from gevent.pywsgi import WSGIHandler, WSGIServer
+from gevent.socket import wait_write
 
 from nova0.controller.api.http.access_log import AccessLog
 from nova0.controller.api.http.connections import Connection, Connections, GaveWay, NoRoom
 from nova0.controller.api.http.http_body import Body
 from nova0.controller.api.http.http_head import LINE_MOST_BYTES, BadRequest, Head, read_head
-from nova0.system.threads import is_patched
+from nova0.system.threads import is_patched, offload
 
 LOG = logging.getLogger(__name__)
 
@@ -112,6 +113,7 @@ class _Handler(WSGIHandler):
             "SERVER_PROTOCOL": head.version,
             "REMOTE_ADDR": str(self.client_address[0]) if self.client_address else "",
             "nova0.connection": self.connection,
+            "nova0.fields": head.fields,
         }
         for name, value in head.fields:
             if "_" in name:
@@ -139,6 +141,23 @@ class _Handler(WSGIHandler):
         if self.connection_upgraded and "nova0.takeover" in self.environ:
             with self.connection.waiting():  # it may have to give way
                 self.environ["nova0.takeover"](self.socket, self.rfile)
+
+    def process_result(self) -> None:
+        """Send a body that consists of file regions with sendfile, which copies nothing into this process."""
+        regions = getattr(self.result, "file_regions", None)
+        if regions is None or isinstance(self.socket, ssl.SSLSocket):
+            super().process_result()
+            return
+        self.write(b"")
+        for descriptor, offset, length in regions:
+            end = offset + length
+            while offset < end:
+                with self.connection.waiting():
+                    wait_write(self.socket.fileno(), IDLE_S)
+                with suppress(BlockingIOError):  # A thread makes the call, because it may wait for the disk.
+                    if not (sent := offload(os.sendfile, self.socket.fileno(), descriptor, offset, end - offset)):
+                        raise OSError("a file is shorter than its recorded size")
+                    offset, self.response_length = offset + sent, self.response_length + sent
 
     def _must_close(self) -> bool:
         """A body is left of which the end is not known, or too far."""

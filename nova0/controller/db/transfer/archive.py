@@ -147,6 +147,12 @@ def stored_images(store: Connection) -> list[str]:
     return [id for id, stores in _stores_of_images(store) if storage.FILE in stores.split(",")]
 
 
+def s3_files(store: Connection) -> list[str]:
+    """Return the IDs of the data files of S3 objects and unfinished uploads. The store may have an older schema."""
+    has_table = "s3_file" in store.table_names()
+    return [id for (id,) in store.rows("SELECT id FROM s3_file WHERE NOT released ORDER BY id")] if has_table else []
+
+
 def images_elsewhere(store: Connection) -> dict[str, str]:
     """Those whose bytes no backup has: id -> their image stores."""
     return {id: stores for id, stores in _stores_of_images(store) if storage.FILE not in stores.split(",")}
@@ -166,6 +172,7 @@ def count_disks(store: Connection) -> dict[str, int]:
         "volume": "volume",
         "volume snapshot": "volume_snapshot",
         "volume backup": "volume_backup",
+        "S3 object": "s3_object",
     }
     return {
         name: store.rows(f"SELECT count(*) FROM {source}")[0][0] if source.split()[0] in tables else 0  # noqa: S608

@@ -217,7 +217,7 @@ def _add_floating_ip(
         raise Conflict("The server has no IPv4 address. Attach a network first.")
     port, held = chosen
     try:
-        _ensure_router(caller, port, SubnetRow.known("id", held.subnet_id), network, liveness)
+        ensure_router(caller, port, SubnetRow.known("id", held.subnet_id), network, liveness)
         quotas.check(resources.FLOATING_IP, port.project_id)
         row = floating.make(network.id, None, None, project_id=port.project_id, description=floating.AUTOMATIC)
     except Conflict as error:
@@ -229,7 +229,7 @@ def _add_floating_ip(
     return port, row.address
 
 
-def _ensure_router(caller: Caller, port: PortRow, subnet: SubnetRow, network: NetworkRow, liveness: Liveness) -> None:
+def ensure_router(caller: Caller, port: PortRow, subnet: SubnetRow, network: NetworkRow, liveness: Liveness) -> None:
     """Route the port's subnet to the LAN. A router that already serves the subnet is never changed."""
     attached = [RouterRow.known("id", one.router_id) for one in InterfaceRow.where("network_id = ?", port.network_id)]
     serving = [one for one in attached if subnet.id in {held.subnet_id for held in router_ports.held_inside(one.id)}]

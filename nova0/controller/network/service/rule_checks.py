@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from nova0.controller import errors
 from nova0.controller.network import addresses
@@ -30,6 +30,7 @@ MATCH_COLUMNS = (
 class RuleAttributes(Spec, kw_only=True):
     """The traffic that a rule allows. For ICMP, the port range holds the type and the code."""
 
+    allows_port_0: ClassVar[bool] = False
     direction: Literal["ingress", "egress"]
     ethertype: str | None = None
     protocol: str | int | None = None
@@ -45,11 +46,11 @@ def columns(spec: RuleAttributes) -> dict[str, Any]:
     """Return the columns of a rule. Raise BadRequest if its attributes contradict each other."""
     ethertype = {"ipv4": "IPv4", "ipv6": "IPv6"}[(spec.ethertype or "IPv4").lower()]
     protocol = _protocol(spec.protocol)
-    if _number(protocol) in _OF_IPV6 and ethertype == "IPv4":
+    if protocol_number(protocol) in _OF_IPV6 and ethertype == "IPv4":
         raise errors.BadRequest(
             f"Invalid ethertype {ethertype} for protocol {protocol}.", "SecurityGroupEthertypeConflictWithProtocol"
         )
-    low, high = _ports(protocol, spec.port_range_min, spec.port_range_max)
+    low, high = _ports(protocol, spec.port_range_min, spec.port_range_max, allows_0=spec.allows_port_0)
     prefix, group = spec.remote_ip_prefix, spec.remote_group_id
     if sum(map(bool, (prefix, group, spec.remote_address_group_id))) > 1:
         raise errors.BadRequest(
@@ -80,13 +81,13 @@ def columns(spec: RuleAttributes) -> dict[str, Any]:
 def match_key(rule: dict[str, Any]) -> tuple[Any, ...]:
     """Return a key that is equal for rules that allow the same traffic, however they are written."""
     *plain, protocol, low, high, prefix = (rule[column] for column in MATCH_COLUMNS)
-    number = _number(protocol)
+    number = protocol_number(protocol)
     ports = (None, None) if number in _WITH_PORTS and (low, high) in _ALL_PORTS else (low, high)
     network = network_of(prefix) if prefix else None
     return *plain, 1 if number == 58 else number, ports, None if network in _EVERYWHERE else network
 
 
-def _number(protocol: str | None) -> int | None:
+def protocol_number(protocol: str | None) -> int | None:
     return None if protocol is None else _NUMBERS[protocol] if protocol in _NUMBERS else int(protocol)
 
 
@@ -107,10 +108,10 @@ def _protocol(given: str | int | None) -> str | None:
     )
 
 
-def _ports(protocol: str | None, low: Any, high: Any) -> tuple[int | None, int | None]:
+def _ports(protocol: str | None, low: Any, high: Any, *, allows_0: bool) -> tuple[int | None, int | None]:
     if low is None and high is None:
         return None, None
-    if _number(protocol) in _ICMP:
+    if protocol_number(protocol) in _ICMP:
         return _icmp(low, high)
     for name, value in (("port_range_min", low), ("port_range_max", high)):
         if value is not None and not 0 <= value <= 65535:
@@ -119,11 +120,11 @@ def _ports(protocol: str | None, low: Any, high: Any) -> tuple[int | None, int |
         raise errors.BadRequest(
             "port_range_min: a port range requires a protocol.", "SecurityGroupProtocolRequiredWithPorts"
         )
-    if _number(protocol) not in _WITH_PORTS:
+    if protocol_number(protocol) not in _WITH_PORTS:
         raise errors.BadRequest(
             f"port_range_min: protocol {protocol} has no ports.", "SecurityGroupInvalidProtocolForPort"
         )
-    if 0 in (low, high) and (low, high) not in _ALL_PORTS:
+    if 0 in (low, high) and (low, high) not in _ALL_PORTS and not allows_0:
         raise errors.BadRequest("port_range_min: Invalid value for port 0", "SecurityGroupInvalidPortValue")
     if low is None or high is None or low > high:
         raise errors.BadRequest(

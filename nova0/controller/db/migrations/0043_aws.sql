@@ -1,0 +1,14 @@
+CREATE TABLE "certificate_authority" ("project_id" VARCHAR(255) NOT NULL PRIMARY KEY, "certificate" TEXT NOT NULL, "sealed_key" TEXT NOT NULL);
+CREATE TABLE "s3_bucket" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "region" VARCHAR(255) NOT NULL, "public" BOOLEAN NOT NULL, "tags" TEXT NOT NULL, "objects" INTEGER NOT NULL, "size" INTEGER NOT NULL, "created_at" REAL NOT NULL);
+CREATE INDEX "s3_bucket_project_id" ON "s3_bucket" ("project_id");
+CREATE TABLE "certificate" ("serial" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "created_at" REAL NOT NULL, "expires_at" REAL NOT NULL, "revoked_at" REAL);
+CREATE INDEX "certificate_project_id" ON "certificate" ("project_id");
+CREATE INDEX "certificate_user_id" ON "certificate" ("user_id");
+CREATE TABLE "s3_file" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "data_id" VARCHAR(255) NOT NULL, "number" INTEGER NOT NULL, "size" INTEGER NOT NULL, "etag" VARCHAR(255) NOT NULL, "checksum" VARCHAR(255) NOT NULL, "sealed_key" TEXT, "released" BOOLEAN NOT NULL, "created_at" REAL NOT NULL);
+CREATE INDEX "s3_file_released" ON "s3_file" ("released");
+CREATE UNIQUE INDEX "s3_file_data_id_number" ON "s3_file" ("data_id", "number");
+CREATE TABLE "s3_object" ("bucket" VARCHAR(255) NOT NULL, "key" TEXT NOT NULL, "data_id" VARCHAR(255) NOT NULL, "size" INTEGER NOT NULL, "etag" VARCHAR(255) NOT NULL, "checksum" VARCHAR(255) NOT NULL, "attributes" TEXT NOT NULL, "modified_at" REAL NOT NULL, PRIMARY KEY ("bucket", "key"));
+CREATE TABLE "ec2_record" ("project_id" VARCHAR(255) NOT NULL, "id" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "data" TEXT NOT NULL, "tags" TEXT NOT NULL, "created_at" REAL NOT NULL, PRIMARY KEY ("project_id", "id"));
+CREATE INDEX "ec2_record_project_id_kind" ON "ec2_record" ("project_id", "kind");
+CREATE TABLE "s3_upload" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "bucket" VARCHAR(255) NOT NULL, "key" TEXT NOT NULL, "attributes" TEXT NOT NULL, "created_at" REAL NOT NULL);
+CREATE INDEX "s3_upload_bucket" ON "s3_upload" ("bucket");

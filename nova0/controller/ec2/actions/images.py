@@ -1,0 +1,209 @@
+"""Describes images, changes their attributes, and deregisters them."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+
+from nova0.controller.compute import block_devices
+from nova0.controller.db.base_table import now
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.ec2 import instance_types, kinds
+from nova0.controller.ec2.account import Account, Item, bad_combination, missing, unsupported
+from nova0.controller.ec2.actions import regions, tags
+from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.kinds import IMAGE
+from nova0.controller.ec2.registry import action
+from nova0.controller.errors import AwsError
+from nova0.controller.formats.times import timestamp
+from nova0.controller.identity.signers import account_id
+from nova0.controller.image.service import images as service
+
+ROOT_DEVICE = "/dev/vda"
+PROVIDER = "amazon"  # Public images have this owner alias, so that the usual searches find them.
+IMPORT_START_S = 60  # An import that has not begun after this time was interrupted.
+_UPDATE = "image PATCH /images/{id}"
+_FILTERS = (
+    "image-id name description architecture creation-date image-type owner-id state platform root-device-name "
+    "root-device-type virtualization-type hypervisor kernel-id ramdisk-id is-public=Public owner-alias=ImageOwnerAlias "
+    "block-device-mapping.device-name=BlockDeviceMappings.DeviceName "
+    "block-device-mapping.snapshot-id=BlockDeviceMappings.Ebs.SnapshotId "
+    "block-device-mapping.volume-size=BlockDeviceMappings.Ebs.VolumeSize "
+    "block-device-mapping.volume-type=BlockDeviceMappings.Ebs.VolumeType"
+)
+
+
+@action(fixed={"IncludeDeprecated": (True,)})
+def describe_images(
+    account: Account,
+    query: Query,
+    image_ids: Sequence[str] = (),
+    owners: Sequence[str] = (),
+    executable_users: Sequence[str] = (),
+    include_disabled: bool = False,
+) -> Item:
+    wanted, users = {account.id if one == "self" else one for one in owners}, set(executable_users)
+    items = {}
+    for id, row in account.select(IMAGE, image_ids).items():
+        item = _describe(account, id, row)
+        is_owned = not wanted or wanted & {item["OwnerId"], item["ImageOwnerAlias"]}
+        is_executable = not users or users & {"self", account.id} or ("all" in users and item["Public"])
+        if is_owned and is_executable and (include_disabled or item["State"] != "disabled"):
+            items[id] = item
+    return query.page("Images", items, _FILTERS)
+
+
+@action("image DELETE /images/{id}")
+def deregister_image(account: Account, image_id: str) -> Item:
+    row = _owned(account, image_id)
+    account.after_commit.append(lambda caller: service.delete(caller, row.id))  # It also removes the file.
+    return {"Return": True}
+
+
+@action()
+def describe_image_attribute(account: Account, image_id: str, attribute: str) -> Item:
+    item = _describe(account, image_id, account.get(IMAGE, image_id))
+    values: dict[str, Item] = {
+        "description": {"Description": {"Value": item["Description"]}},
+        "kernel": {"KernelId": item["KernelId"] and {"Value": item["KernelId"]}},
+        "ramdisk": {"RamdiskId": item["RamdiskId"] and {"Value": item["RamdiskId"]}},
+        "launchPermission": {"LaunchPermissions": [{"Group": "all"}] if item["Public"] else []},
+        "blockDeviceMapping": {"BlockDeviceMappings": item["BlockDeviceMappings"]},
+        "productCodes": {"ProductCodes": []},
+    }
+    if attribute not in values:
+        raise _unknown(attribute)
+    _owned(account, image_id)
+    return {"ImageId": image_id, **values[attribute]}
+
+
+@action(
+    _UPDATE,
+    members={"LaunchPermission": "Add Remove", "LaunchPermission.Add": "Group", "LaunchPermission.Remove": "Group"},
+)
+def modify_image_attribute(
+    account: Account,
+    image_id: str,
+    attribute: str = "",
+    value: str | None = None,
+    description: Item | None = None,
+    launch_permission: Item | None = None,
+    operation_type: str = "",
+    user_groups: Sequence[str] = (),
+) -> None:
+    if attribute in ("blockDeviceMapping", "kernel", "ramdisk"):
+        raise AwsError("InvalidParameter", f"Parameter {attribute} is invalid. The attribute is not supported.")
+    if attribute == "description" and not description:
+        if value is None:
+            raise missing("description")
+        description = {"Value": value}
+    if user_groups and operation_type in ("add", "remove"):
+        launch_permission = {operation_type.title(): [{"Group": one} for one in user_groups]}
+    if bool(description) == bool(launch_permission):
+        raise bad_combination("Specify exactly one of description and launchPermission.")
+    row = _owned(account, image_id)
+    if description:
+        service.update(account.caller, row.id, [service.Change("add", "description", description["Value"])])
+    elif launch_permission:
+        if any(one.get("Group") != "all" for each in launch_permission.values() for one in each):
+            raise unsupported("launch permissions for a group other than all")
+        _set_public(account, row, bool(launch_permission.get("Add")))
+
+
+@action(_UPDATE)
+def reset_image_attribute(account: Account, image_id: str, attribute: str) -> None:
+    if attribute != "launchPermission":
+        raise _unknown(attribute)
+    _set_public(account, _owned(account, image_id), False)
+
+
+def root_gb(row: ImageRow) -> int:
+    """Return the smallest root disk that can hold an image."""
+    return max(int(row.min_disk), math.ceil((row.virtual_size or row.size or 0) / 2**30), 1)
+
+
+def snapshot_mappings(row: ImageRow) -> list[Item]:
+    """Return the volume snapshots that an image consists of, in the form of Nova's block device mappings."""
+    with suppress(ValueError, TypeError, AttributeError, RecursionError):
+        listed = json.loads(row.properties.get(block_devices.PROPERTY, "[]"))
+        return [one for one in listed if isinstance(one.get("snapshot_id"), str)]
+    return []
+
+
+def architecture(properties: dict[str, str]) -> str:
+    name = properties.get("hw_architecture") or properties.get("architecture") or "x86_64"
+    return regions.ARCHITECTURES.get(name, name)
+
+
+def part_id(account: Account, uuid: str | None, prefix: str) -> str | None:
+    """Return the ID of a kernel or a ramdisk."""
+    return kinds.image_id(account, uuid, prefix) if uuid and uuid != "nokernel" else None
+
+
+def _set_public(account: Account, row: ImageRow, is_public: bool) -> None:
+    """Only an administrator can publish an image. A member's image becomes usable by all who know its ID."""
+    public = "public" if account.caller.context.is_admin else "community"
+    service.update(
+        account.caller, row.id, [service.Change("replace", "visibility", public if is_public else "private")]
+    )
+
+
+def _owned(account: Account, id: str) -> ImageRow:
+    if (row := account.get(IMAGE, id)).owner != account.project_id:
+        raise AwsError("AuthFailure", f"Not authorized for image:{id}")
+    return row
+
+
+def _unknown(attribute: str) -> AwsError:
+    return AwsError("InvalidRequest", f"The image attribute {attribute} is not supported.")
+
+
+def _describe(account: Account, id: str, row: ImageRow) -> Item:
+    record, owner = account.record(id), account_id(row.owner or "")
+    state = {"active": "available", "deactivated": "disabled", "killed": "failed"}.get(row.status, "pending")
+    failure = record.data.get("failure")
+    if row.status == "queued" and record.data.get("importing") and record.created_at < now() - IMPORT_START_S:
+        failure = failure or "The import was interrupted."
+    mappings = [
+        {
+            "DeviceName": str(one.get("device_name") or ROOT_DEVICE),
+            "Ebs": {
+                "SnapshotId": kinds.SNAPSHOT.id_of(one["snapshot_id"]),
+                "VolumeSize": _number(one.get("volume_size")),
+            }
+            | {"DeleteOnTermination": bool(one.get("delete_on_termination"))},
+        }
+        for one in snapshot_mappings(row)
+    ]
+    local = {"VolumeSize": max(root_gb(row), instance_types.MIN_ROOT_GB), "DeleteOnTermination": True}
+    mappings = mappings or [{"DeviceName": ROOT_DEVICE, "Ebs": local}]
+    for one in mappings:
+        one["Ebs"] |= {"Encrypted": False, "VolumeType": "standard"}  # type: ignore[operator]
+    return {
+        "ImageId": id,
+        "Name": row.name,
+        "Description": row.properties.get("description") or None,
+        "ImageLocation": f"{owner}/{row.name}",
+        "ImageType": {"aki": "kernel", "ari": "ramdisk"}.get(id[:3], "machine"),
+        "State": "failed" if failure else state,
+        "StateReason": failure and {"Code": "Server.ImportFailed", "Message": failure},
+        "OwnerId": owner,
+        "ImageOwnerAlias": PROVIDER if row.visibility == "public" else None,
+        "Public": row.visibility in ("public", "community"),
+        "CreationDate": timestamp(row.created_at),
+        "Architecture": architecture(row.properties),
+        "Platform": "windows" if row.properties.get("os_type") == "windows" else None,
+        "KernelId": part_id(account, row.properties.get("kernel_id"), "aki"),
+        "RamdiskId": part_id(account, row.properties.get("ramdisk_id"), "ari"),
+        "RootDeviceType": "ebs",
+        "RootDeviceName": ROOT_DEVICE,
+        "BlockDeviceMappings": mappings,
+        "VirtualizationType": "hvm",
+        "Tags": tags.shown(account, id),
+    }
+
+
+def _number(value: object) -> int | None:
+    return value if isinstance(value, int) else None

@@ -1,0 +1,276 @@
+"""Describes instances, and starts, stops, reboots and terminates them."""
+
+from __future__ import annotations
+
+import base64
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from nova0.controller.caller import Caller
+from nova0.controller.compute import instances
+from nova0.controller.compute.service import server_actions, servers
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.network_tables import PortRow
+from nova0.controller.ec2 import instance_types, kinds, zones
+from nova0.controller.ec2.account import Account, Item, rows_in
+from nova0.controller.ec2.actions import images, interfaces, tags, volumes
+from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.kinds import INSTANCE
+from nova0.controller.ec2.registry import action
+from nova0.controller.errors import AwsError
+from nova0.controller.formats.times import timestamp
+from nova0.controller.hosts import privacy
+from nova0.controller.volume.tables import VolumeAttachmentRow
+from nova0.objects.states import PowerState, TaskState, VmState
+
+ACTION = "compute POST /servers/{id}/action"
+CONSOLE_BYTES = 64 << 10
+METADATA_OPTIONS = {"HttpEndpoint": "enabled", "HttpTokens": "optional", "HttpProtocolIpv6": "disabled"}
+METADATA_OPTIONS |= {"InstanceMetadataTags": "disabled"}
+_CODES = {"pending": 0, "running": 16, "shutting-down": 32, "terminated": 48, "stopping": 64, "stopped": 80}
+_TASKS: dict[str | None, str] = {
+    **dict.fromkeys((TaskState.DELETING, TaskState.SOFT_DELETING), "shutting-down"),
+    **dict.fromkeys((TaskState.POWERING_OFF, TaskState.PAUSING, TaskState.SUSPENDING, TaskState.SHELVING), "stopping"),
+    **dict.fromkeys((TaskState.POWERING_ON, TaskState.UNPAUSING, TaskState.RESUMING, TaskState.UNSHELVING), "pending"),
+}
+_STARTS: dict[str, Callable[[Caller, str], Any]] = {
+    VmState.PAUSED: server_actions.unpause,
+    VmState.SUSPENDED: server_actions.resume,
+    VmState.SHELVED: server_actions.unshelve,
+    VmState.SHELVED_OFFLOADED: server_actions.unshelve,
+}
+_FILTERS = (
+    "instance-id instance-type image-id key-name client-token architecture launch-time private-ip-address vpc-id "
+    "private-dns-name subnet-id root-device-name root-device-type source-dest-check reservation-id owner-id "
+    "ip-address=PublicIpAddress dns-name=PublicDnsName launch-index=AmiLaunchIndex instance-state-name=State.Name "
+    "instance-state-code=State.Code availability-zone=Placement.AvailabilityZone group-id=SecurityGroups.GroupId "
+    "group-name=SecurityGroups.GroupName instance.group-id=SecurityGroups.GroupId "
+    "instance.group-name=SecurityGroups.GroupName block-device-mapping.device-name=BlockDeviceMappings.DeviceName "
+    "block-device-mapping.volume-id=BlockDeviceMappings.Ebs.VolumeId "
+    "network-interface.network-interface-id=NetworkInterfaces.NetworkInterfaceId "
+    "network-interface.subnet-id=NetworkInterfaces.SubnetId network-interface.vpc-id=NetworkInterfaces.VpcId "
+    "network-interface.mac-address=NetworkInterfaces.MacAddress "
+    "network-interface.addresses.private-ip-address=NetworkInterfaces.PrivateIpAddresses.PrivateIpAddress"
+)
+
+
+@action()
+def describe_instances(account: Account, query: Query, instance_ids: Sequence[str] = ()) -> Item:
+    rows = account.select(INSTANCE, instance_ids)
+    items = describe(account, rows)
+    for id, item in items.items():
+        item |= {"ReservationId": rows[id].reservation_id, "OwnerId": account.id}  # The filters need these.
+    page, reserved = query.page("Reservations", items, _FILTERS), defaultdict(list)
+    for item in page["Reservations"]:
+        del item["OwnerId"]
+        reserved[item.pop("ReservationId")].append(item)
+    return page | {"Reservations": [reservation(account, id, each) for id, each in reserved.items()]}
+
+
+@action()
+def describe_instance_status(
+    account: Account, query: Query, instance_ids: Sequence[str] = (), include_all_instances: bool = False
+) -> Item:
+    """The system check passes if the host is alive, and the instance check if the guest runs there."""
+    rows, result = account.select(INSTANCE, instance_ids), dict[str, Any]()
+    placed = {id: zones.shown(account, id, row.availability_zone) for id, row in rows.items()}
+    names = "availability-zone instance-state-name=InstanceState.Name instance-state-code=InstanceState.Code "
+    names += "instance-status.status system-status.status"
+
+    def check(row: InstanceRow, is_ok: bool) -> Item:
+        if state_of(row) != "running":
+            return {"Status": "not-applicable"}
+        return {
+            "Status": "ok" if is_ok else "impaired",
+            "Details": [{"Name": "reachability", "Status": "passed" if is_ok else "failed"}],
+        }
+
+    def finish(caller: Caller) -> None:
+        alive = {one.host for one in caller.services.hosts.all() if one.alive}
+        items = {
+            id: {"InstanceId": id, "AvailabilityZone": placed[id], "InstanceState": _state(row)}
+            | {"SystemStatus": check(row, row.host in alive)}
+            | {"InstanceStatus": check(row, row.host in alive and row.power_state == PowerState.RUNNING)}
+            for id, row in rows.items()
+            if include_all_instances or state_of(row) == "running"
+        }
+        result.update(query.page("InstanceStatuses", items, names, tags=""))
+
+    account.after_commit.append(finish)
+    return result
+
+
+@action(f"{ACTION} os-start")
+def start_instances(account: Account, instance_ids: list[str]) -> Item:
+    def start(row: InstanceRow) -> None:
+        if state_of(row) not in ("pending", "running"):
+            _require(row, "stopped")
+            _STARTS.get(row.vm_state, server_actions.start)(account.caller, row.uuid)
+
+    return {"StartingInstances": _change(account, instance_ids, start)}
+
+
+@action(f"{ACTION} os-stop", fixed={"Force": (True,)})  # A guest that does not shut down is always powered off.
+def stop_instances(account: Account, instance_ids: list[str]) -> Item:
+    def stop(row: InstanceRow) -> None:
+        if account.record(kinds.instance_id(row)).data.get("stop_protected"):
+            raise _protected(row, "stopped", "disableApiStop")
+        if state_of(row) not in ("stopping", "stopped"):
+            _require(row, "running")
+            server_actions.stop(account.caller, row.uuid)
+
+    return {"StoppingInstances": _change(account, instance_ids, stop)}
+
+
+@action(f"{ACTION} reboot")
+def reboot_instances(account: Account, instance_ids: list[str]) -> None:
+    for row in account.select(INSTANCE, instance_ids).values():
+        _require(row, "running")
+        server_actions.reboot(account.caller, row.uuid)
+
+
+@action("compute DELETE /servers/{id}", fixed={"Force": (True,), "SkipOsShutdown": (True,)})
+def terminate_instances(account: Account, instance_ids: list[str]) -> Item:
+    def terminate(row: InstanceRow) -> None:
+        if row.deleted_at is None:
+            if row.shown_spec.deletion_protected:
+                raise _protected(row, "terminated", "disableApiTermination")
+            servers.delete(account.caller, row.uuid)
+
+    return {"TerminatingInstances": _change(account, instance_ids, terminate)}
+
+
+@action(f"{ACTION} os-getConsoleOutput", fixed={"Latest": (True,)})
+def get_console_output(account: Account, instance_id: str) -> Item:
+    row, result = account.get(INSTANCE, instance_id), {"InstanceId": instance_id, "Timestamp": timestamp(now())}
+
+    def read(caller: Caller) -> None:
+        text = server_actions.console_output(caller, row.uuid).encode()[-CONSOLE_BYTES:]
+        result["Output"] = base64.b64encode(text).decode()
+
+    if row.host and row.launched_at and row.deleted_at is None:
+        account.after_commit.append(read)
+    return result
+
+
+@action()
+def get_password_data(account: Account, instance_id: str) -> Item:
+    password = account.get(INSTANCE, instance_id).encrypted_password or ""
+    return {"InstanceId": instance_id, "Timestamp": timestamp(now()), "PasswordData": password}
+
+
+def state_of(row: InstanceRow) -> str:
+    if row.deleted_at is not None or row.vm_state == VmState.SOFT_DELETED:
+        return "terminated"
+    if row.task_state in _TASKS:
+        return _TASKS[row.task_state]
+    if row.vm_state == VmState.BUILDING:
+        return "pending"
+    if row.vm_state == VmState.ERROR and row.launched_at is None:
+        return "terminated"
+    is_up = row.vm_state in (VmState.RESIZED, VmState.ERROR) and row.power_state == PowerState.RUNNING
+    return "running" if is_up or row.vm_state in (VmState.ACTIVE, VmState.RESCUED) else "stopped"
+
+
+def reservation(account: Account, id: str, items: list[Item]) -> Item:
+    return {"ReservationId": id, "OwnerId": account.id, "Groups": [], "Instances": items}
+
+
+def describe(account: Account, rows: dict[str, InstanceRow]) -> dict[str, Item]:
+    uuids, attached, disks = [row.uuid for row in rows.values()], defaultdict(list), defaultdict(list)
+    ports = sorted(
+        rows_in(PortRow, "device_id", uuids, "substr(device_owner, 1, 8) = 'compute:'"), key=lambda one: one.position
+    )
+    summaries = interfaces.summaries(account, ports)
+    for port in ports:
+        attached[port.device_id].append(summaries[port.id])
+    for disk in rows_in(VolumeAttachmentRow, "server_id", uuids, "device IS NOT NULL AND replaces IS NULL"):
+        disks[disk.server_id].append(disk)
+    faults = instances.faults_of(row.uuid for row in rows.values() if row.vm_state == VmState.ERROR)
+    items = {id: _describe(account, id, row, attached[row.uuid], disks[row.uuid]) for id, row in rows.items()}
+    for id, row in rows.items():
+        if fault := faults.get(row.uuid):
+            message = privacy.for_caller(account.caller.context, fault.message)
+            code = "Server.InsufficientInstanceCapacity" if "No valid host" in message else "Server.InternalError"
+            items[id]["StateReason"] = {"Code": code, "Message": f"{code}: {message}"}
+    return items
+
+
+def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], disks: list[VolumeAttachmentRow]) -> Item:
+    spec, first = row.shown_spec, nics[0] if nics else {}
+    public, data = first.get("Association") or {}, account.record(id).data
+    image = row.image_id or data.get("image") or spec.image_properties.get("image_id")
+    return {
+        "InstanceId": id,
+        "ImageId": kinds.image_id(account, image) if image else "",
+        "InstanceType": instance_types.of(account, row),
+        "State": _state(row),
+        "StateTransitionReason": "",
+        "LaunchTime": timestamp(row.created_at),
+        "AmiLaunchIndex": row.launch_index or 0,
+        "ClientToken": data.get("client_token", ""),
+        "KeyName": row.key_name,
+        "KernelId": images.part_id(account, row.kernel_id, "aki"),
+        "RamdiskId": images.part_id(account, row.ramdisk_id, "ari"),
+        "Architecture": images.architecture(spec.image_properties),
+        "VirtualizationType": "hvm",
+        "Placement": {
+            "AvailabilityZone": zones.shown(account, id, row.availability_zone),
+            "GroupName": "",
+            "Tenancy": "default",
+        },
+        "Monitoring": {"State": "disabled"},
+        "EbsOptimized": False,
+        "CpuOptions": {"CoreCount": row.vcpus, "ThreadsPerCore": 1},
+        "MetadataOptions": METADATA_OPTIONS | {"State": "applied"},
+        "RootDeviceType": "ebs",
+        "RootDeviceName": images.ROOT_DEVICE,
+        "BlockDeviceMappings": [
+            {
+                "DeviceName": volumes.device_name(account, row, one),
+                "Ebs": {
+                    "VolumeId": kinds.VOLUME.id_of(one.volume_id),
+                    "Status": volumes.attachment_state(one),
+                    "AttachTime": timestamp(one.attached_at or one.created_at),
+                    "DeleteOnTermination": one.delete_on_termination,
+                },
+            }
+            for one in sorted(disks, key=lambda one: one.device or "")
+        ],
+        "VpcId": first.get("VpcId"),
+        "SubnetId": first.get("SubnetId"),
+        "PrivateIpAddress": first.get("PrivateIpAddress"),
+        "PrivateDnsName": row.hostname if first else "",
+        "PublicIpAddress": public.get("PublicIp"),
+        "PublicDnsName": public.get("PublicDnsName", ""),
+        "SourceDestCheck": first.get("SourceDestCheck"),
+        "SecurityGroups": first.get("Groups", []),
+        "NetworkInterfaces": nics,
+        "Tags": tags.shown(account, id, row.name),
+    }
+
+
+def _state(row: InstanceRow) -> Item:
+    name = state_of(row)
+    return {"Code": _CODES[name], "Name": name}
+
+
+def _require(row: InstanceRow, state: str) -> None:
+    if state_of(row) != state:
+        raise AwsError("IncorrectInstanceState", f"The instance '{kinds.instance_id(row)}' is not {state}.")
+
+
+def _protected(row: InstanceRow, verb: str, attribute: str) -> AwsError:
+    message = f"The instance '{kinds.instance_id(row)}' may not be {verb}. Modify its '{attribute}' attribute first."
+    return AwsError("OperationNotPermitted", message)
+
+
+def _change(account: Account, ids: list[str], change: Callable[[InstanceRow], None]) -> list[Item]:
+    changes = []
+    for id, row in account.select(INSTANCE, ids).items():
+        change(row)
+        current = _state(account.get(INSTANCE, id))  # Libcloud takes the first state in the document as the current.
+        changes.append({"InstanceId": id, "CurrentState": current, "PreviousState": _state(row)})
+    return changes

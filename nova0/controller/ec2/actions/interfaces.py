@@ -1,0 +1,278 @@
+"""Network interfaces, which are ports."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.network_tables import FixedAddressRow, PortRow, SubnetRow
+from nova0.controller.ec2 import kinds, transaction, zones
+from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, missing, rows_in
+from nova0.controller.ec2.actions import addresses, dhcp_options, route_tables, security_groups, tags
+from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.kinds import GROUP, INTERFACE, SUBNET
+from nova0.controller.ec2.registry import action
+from nova0.controller.errors import AwsError
+from nova0.controller.formats.times import timestamp
+from nova0.controller.network import server_ports
+from nova0.controller.network.routing import floating, router_ports
+from nova0.controller.network.routing.tables import FloatingIpRow
+from nova0.controller.network.service import port_removal, ports, server_interfaces
+from nova0.controller.network.service.port_specs import PortChanges, PortSpec
+
+ANY_SOURCE = "0.0.0.0/0"  # This allowed address pair disables the source and destination check.
+UPDATE = "network PUT /ports/{id}"
+_FILTERS = (
+    "network-interface-id subnet-id vpc-id availability-zone description mac-address owner-id status interface-type "
+    "private-ip-address requester-managed source-dest-check group-id=Groups.GroupId group-name=Groups.GroupName "
+    "addresses.private-ip-address=PrivateIpAddresses.PrivateIpAddress attachment.attachment-id attachment.instance-id "
+    "attachment.instance-owner-id attachment.device-index attachment.status attachment.delete-on-termination "
+    "association.public-ip association.allocation-id association.association-id"
+)
+
+
+@action("network POST /ports", fixed={"InterfaceType": ("interface",)})
+def create_network_interface(
+    account: Account,
+    subnet_id: str,
+    description: str = "",
+    groups: Sequence[str] = (),
+    private_ip_address: str = "",
+    private_ip_addresses: Sequence[Item] = (),
+    secondary_private_ip_address_count: int = 0,
+    tag_specifications: Sequence[Item] = (),
+) -> Item:
+    subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
+    spec = PortSpec(
+        network_id=subnet.network_id,
+        description=description,
+        security_groups=security_groups.for_interface(account, vpc_id, groups),
+        fixed_ips=fixed_ips(subnet, private_ip_address, private_ip_addresses, secondary_private_ip_address_count),
+        extra_dhcp_opts=dhcp_options.port_options(account, vpc_id) or None,
+    )
+    [port] = ports.create(account.caller, spec)
+    id = INTERFACE.id_of(port.row.id)
+    tags.add_requested(account, id, tag_specifications)
+    return {"NetworkInterface": _describe(account, [port.row])[id]}
+
+
+@action("network DELETE /ports/{id}")
+def delete_network_interface(account: Account, network_interface_id: str) -> None:
+    port = account.get(INTERFACE, network_interface_id)
+    if port.device_id:
+        raise invalid(f"Network interface '{network_interface_id}' is currently in use.")
+    vpc_id = vpc_of(account, port)
+    port_removal.delete(account.caller, port.id)
+    account.forget(network_interface_id)
+    route_tables.apply(account, vpc_id)
+
+
+@action()
+def describe_network_interfaces(account: Account, query: Query, network_interface_ids: Sequence[str] = ()) -> Item:
+    items = _describe(account, list(account.select(INTERFACE, network_interface_ids).values()))
+    return query.page("NetworkInterfaces", items, _FILTERS, tags="TagSet")
+
+
+@action("compute POST /servers/{id}/os-interface")
+def attach_network_interface(account: Account, network_interface_id: str, instance_id: str, device_index: int) -> Item:
+    port, server = account.get(INTERFACE, network_interface_id), account.get(kinds.INSTANCE, instance_id)
+    if port.device_id:
+        raise AwsError("InvalidNetworkInterface.InUse", f"Interface: [{network_interface_id}] in use.")
+    if device_index < 0 or device_index in [_index(account, one) for one in server_ports.rows_of(server.uuid)]:
+        raise invalid(f"Instance '{instance_id}' cannot get an interface at device index '{device_index}'.")
+    server_interfaces.attach(account.caller, server.uuid, port_id=port.id)
+    account.save(network_interface_id, index=(server.uuid, device_index))
+    account.after_commit.append(lambda caller: transaction.wait_for_server(caller, server.uuid))
+    return {"AttachmentId": _attachment_id(port)}
+
+
+@action("compute DELETE /servers/{id}/os-interface/{id}", fixed={"Force": (True,)})
+def detach_network_interface(account: Account, attachment_id: str) -> None:
+    port = _attached(account, attachment_id)
+    if _index(account, port) == 0:
+        raise AwsError("OperationNotPermitted", "The network interface at device index 0 cannot be detached.")
+    PortRow.change({"id": port.id}, made_by_us=False)  # The interface must outlive its attachment.
+    server_interfaces.detach(account.caller, port.device_id, port.id)
+    account.after_commit.append(lambda caller: transaction.wait_for_server(caller, port.device_id))
+
+
+@action()
+def describe_network_interface_attribute(account: Account, network_interface_id: str, attribute: str = "") -> Item:
+    if not attribute:
+        raise bad_combination("No attributes specified.")
+    item = _describe(account, [account.get(INTERFACE, network_interface_id)])[network_interface_id]
+    values = {
+        "attachment": {"Attachment": item["Attachment"]},
+        "description": {"Description": {"Value": item["Description"]}},
+        "groupSet": {"Groups": item["Groups"]},
+        "sourceDestCheck": {"SourceDestCheck": {"Value": item["SourceDestCheck"]}},
+    }
+    if attribute not in values:
+        raise invalid(f"Value ({attribute}) for parameter attribute is invalid. Unknown attribute.")
+    return {"NetworkInterfaceId": network_interface_id, **values[attribute]}
+
+
+@action(UPDATE, members={"Attachment": "AttachmentId DeleteOnTermination"})
+def modify_network_interface_attribute(
+    account: Account,
+    network_interface_id: str,
+    attachment: Item | None = None,
+    description: Item | None = None,
+    groups: Sequence[str] = (),
+    source_dest_check: Item | None = None,
+) -> None:
+    if sum(map(bool, (attachment, description, groups, source_dest_check))) != 1:
+        raise bad_combination("Specify exactly one attribute.")
+    port = account.get(INTERFACE, network_interface_id)
+    if attachment:
+        if len(attachment) < 2:
+            raise missing("Attachment.DeleteOnTermination")
+        PortRow.change(
+            {"id": _attached(account, attachment["AttachmentId"]).id}, made_by_us=attachment["DeleteOnTermination"]
+        )
+    elif description:
+        ports.update(account.caller, port.id, PortChanges(description=description["Value"]))
+    elif source_dest_check:
+        set_source_check(account, port, source_dest_check["Value"])
+    else:
+        set_groups(account, port, groups)
+
+
+@action(UPDATE)
+def assign_private_ip_addresses(
+    account: Account,
+    network_interface_id: str,
+    private_ip_addresses: Sequence[str] = (),
+    secondary_private_ip_address_count: int = 0,
+) -> Item:
+    port = account.get(INTERFACE, network_interface_id)
+    if not (held := router_ports.held_by(port.id)):
+        raise invalid("The network interface is in no subnet.")
+    before, subnet = [one.ip for one in held], SubnetRow.known("id", held[0].subnet_id)
+    named = [{"PrivateIpAddress": one} for one in (*before[1:], *private_ip_addresses)]
+    changes = PortChanges(fixed_ips=fixed_ips(subnet, before[0], named, secondary_private_ip_address_count))
+    after = [one.ip_address for one in ports.update(account.caller, port.id, changes).fixed_ips]
+    added = [{"PrivateIpAddress": one} for one in after if one not in before]
+    return {"NetworkInterfaceId": network_interface_id, "AssignedPrivateIpAddresses": added}
+
+
+@action(UPDATE)
+def unassign_private_ip_addresses(account: Account, network_interface_id: str, private_ip_addresses: list[str]) -> None:
+    port = account.get(INTERFACE, network_interface_id)
+    held = [one.ip for one in router_ports.held_by(port.id)]
+    if not set(private_ip_addresses) <= set(held[1:]):
+        raise invalid(f"Some of the addresses are not secondary addresses of {network_interface_id}.")
+    kept = [{"ip_address": one} for one in held if one not in private_ip_addresses]
+    ports.update(account.caller, port.id, PortChanges(fixed_ips=kept))
+
+
+def fixed_ips(subnet: SubnetRow, primary: str, listed: Sequence[Item], more: int) -> list[dict[str, str]]:
+    """Return the `fixed_ips` of a port. The primary address comes first, and `more` others are chosen automatically."""
+    ordered = sorted(listed, key=lambda one: not one.get("Primary"))
+    named = list(dict.fromkeys(filter(None, [primary, *(one.get("PrivateIpAddress") for one in ordered)])))
+    if more < 0 or max(len(named), 1) + more > ports.MAX_FIXED_IPS:
+        raise AwsError("PrivateIpAddressLimitExceeded", f"An interface can have {ports.MAX_FIXED_IPS} addresses.")
+    automatic = [{"subnet_id": subnet.id} for _ in range(more + (not named))]
+    return [{"subnet_id": subnet.id, "ip_address": one} for one in named] + automatic
+
+
+def vpc_of(account: Account, port: PortRow) -> str:
+    held = router_ports.held_by(port.id)
+    return kinds.vpc_of(account, SUBNET.id_of(held[0].subnet_id)) if held else kinds.default_vpc_id(account)
+
+
+def set_groups(account: Account, port: PortRow, group_ids: Sequence[str]) -> None:
+    uuids = security_groups.for_interface(account, vpc_of(account, port), group_ids)
+    ports.update(account.caller, port.id, PortChanges(security_groups=uuids))
+
+
+def set_source_check(account: Account, port: PortRow, is_enabled: bool) -> None:
+    pairs = [one for one in port.allowed_address_pairs if one["ip_address"] != ANY_SOURCE]
+    pairs += [] if is_enabled else [{"ip_address": ANY_SOURCE}]
+    ports.update(account.caller, port.id, PortChanges(allowed_address_pairs=pairs))
+
+
+def summaries(account: Account, rows: list[PortRow]) -> dict[str, Item]:
+    """Return the members that instances and interfaces both report, by port UUID."""
+    uuids, held, public = [row.id for row in rows], defaultdict(list), {}
+    for one in sorted(rows_in(FixedAddressRow, "port_id", uuids), key=lambda one: one.id):
+        if ":" not in one.ip_address:
+            held[one.port_id].append(one)
+    for address in rows_in(FloatingIpRow, "port_id", uuids):
+        public[address.port_id, address.fixed_ip] = address
+    account.preload(INTERFACE.id_of(row.id) for row in rows if row.position)
+    names = {row.id: security_groups.name_of(account, row) for row in account.select(GROUP, ()).values()}
+    found = {}
+    for row in rows:
+        subnet_id = SUBNET.id_of(held[row.id][0].subnet_id) if held[row.id] else None
+        vpc_id = kinds.vpc_of(account, subnet_id) if subnet_id else kinds.default_vpc_id(account)
+        private = [
+            {"PrivateIpAddress": one.ip_address, "Primary": not position}
+            | {"Association": _association(account, vpc_id, public.get((row.id, one.ip_address)))}
+            for position, one in enumerate(held[row.id])
+        ]
+        attachment = {"AttachmentId": _attachment_id(row), "DeleteOnTermination": row.made_by_us, "Status": "attached"}
+        found[row.id] = {
+            "NetworkInterfaceId": INTERFACE.id_of(row.id),
+            "InterfaceType": "interface",
+            "SubnetId": subnet_id,
+            "VpcId": vpc_id,
+            "OwnerId": account.id,
+            "Description": row.description,
+            "MacAddress": row.mac_address,
+            "Status": "in-use" if row.device_id else "available",
+            "SourceDestCheck": row.port_security_enabled
+            and all(one["ip_address"] != ANY_SOURCE for one in row.allowed_address_pairs),
+            "Groups": [{"GroupId": GROUP.id_of(uuid), "GroupName": names.get(uuid)} for uuid in row.security_groups],
+            "PrivateIpAddress": private[0]["PrivateIpAddress"] if private else None,
+            "PrivateIpAddresses": private,
+            "Association": private[0]["Association"] if private else None,
+            "Attachment": attachment | {"DeviceIndex": _index(account, row), "AttachTime": timestamp(row.created_at)}
+            if row.device_id
+            else None,
+        }
+    return found
+
+
+def _describe(account: Account, rows: list[PortRow]) -> dict[str, Item]:
+    items = summaries(account, rows)
+    servers = {one.uuid: one for one in rows_in(InstanceRow, "uuid", {row.device_id for row in rows})}
+    elastic = {row.address: (id, row) for id, row in account.all(kinds.ADDRESS).items()}
+    for row in rows:
+        item = items[row.id]
+        item |= {"RequesterManaged": False, "TagSet": tags.shown(account, item["NetworkInterfaceId"])}
+        item["AvailabilityZone"] = zones.shown(account, item["SubnetId"] or "", None)
+        if server := servers.get(row.device_id):
+            item["Attachment"] |= {"InstanceId": kinds.instance_id(server), "InstanceOwnerId": account.id}
+        for association in (one["Association"] for one in item["PrivateIpAddresses"]):
+            if association and association["PublicIp"] in elastic:
+                id, address = elastic[association["PublicIp"]]
+                association |= {"AllocationId": id, "AssociationId": addresses.association_id_of(address)}
+    return {item["NetworkInterfaceId"]: item for item in items.values()}
+
+
+def _association(account: Account, vpc_id: str, row: FloatingIpRow | None) -> Item | None:
+    """The cloud has no public DNS, so the public name is the address itself."""
+    if row is None:
+        return None
+    name = row.address if account.record(vpc_id).data.get("dns_hostnames") else ""
+    owner = "amazon" if row.description == floating.AUTOMATIC else account.id
+    return {"PublicIp": row.address, "PublicDnsName": name, "IpOwnerId": owner}
+
+
+def _index(account: Account, port: PortRow) -> int:
+    """Return the device index that was requested for the current attachment, or else the port's position."""
+    server_id, index = (port.position and account.record(INTERFACE.id_of(port.id)).data.get("index")) or (None, 0)
+    return int(index if server_id == port.device_id else port.position)
+
+
+def _attachment_id(port: PortRow) -> str:
+    return INTERFACE.id_of(port.id).replace("-", "-attach-")
+
+
+def _attached(account: Account, attachment_id: str) -> PortRow:
+    port = account.find(INTERFACE, attachment_id.replace("-attach-", "-"))
+    if port is None or not port.device_id or _attachment_id(port) != attachment_id:
+        raise AwsError("InvalidAttachmentID.NotFound", f"The attachment ID '{attachment_id}' does not exist")
+    return port

@@ -1,0 +1,255 @@
+"""RunInstances. Unlike a boot through the Compute API, it creates the ports at once and returns their addresses."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from msgspec import structs
+
+from nova0.controller.compute import block_devices, create
+from nova0.controller.compute.service import servers
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.network_tables import PortRow, SubnetRow
+from nova0.controller.ec2 import instance_types, kinds, public_ips, zones
+from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, unsupported
+from nova0.controller.ec2.actions import (
+    dhcp_options,
+    images,
+    instance_attributes,
+    instances,
+    interfaces,
+    key_pairs,
+    security_groups,
+    subnets,
+    tags,
+    volumes,
+)
+from nova0.controller.ec2.kinds import INSTANCE, INTERFACE, SUBNET, VOLUME
+from nova0.controller.ec2.registry import action
+from nova0.controller.errors import AwsError
+from nova0.controller.network import addresses, server_ports
+from nova0.controller.network.routing import router_ports
+from nova0.controller.network.service import ports
+from nova0.controller.network.service.port_specs import PortChanges
+from nova0.controller.volume import attachments
+
+MAX_INTERFACES = 16
+_ROOT_NAMES = (images.ROOT_DEVICE, "/dev/xvda", "/dev/sda1", "/dev/sda")
+_MEMBERS = {
+    "Placement": "AvailabilityZone",
+    "NetworkInterfaces": "AssociatePublicIpAddress DeleteOnTermination Description DeviceIndex Groups "
+    "NetworkInterfaceId PrivateIpAddress PrivateIpAddresses SecondaryPrivateIpAddressCount SubnetId",
+    "BlockDeviceMappings": "DeviceName Ebs",
+    "BlockDeviceMappings.Ebs": "DeleteOnTermination Encrypted SnapshotId VolumeSize VolumeType",
+}
+_FIXED = {f"MetadataOptions.{name}": (value,) for name, value in instances.METADATA_OPTIONS.items()}
+_FIXED |= {"Placement.Tenancy": ("default",), "CreditSpecification.CpuCredits": ("unlimited",)}
+_FIXED |= {"NetworkInterfaces.InterfaceType": ("interface",)}
+
+
+class _Interface(NamedTuple):
+    """A requested network interface. It names either an existing port or a subnet."""
+
+    wanted: Item
+    port: PortRow | None
+    subnet: SubnetRow
+    vpc_id: str
+    groups: list[str]
+
+
+@action("compute POST /servers", members=_MEMBERS, fixed=_FIXED)
+def run_instances(
+    account: Account,
+    image_id: str,
+    min_count: int,
+    max_count: int,
+    instance_type: str = "m1.small",
+    key_name: str = "",
+    user_data: str = "",
+    placement: Item | None = None,
+    subnet_id: str = "",
+    private_ip_address: str = "",
+    security_group_ids: Sequence[str] = (),
+    security_groups: Sequence[str] = (),
+    network_interfaces: Sequence[Item] = (),
+    block_device_mappings: Sequence[Item] = (),
+    disable_api_termination: bool = False,
+    disable_api_stop: bool = False,
+    instance_initiated_shutdown_behavior: str = "stop",
+    tag_specifications: Sequence[Item] = (),
+    client_token: str = "",
+) -> Item:
+    image = account.get(kinds.IMAGE, image_id)
+    if image.status != "active":
+        raise AwsError("InvalidAMIID.Unavailable", f"The image '{image_id}' is not available.")
+    if network_interfaces and (subnet_id or private_ip_address or security_group_ids or security_groups):
+        raise bad_combination("Network interfaces cannot be combined with an instance-level subnet, address or groups.")
+    single = {
+        "DeviceIndex": 0,
+        "SubnetId": subnet_id,
+        "PrivateIpAddress": private_ip_address,
+        "Groups": security_group_ids,
+    }
+    nics = _interfaces(account, network_interfaces or [single], security_groups)
+    if max_count > 1 and any(
+        one.port or one.wanted.get("PrivateIpAddress") or one.wanted.get("PrivateIpAddresses") for one in nics
+    ):
+        raise bad_combination("Several instances cannot share a network interface or a private address.")
+    zone = _zone(account, (placement or {}).get("AvailabilityZone"), SUBNET.id_of(nics[0].subnet.id))
+    wanted_tags = {
+        kind: tags.requested(tag_specifications, kind, INSTANCE, VOLUME, INTERFACE)
+        for kind in (INSTANCE, VOLUME, INTERFACE)
+    }
+    name = next((one.get("Value", "") for one in wanted_tags[INSTANCE] if one.get("Key") == tags.NAME), "")
+    flavor = instance_types.flavor_for(account, instance_type, images.root_gb(image))
+    disks = _disks(account, image, block_device_mappings)
+    root_image, devices = block_devices.normalised(image.id, [], [device for device, _ in disks])
+    wanted = create.Wanted(
+        name=name[:200].strip() or "instance",
+        flavor_id=flavor.flavor_id,
+        image_id=image.id if images.snapshot_mappings(image) else root_image,
+        devices=devices,
+        at_least=min_count,
+        at_most=max_count,
+        zone=zone[1] if zone else None,
+        key_name=key_pairs.get(account, key_name).name if key_name else None,
+        user_data=instance_attributes.checked_user_data(user_data),
+        networks=[{"port": one.port.id} if one.port else {"uuid": one.subnet.network_id} for one in nics],
+        security_groups=tuple(nics[0].groups),
+    )
+    behavior = {"deletion_protected": disable_api_termination}
+    behavior["delete_on_shutdown"] = instance_attributes.terminates(instance_initiated_shutdown_behavior)
+    for one in nics:
+        if not one.port and addresses.free_count(one.subnet) < min_count:
+            raise AwsError("InsufficientFreeAddressesInSubnet", "The subnet does not have enough free addresses.")
+    rows = servers.create(account.caller, wanted)
+    for row in rows:
+        id, spec = kinds.instance_id(row), structs.replace(row.spec, **behavior)
+        spec = structs.replace(spec, flavor=structs.replace(spec.flavor, name=instance_type))  # The metadata shows it.
+        InstanceRow.change({"uuid": row.uuid}, spec=spec, name=id, hostname=row.hostname if name else id)
+        names = (
+            _name_volumes(account, row, disks, wanted_tags[VOLUME])
+            if len(row.spec.block_devices) > 1 or row.spec.root_volume
+            else {}
+        )
+        account.save(
+            id,
+            types={flavor.flavor_id: instance_type},
+            image=image.id,
+            zone=zone,
+            devices=names,
+            client_token=client_token,
+            stop_protected=disable_api_stop,
+        )
+        for nic, port in zip(nics, server_ports.allocate(row, row.spec.requested_networks), strict=True):
+            _configure(account, nic, port, is_only=len(nics) == 1)
+            tags.add(account, INTERFACE.id_of(port.id), [] if nic.port else wanted_tags[INTERFACE])
+        tags.add(account, id, wanted_tags[INSTANCE])
+    items = instances.describe(account, account.select(INSTANCE, [kinds.instance_id(row) for row in rows]))
+    return instances.reservation(account, rows[0].reservation_id, list(items.values()))
+
+
+def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[str]) -> list[_Interface]:
+    indexes = sorted(one.get("DeviceIndex", -1) for one in wanted)
+    if indexes[0] != 0 or len(set(indexes)) < len(indexes) or len(indexes) > MAX_INTERFACES:
+        raise invalid(f"Up to {MAX_INTERFACES} network interfaces need distinct device indexes, and one must be 0.")
+    found = []
+    for one in sorted(wanted, key=lambda one: one["DeviceIndex"]):
+        port = account.get(INTERFACE, one["NetworkInterfaceId"]) if one.get("NetworkInterfaceId") else None
+        if port and any(value for name, value in one.items() if name not in ("NetworkInterfaceId", "DeviceIndex")):
+            raise bad_combination("An existing network interface can have no other parameter than its device index.")
+        if port and port.device_id:
+            raise AwsError("InvalidNetworkInterface.InUse", f"Interface: [{one['NetworkInterfaceId']}] in use.")
+        held = [SUBNET.id_of(each.subnet_id) for each in router_ports.held_by(port.id)] if port else []
+        if not (subnet_id := held[0] if held else one.get("SubnetId") or subnets.default_id(account)):
+            raise AwsError("MissingInput", "No subnets found for the default VPC. Please specify a subnet.")
+        subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
+        groups = [] if port else security_groups.for_interface(account, vpc_id, one.get("Groups", ()), group_names)
+        found.append(_Interface(one, port, subnet, vpc_id, groups))
+    return found
+
+
+def _zone(account: Account, name: str | None, subnet_id: str) -> tuple[str, str] | None:
+    """Return the requested name and the zone that it selects. A subnet that was created in a zone determines both."""
+    zone, of_subnet = (name, zones.resolve(account, name)) if name else None, account.record(subnet_id).data.get("zone")
+    if zone and of_subnet and zone[1] != of_subnet[1]:
+        raise invalid(f"Subnet '{subnet_id}' is in the availability zone {of_subnet[0]}, not {name}.")
+    return zone or of_subnet
+
+
+def _disks(account: Account, image: ImageRow, mappings: Sequence[Item]) -> list[tuple[dict[str, Any], Item]]:
+    """Return Nova's form of each mapping with the original, the root first. A mapping makes the root disk a volume."""
+    if len(mappings) > block_devices.MOST:
+        raise AwsError("InvalidBlockDeviceMapping", f"An instance can have at most {block_devices.MOST} volumes.")
+    disks = []
+    for one in sorted(mappings, key=lambda one: one.get("DeviceName") not in _ROOT_NAMES):
+        name, ebs = volumes.checked_device(one.get("DeviceName", "")), one.get("Ebs", {})
+        device = {
+            "source_type": "blank",
+            "destination_type": "volume",
+            "boot_index": 0 if name in _ROOT_NAMES else -1,
+            "volume_size": volumes.checked_size(ebs.get("VolumeSize")),
+            "volume_type": volumes.type_for(account, ebs.get("VolumeType", ""), ebs.get("Encrypted", False)),
+            "delete_on_termination": ebs.get("DeleteOnTermination", True),
+        }
+        if ebs.get("SnapshotId"):
+            device |= {"source_type": "snapshot", "uuid": account.get(kinds.SNAPSHOT, ebs["SnapshotId"]).id}
+        elif name in _ROOT_NAMES:
+            size_gb = device["volume_size"] or max(images.root_gb(image), instance_types.MIN_ROOT_GB)
+            device |= {"source_type": "image", "uuid": image.id, "volume_size": size_gb}
+        if name in _ROOT_NAMES and images.snapshot_mappings(image):
+            raise unsupported("changing the root volume of an image that consists of snapshots")
+        disks.append((device, one))
+    if len({one["DeviceName"] for one in mappings}) < len(mappings):
+        raise AwsError("InvalidBlockDeviceMapping", "A device name is used in more than one mapping.")
+    return disks
+
+
+def _name_volumes(
+    account: Account, row: InstanceRow, disks: list[tuple[dict[str, Any], Item]], wanted_tags: list[Item]
+) -> dict[str, str]:
+    """Tag the new volumes, and return the requested device names by attachment."""
+    attached = sorted(attachments.of_server(row.uuid), key=lambda one: one.device or "")
+    has_root = bool(disks) and disks[0][0]["boot_index"] == 0
+    # Mappings without a name get their devices in order, before those of the image.
+    candidates = [one for one in attached if has_root or one.boot_index != 0]
+    names = {}
+    for attachment, (_, mapping) in zip(candidates, disks, strict=False):
+        id = VOLUME.id_of(attachment.volume_id)
+        account.save(id, type=(mapping.get("Ebs", {}).get("VolumeType", ""), account.get(VOLUME, id).type_id))
+        if attachment.boot_index != 0:
+            names[attachment.id] = mapping["DeviceName"]
+    for attachment in attached:
+        tags.add(account, VOLUME.id_of(attachment.volume_id), wanted_tags)
+    return names
+
+
+def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: bool) -> None:
+    """Apply the options of a network interface to the port that the server got."""
+    wanted, id = nic.wanted, INTERFACE.id_of(port.id)
+    if wanted["DeviceIndex"] != port.position:
+        account.save(id, index=(port.device_id, wanted["DeviceIndex"]))
+    if nic.port:
+        return
+    listed, more = wanted.get("PrivateIpAddresses", ()), wanted.get("SecondaryPrivateIpAddressCount", 0)
+    fixed = interfaces.fixed_ips(nic.subnet, wanted.get("PrivateIpAddress", ""), listed, more)
+    is_placed = fixed == [{"subnet_id": one.subnet_id} for one in router_ports.held_by(port.id) if ":" not in one.ip]
+    changes = PortChanges(
+        description=wanted.get("Description") or None,
+        fixed_ips=None if is_placed else fixed,
+        security_groups=nic.groups if port.port_security_enabled and nic.groups != port.security_groups else None,
+        extra_dhcp_opts=dhcp_options.port_options(account, nic.vpc_id) or None,
+    )
+    if changes.given():
+        ports.update(account.caller, port.id, changes)
+    if not wanted.get("DeleteOnTermination", True):
+        PortRow.change({"id": port.id}, made_by_us=False)
+    is_public = wanted.get("AssociatePublicIpAddress")
+    if is_public or (is_public is None and is_only and subnets.maps_public_ips(account, SUBNET.id_of(nic.subnet.id))):
+        routers = public_ips.routers_of(nic.subnet)
+        if nic.vpc_id != kinds.default_vpc_id(account) and not any(one.external_network_id for one in routers):
+            account.save(id, wants_public_ip=nic.vpc_id)  # AttachInternetGateway assigns the address.
+        else:
+            public_ips.assign(account, port, public_ips.network(account).id)

@@ -1,0 +1,144 @@
+"""Security groups. Each VPC has a default group, and that of the default VPC is the project's."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+
+from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
+from nova0.controller.ec2 import kinds, permissions
+from nova0.controller.ec2.account import Account, Item, in_use, invalid, missing, rows_in
+from nova0.controller.ec2.actions import tags
+from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.kinds import GROUP
+from nova0.controller.ec2.registry import action
+from nova0.controller.errors import AwsError
+from nova0.controller.network import groups
+from nova0.controller.network.service import security_group_rules, security_groups
+
+DEFAULT = "default"
+_TEXT = re.compile(r"[a-zA-Z0-9 ._\-:/()#,@\[\]+=&;{}!$*]+")
+_FILTERS = "group-id group-name description owner-id vpc-id " + " ".join(
+    f"{prefix}ip-permission.{name}={member}.{path}"
+    for prefix, member in (("", "IpPermissions"), ("egress.", "IpPermissionsEgress"))
+    for name, path in {
+        "cidr": "IpRanges.CidrIp",
+        "ipv6-cidr": "Ipv6Ranges.CidrIpv6",
+        "from-port": "FromPort",
+        "to-port": "ToPort",
+        "protocol": "IpProtocol",
+        "group-id": "UserIdGroupPairs.GroupId",
+    }.items()
+)
+
+
+@action("network POST /security-groups")
+def create_security_group(
+    account: Account, group_name: str, description: str, vpc_id: str = "", tag_specifications: Sequence[Item] = ()
+) -> Item:
+    vpc_id = account.get(kinds.VPC, vpc_id or kinds.default_vpc_id(account)).id
+    if not (_TEXT.fullmatch(group_name) and _TEXT.fullmatch(description)):
+        raise invalid("A group's name and description can have letters, digits, spaces and ._-:/()#,@[]+=&;{}!$*")
+    if group_name == DEFAULT or group_name.startswith("sg-"):
+        raise invalid(f"Cannot use reserved security group name: {group_name}")
+    if find_named(account, group_name, vpc_id):
+        raise AwsError("InvalidGroup.Duplicate", f"The security group '{group_name}' already exists for VPC '{vpc_id}'")
+    id = _create(account, group_name, description, vpc_id)
+    tags.add_requested(account, id, tag_specifications)
+    return {"GroupId": id, "Tags": tags.shown(account, id)}
+
+
+@action("network DELETE /security-groups/{id}")
+def delete_security_group(account: Account, group_id: str = "", group_name: str = "") -> Item:
+    row = get(account, group_id, group_name)
+    id = GROUP.id_of(row.id)
+    if name_of(account, row) == DEFAULT:
+        raise AwsError("CannotDelete", f'the specified group: "{id}" name: "default" cannot be deleted by a user')
+    if SecurityGroupRuleRow.where("remote_group_id = ? AND security_group_id != ? LIMIT 1", row.id, row.id):
+        raise in_use(id)
+    security_groups.delete(account.caller, row.id)
+    account.forget(id)
+    return {"Return": True, "GroupId": id}
+
+
+@action()
+def describe_security_groups(
+    account: Account, query: Query, group_ids: Sequence[str] = (), group_names: Sequence[str] = ()
+) -> Item:
+    rows = account.select(GROUP, [*group_ids, *(GROUP.id_of(get(account, "", name).id) for name in group_names)])
+    rules = defaultdict(list)
+    for rule in rows_in(SecurityGroupRuleRow, "security_group_id", [row.id for row in rows.values()]):
+        rules[rule.security_group_id, rule.direction].append(rule)
+    items = {
+        id: {
+            "GroupId": id,
+            "GroupName": name_of(account, row),
+            "Description": row.description,
+            "OwnerId": account.id,
+            "VpcId": kinds.vpc_of(account, id),
+            "IpPermissions": permissions.grouped(account, rules[row.id, "ingress"]),
+            "IpPermissionsEgress": permissions.grouped(account, rules[row.id, "egress"]),
+            "Tags": tags.shown(account, id),
+        }
+        for id, row in rows.items()
+    }
+    return query.page("SecurityGroups", items, _FILTERS)
+
+
+def create_default(account: Account, vpc_id: str) -> None:
+    """Create a VPC's default group, which allows traffic between its members."""
+    if vpc_id == kinds.default_vpc_id(account):
+        groups.default_group(account.project_id)
+        return
+    id = _create(account, f"{vpc_id}-{DEFAULT}", "default VPC security group", vpc_id)
+    account.save(id, is_default=True)
+    uuid = account.get(GROUP, id).id
+    spec = security_group_rules.RuleSpec(security_group_id=uuid, direction="ingress", remote_group_id=uuid)
+    security_group_rules.create(account.caller, spec)
+
+
+def in_vpc(account: Account, vpc_id: str) -> list[SecurityGroupRow]:
+    return [row for id, row in account.select(GROUP, ()).items() if kinds.vpc_of(account, id) == vpc_id]
+
+
+def name_of(account: Account, row: SecurityGroupRow) -> str:
+    data = account.record(GROUP.id_of(row.id)).data
+    return DEFAULT if data.get("is_default") and data["vpc"] in account.all(kinds.VPC) else str(row.name)
+
+
+def find_named(account: Account, name: str, vpc_id: str) -> SecurityGroupRow | None:
+    return next((row for row in in_vpc(account, vpc_id) if name_of(account, row) == name), None)
+
+
+def get(account: Account, id: str, name: str = "", vpc_id: str = "") -> SecurityGroupRow:
+    """Return a group by its ID, or by its name in a VPC. The default is the default VPC."""
+    if id:
+        return account.get(GROUP, id)
+    if not name:
+        raise missing("GroupId")
+    vpc_id = vpc_id or kinds.default_vpc_id(account)
+    if row := find_named(account, name, vpc_id):
+        return row
+    raise AwsError(GROUP.not_found, f"The security group '{name}' does not exist in VPC '{vpc_id}'")
+
+
+def for_interface(account: Account, vpc_id: str, ids: Sequence[str], names: Sequence[str] = ()) -> list[str]:
+    """Return the UUIDs of the groups for a network interface. Without any, it gets the default group of its VPC."""
+    if not (ids or names) and vpc_id == kinds.default_vpc_id(account):
+        return [groups.default_group(account.project_id).id]
+    rows = [get(account, id) for id in ids]
+    rows += [get(account, "", name, vpc_id) for name in names or ([] if ids else [DEFAULT])]
+    for id in ids:
+        if kinds.vpc_of(account, id) != vpc_id:
+            raise AwsError("InvalidParameter", f"Security group {id} and the subnet belong to different networks.")
+    return list(dict.fromkeys(row.id for row in rows))
+
+
+def _create(account: Account, name: str, description: str, vpc_id: str) -> str:
+    spec = security_groups.SecurityGroupSpec(name=name, description=description)
+    [(row, rules)] = security_groups.create(account.caller, spec)
+    for rule in rules:
+        if rule.ethertype == "IPv6":  # A VPC has no IPv6 range, so AWS adds no such rule.
+            rule.delete_instance()
+    return str(account.save(GROUP.id_of(row.id), vpc=vpc_id).id)

@@ -1,0 +1,129 @@
+"""Executes an EC2 action: authorization, DryRun, ClientToken, and the translation of errors to AWS's codes."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+
+import msgspec
+
+from nova0.controller.caller import Caller
+from nova0.controller.ec2 import kinds, policy, transaction
+from nova0.controller.ec2.account import Account, Item, derived_id, invalid
+from nova0.controller.ec2.actions import vpcs
+from nova0.controller.ec2.registry import ACTIONS, Action
+from nova0.controller.errors import ApiError, AwsError
+from nova0.system import plugins
+from nova0.system.threads import offload
+
+list(plugins.modules("nova0.controller.ec2.actions"))
+_QUOTAS = {
+    "floating_ip": "AddressLimitExceeded",
+    "keypair": "KeyPairLimitExceeded",
+    "network": "SubnetLimitExceeded",
+    "port": "NetworkInterfaceLimitExceeded",
+    "router": "VpcLimitExceeded",
+    "security_group": "SecurityGroupLimitExceeded",
+    "security_group_rule": "RulesPerSecurityGroupLimitExceeded",
+    "server": "InstanceLimitExceeded",
+    "flavor": "VcpuLimitExceeded",
+    "snapshot": "SnapshotLimitExceeded",
+    "subnet": "SubnetLimitExceeded",
+    "volume": "VolumeLimitExceeded",
+}
+_KINDS = {
+    "IpAddressAlreadyAllocated": "InvalidIPAddress.InUse",
+    "IpAddressGenerationFailure": "InsufficientFreeAddressesInSubnet",
+    "NetworkInUse": "DependencyViolation",
+    "RouterExternalGatewayInUseByFloatingIp": "DependencyViolation",
+    "RouterInterfaceInUseByFloatingIP": "DependencyViolation",
+    "RouterInterfaceInUseByRoute": "DependencyViolation",
+    "RouterInUse": "DependencyViolation",
+    "SecurityGroupInUse": "DependencyViolation",
+    "SecurityGroupRuleExists": "InvalidPermission.Duplicate",
+    "SubnetInUse": "DependencyViolation",
+}
+
+
+class _NoDefaultVpc(Exception):
+    """The project uses EC2 for the first time."""
+
+
+def find(name: str) -> Action:
+    if name not in ACTIONS:
+        raise AwsError("InvalidAction", f"nova0 does not support the action {name}.")
+    return ACTIONS[name]
+
+
+def execute(caller: Caller, region: str, action: Action, parameters: Item) -> Item:
+    """Run an action in one transaction. A dry run does all of its work and then rolls back."""
+    needs = policy.CALLS.get(action.call, "member")
+    authorized = caller.authorized(action.call, needs)
+    # An account is one project, also for an administrator. Only publishing an image needs that role.
+    if action.name != "ModifyImageAttribute":
+        authorized = replace(
+            authorized, context=replace(authorized.context, roles=authorized.context.roles - {"admin"})
+        )
+    arguments = action.arguments(parameters)
+    if action.prepare:
+        arguments = offload(action.prepare, arguments)
+
+    def attempt(account: Account) -> Item:
+        if not account.record(kinds.default_vpc_id(account)).data:
+            raise _NoDefaultVpc
+        result = _once(account, action, parameters, arguments)
+        if parameters.get("DryRun"):
+            raise AwsError("DryRunOperation", "Request would have succeeded, but DryRun flag is set.", 412)
+        return result
+
+    try:
+        return transaction.run(authorized, region, attempt, write=not action.is_read)
+    except _NoDefaultVpc:
+        member = replace(authorized, context=replace(authorized.context, roles=frozenset({"reader", "member"})))
+        transaction.run(member, region, vpcs.create_default, write=True)
+        return transaction.run(authorized, region, attempt, write=not action.is_read)
+
+
+def translate(error: ApiError) -> AwsError:
+    """Return the EC2 form of a service's error."""
+    if isinstance(error, AwsError):
+        return error
+    if error.kind == "OverQuota" or error.code == 413:
+        return AwsError(_QUOTAS.get(error.resource, "ResourceLimitExceeded"), error.message)
+    if error.kind in _KINDS:
+        return AwsError(_KINDS[error.kind], error.message)
+    if error.code == 403:
+        return AwsError("UnauthorizedOperation", error.message, 403)
+    if error.code == 409:
+        is_server = error.resource in ("server", "volume_attachment")
+        return AwsError("IncorrectInstanceState" if is_server else "IncorrectState", error.message)
+    if error.code == 501:
+        return AwsError("UnsupportedOperation", error.message)
+    if error.code >= 500:
+        return (
+            AwsError("InternalError", error.message, 500)
+            if error.code == 500
+            else AwsError("Unavailable", error.message, 503)
+        )
+    return invalid(error.message)
+
+
+def _once(account: Account, action: Action, parameters: Item, arguments: Item) -> Item:
+    """Run the action, unless a request with the same ClientToken has succeeded. In that case, return its result."""
+    if not (token := parameters.get("ClientToken")):
+        return _call(account, action, arguments)
+    if len(token) > 64:
+        raise invalid("ClientToken can have at most 64 characters.")
+    id = derived_id("token", action.name, token)
+    digest = hashlib.sha256(msgspec.json.encode(parameters | {"DryRun": False}, order="sorted")).hexdigest()
+    if not (earlier := account.record(id).data):
+        earlier = account.save(id, digest=digest, result=_call(account, action, arguments)).data
+    if earlier["digest"] != digest:
+        raise AwsError("IdempotentParameterMismatch", "This ClientToken was already used with other parameters.")
+    return dict(earlier["result"])
+
+
+def _call(account: Account, action: Action, arguments: Item) -> Item:
+    """Return the function's own result even if it is empty, because a call after the commit may fill it."""
+    result = action.function(account, **arguments)
+    return {} if result is None else result

@@ -1,0 +1,148 @@
+"""Multipart uploads. Completing one copies no data, because the parts become the files of the object."""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from itertools import pairwise
+from typing import NamedTuple
+
+from nova0.controller.caller import Caller, transactional
+from nova0.controller.errors import AwsError
+from nova0.controller.s3 import access, buckets, checksums, files, objects, quotas
+from nova0.controller.s3.tables import Attributes, BucketRow, FileRow, ObjectRow, UploadRow
+
+MAX_PARTS = 10_000
+MIN_PART_BYTES = 5 << 20
+MAX_PER_BUCKET = 1000
+
+
+class Target(NamedTuple):
+    bucket: str
+    key: str
+    upload_id: str
+
+
+class Part(NamedTuple):
+    """A part as the client lists it. The checksum is optional."""
+
+    number: int
+    etag: str
+    checksum: str = ""
+
+
+@transactional
+def create(caller: Caller, bucket: str, key: str, attributes: Attributes) -> UploadRow:
+    access.bucket(caller, access.WRITE, bucket)
+    objects.check_new(key, attributes)
+    if UploadRow.select().where(UploadRow.bucket == bucket).count() >= MAX_PER_BUCKET:
+        message = f"A bucket can have {MAX_PER_BUCKET} unfinished multipart uploads. Complete or abort some."
+        raise AwsError("QuotaExceeded", message, 403)
+    return UploadRow.create(id=secrets.token_hex(16), bucket=bucket, key=key, attributes=attributes)
+
+
+def unfinished(caller: Caller, bucket: str) -> tuple[BucketRow, list[UploadRow]]:
+    """Return a bucket and its uploads, ordered by key and ID."""
+    order = 'bucket = ? ORDER BY "key", id'
+    return caller.store.read(lambda: (access.bucket(caller, access.READ, bucket), UploadRow.where(order, bucket)))
+
+
+def get(caller: Caller, target: Target, call: str) -> UploadRow:
+    return caller.store.read(lambda: _find(caller, target, call)[1])
+
+
+def parts(caller: Caller, target: Target) -> tuple[UploadRow, list[FileRow]]:
+    return caller.store.read(lambda: (_find(caller, target, access.READ)[1], files.of(target.upload_id)))
+
+
+def put_part(caller: Caller, target: Target, number: int, content: files.Content, algorithm: str) -> FileRow:
+    """Store a part, in place of an earlier one with this number. `algorithm` names the checksum to compute."""
+    if not 1 <= number <= MAX_PARTS:
+        raise AwsError("InvalidArgument", f"The part number must be between 1 and {MAX_PARTS}.")
+    objects.check_length(content)
+
+    def look_up() -> tuple[BucketRow, UploadRow, list[FileRow], int]:
+        owner, upload = _find(caller, target, access.WRITE)
+        earlier = FileRow.where("data_id = ? AND number = ?", upload.id, number)
+        growth = content.length - sum(one.size for one in earlier)
+        quotas.check(owner.project_id, size=growth)
+        return owner, upload, earlier, growth
+
+    def commit() -> list[FileRow]:
+        owner, upload, earlier, growth = look_up()
+        released = [files.release_part(one) for one in earlier]
+        buckets.count(owner, size=growth)
+        FileRow.create(**file.__data__ | {"data_id": upload.id, "number": number})
+        return released
+
+    attributes, state_dir = caller.store.read(look_up)[1].attributes, caller.services.state_dir
+    if attributes.algorithm not in ("", algorithm):
+        raise AwsError("InvalidRequest", f"The upload was created with the checksum {attributes.algorithm}.")
+    with files.received(state_dir, content, algorithm=algorithm, encrypted=attributes.encrypted) as file:
+        released = caller.store.write(commit)
+    files.remove(caller.store, state_dir, released)
+    return file
+
+
+def complete(
+    caller: Caller, target: Target, listed: list[Part], precondition: objects.Precondition, checksum: str = ""
+) -> ObjectRow:
+    """Create the object from the listed parts and discard the others. Repeating this returns the same object."""
+
+    def commit() -> tuple[ObjectRow, list[FileRow]]:
+        access.bucket(caller, access.WRITE, target.bucket)
+        if (done := objects.find(target.bucket, target.key)) and done.data_id == target.upload_id:
+            return done, []
+        owner, upload = _find(caller, target, access.WRITE)
+        stored = {one.number: one for one in files.of(upload.id)}
+        row = _assemble(upload, listed, stored)
+        if checksum and row.checksum and checksum.partition("-")[0] != row.checksum.partition("-")[0]:
+            raise AwsError("BadDigest", "The checksum does not match the parts.")
+        unlisted = [files.release_part(stored[number]) for number in stored.keys() - {one.number for one in listed}]
+        upload.delete_instance()
+        return row, unlisted + objects.replace(owner, row, precondition, added_bytes=-sum(one.size for one in unlisted))
+
+    row, released = caller.store.write(commit)
+    files.remove(caller.store, caller.services.state_dir, released)
+    return row
+
+
+def abort(caller: Caller, target: Target) -> None:
+    def commit() -> list[FileRow]:
+        owner, upload = _find(caller, target, access.WRITE)
+        released = files.release(upload.id)
+        buckets.count(owner, size=-sum(one.size for one in released))
+        upload.delete_instance()
+        return released
+
+    files.remove(caller.store, caller.services.state_dir, caller.store.write(commit))
+
+
+def _find(caller: Caller, target: Target, call: str) -> tuple[BucketRow, UploadRow]:
+    owner, upload = access.bucket(caller, call, target.bucket), UploadRow.one("id", target.upload_id)
+    if upload is None or (upload.bucket, upload.key) != (target.bucket, target.key):
+        raise AwsError("NoSuchUpload", "The multipart upload does not exist. It may be completed or aborted.", 404)
+    return owner, upload
+
+
+def _assemble(upload: UploadRow, listed: list[Part], stored: dict[int, FileRow]) -> ObjectRow:
+    if any(first.number >= second.number for first, second in pairwise(listed)):
+        raise AwsError("InvalidPartOrder", "The parts must be listed in ascending order.")
+    for part in listed:
+        file = stored.get(part.number)
+        if file is None or file.etag != part.etag or part.checksum not in ("", file.checksum):
+            raise AwsError("InvalidPart", f"Part {part.number} was not uploaded, or has another ETag or checksum.")
+    chosen, attributes = [stored[part.number] for part in listed], upload.attributes
+    if any(one.size < MIN_PART_BYTES for one in chosen[:-1]):
+        raise AwsError("EntityTooSmall", "Every part except the last must have at least 5 MiB.")
+    md5 = hashlib.md5(b"".join(bytes.fromhex(one.etag) for one in chosen), usedforsecurity=False)
+    sums = [(one.checksum, one.size) for one in chosen]
+    return ObjectRow(
+        bucket=upload.bucket,
+        key=upload.key,
+        data_id=upload.id,
+        size=sum(one.size for one in chosen),
+        etag=f"{md5.hexdigest()}-{len(chosen)}",
+        checksum=checksums.of_parts(attributes.algorithm, sums, composite=attributes.composite),
+        attributes=attributes,
+    )

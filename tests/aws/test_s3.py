@@ -1,0 +1,149 @@
+"""The S3 API, as boto3 and plain HTTP clients use it."""
+
+import base64
+import datetime
+import hashlib
+import io
+import os
+import signal
+from unittest import mock
+from urllib.parse import urlsplit
+
+import pytest
+import requests
+from boto3.s3.transfer import TransferConfig
+
+from tests.aws.clouds import error_of, running
+from tests.waiting import wait_until
+
+MIB = 2**20
+
+
+def read(account, bucket, key, **more):
+    return account.s3.get_object(Bucket=bucket, Key=key, **more)["Body"].read()
+
+
+@pytest.mark.postgresql
+@pytest.mark.covers("S012", "S038")
+def test_objects_are_stored_listed_copied_and_deleted(account):
+    s3, bucket = account.s3, account.bucket()
+    keys = sorted(["a/1", "a/2", "B", "../../etc/passwd", "é +&<>%2F"], key=str.encode)
+    for key in keys:
+        stored = s3.put_object(Bucket=bucket, Key=key, Body=key.encode(), Metadata={"n": "1"}, Tagging="k=v")
+        assert stored["ETag"] == f'"{hashlib.md5(key.encode()).hexdigest()}"'
+    assert [read(account, bucket, key).decode() for key in keys] == keys
+    for call in ("list_objects", "list_objects_v2"):
+        pages = s3.get_paginator(call).paginate(Bucket=bucket, PaginationConfig={"PageSize": 2})
+        assert list(pages.search("Contents[].Key")) == keys
+    assert s3.list_objects_v2(Bucket=bucket, Delimiter="/")["CommonPrefixes"] == [{"Prefix": "../"}, {"Prefix": "a/"}]
+    assert read(account, bucket, "a/1", Range="bytes=1-") == b"/1"
+    assert error_of(s3.get_object, Bucket=bucket, Key="B", IfMatch='"other"') == "PreconditionFailed"
+    assert error_of(s3.put_object, Bucket=bucket, Key="B", IfNoneMatch="*") == "PreconditionFailed"
+    s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/B")
+    assert s3.head_object(Bucket=bucket, Key="copy")["Metadata"] == {"n": "1"}
+    assert s3.get_object_tagging(Bucket=bucket, Key="copy")["TagSet"] == [{"Key": "k", "Value": "v"}]
+    assert error_of(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
+    assert error_of(s3.delete_bucket, Bucket=bucket) == "BucketNotEmpty"
+    s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in [*keys, "copy"]]})
+    s3.delete_bucket(Bucket=bucket)
+    assert s3.list_buckets()["Buckets"] == []
+
+
+@pytest.mark.postgresql
+@pytest.mark.parametrize("options", [{"ChecksumAlgorithm": "SHA256"}, {"ServerSideEncryption": "AES256"}])
+def test_a_multipart_object_is_read_across_its_parts(cloud, account, options):
+    bucket, data, before = account.bucket(), os.urandom(11 * MIB), set(cloud.data_files())
+    config = TransferConfig(multipart_chunksize=5 * MIB, use_threads=False, preferred_transfer_client="classic")
+    account.s3.upload_fileobj(io.BytesIO(data), bucket, "big", ExtraArgs=options, Config=config)
+    assert read(account, bucket, "big") == data
+    assert read(account, bucket, "big", Range=f"bytes={5 * MIB - 3}-{10 * MIB + 2}") == data[5 * MIB - 3 : 10 * MIB + 3]
+    is_plain = any(path.read_bytes() == data[: 5 * MIB] for path in set(cloud.data_files()) - before)
+    assert is_plain == ("ServerSideEncryption" not in options)
+    account.s3.delete_object(Bucket=bucket, Key="big")
+    wait_until(lambda: set(cloud.data_files()) <= before, "the parts are removed")
+
+
+def test_a_refused_upload_leaves_the_old_object(cloud, account):
+    s3, bucket = account.s3, account.bucket()
+    s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+    before, wrong = set(cloud.data_files()), base64.b64encode(hashlib.md5(b"other").digest()).decode()
+    assert error_of(s3.put_object, Bucket=bucket, Key="k", Body=b"new", ContentMD5=wrong) == "BadDigest"
+    assert error_of(s3.put_object, Bucket=bucket, Key="k", Body=b"new", ChecksumCRC32="AAAAAA==") == "BadDigest"
+    forged = account.client("s3", secret_key="wrong")
+    assert error_of(forged.put_object, Bucket=bucket, Key="k", Body=b"new") == "SignatureDoesNotMatch"
+    cloud.machine.run("aws", "quota", account.project_id, "--size-mb", "1", "--buckets", "1", OS_CLOUD="nova0-admin")
+    assert error_of(s3.put_object, Bucket=bucket, Key="k", Body=bytes(MIB + 1)) == "QuotaExceeded"
+    assert error_of(account.bucket) == "TooManyBuckets"
+    tags = {"TagSet": [{"Key": "k", "Value": "x" * 5 * MIB}]}
+    assert error_of(s3.put_bucket_tagging, Bucket=bucket, Tagging=tags) == "MaxMessageLengthExceeded"
+    assert read(account, bucket, "k") == b"old"
+    assert set(cloud.data_files()) == before
+
+
+def test_only_public_objects_are_open_and_none_runs_script(cloud, account):
+    bucket, stranger, reader = account.bucket(), cloud.account(), cloud.account("reader", account.project_id)
+    account.s3.put_object(Bucket=bucket, Key="private", Body=b"secret")
+    account.s3.put_object(Bucket=bucket, Key="page", Body=b"<script>", ContentType="text/html", ACL="public-read")
+    assert error_of(stranger.s3.get_object, Bucket=bucket, Key="private") == "AccessDenied"
+    assert error_of(stranger.s3.list_objects_v2, Bucket=bucket) == "AccessDenied"
+    assert error_of(stranger.s3.create_bucket, Bucket=bucket) == "BucketAlreadyExists"
+    theft = {"Bucket": stranger.bucket(), "Key": "k", "CopySource": f"{bucket}/private"}
+    assert error_of(stranger.s3.copy_object, **theft) == "AccessDenied"
+    assert read(reader, bucket, "private") == b"secret"
+    assert error_of(reader.s3.delete_object, Bucket=bucket, Key="private") == "AccessDenied"
+    assert requests.get(f"{cloud.url}/{bucket}/private", timeout=30).status_code == 403
+    assert requests.put(f"{cloud.url}/{bucket}/page", data=b"x", timeout=30).status_code == 403
+    for path, headers in ((f"{bucket}/page", {}), ("page", {"Host": f"{bucket}.localhost:{cloud.port}"})):
+        page = requests.get(f"{cloud.url}/{path}", headers=headers, timeout=30)
+        assert (page.text, page.headers["X-Content-Type-Options"]) == ("<script>", "nosniff")
+        assert "sandbox" in page.headers["Content-Security-Policy"]
+        assert "allow-" not in page.headers["Content-Security-Policy"]
+
+
+@pytest.mark.parametrize("version", ["s3", "s3v4"])
+def test_a_presigned_url_works_for_one_object_until_it_expires(cloud, account, version):
+    s3, where = account.client("s3", signature_version=version), {"Bucket": account.bucket(), "Key": "k"}
+    assert requests.put(s3.generate_presigned_url("put_object", where), data=b"data", timeout=30).ok
+    url = s3.generate_presigned_url("get_object", where)
+    assert requests.get(url, timeout=30).content == b"data"
+    assert requests.get(url.replace("/k?", "/other?"), timeout=30).status_code == 403
+    assert requests.delete(url, timeout=30).status_code == 403
+    past = datetime.datetime.now(datetime.UTC).replace(tzinfo=None) - datetime.timedelta(minutes=2)
+    with mock.patch("botocore.auth.get_current_datetime", return_value=past):
+        expired = s3.generate_presigned_url("get_object", where, ExpiresIn=60 if version == "s3v4" else -60)
+    assert "expired" in requests.get(expired, timeout=30).text
+    signature = urlsplit(url).query.partition("Signature=")[2][:16]
+    assert not any(signature in path.read_text() for path in cloud.machine.state.glob("log/*.log"))
+
+
+def test_purging_a_project_removes_its_buckets(cloud, account):
+    bucket, before = account.bucket(), set(cloud.data_files())
+    account.s3.put_object(Bucket=bucket, Key="k", Body=b"data")
+    upload = account.s3.create_multipart_upload(Bucket=bucket, Key="m")["UploadId"]
+    account.s3.upload_part(Bucket=bucket, Key="m", UploadId=upload, PartNumber=1, Body=b"part")
+    account.ec2.create_vpc(CidrBlock="10.9.0.0/16")
+    id = cloud.admin.post("nova0", "/operations/purge", {"project_id": account.project_id})["operation"]["id"]
+    wait_until(
+        lambda: cloud.admin.get("nova0", f"/operations/{id}")["operation"]["status"] == "done", "the purge has ended"
+    )
+    cloud.account().s3.create_bucket(Bucket=bucket)
+    wait_until(lambda: set(cloud.data_files()) <= before, "the files are removed")
+
+
+@pytest.mark.once
+def test_an_acknowledged_object_survives_a_kill_and_is_restored_from_a_backup(tmp_path):
+    with running(tmp_path) as cloud:
+        account, machine = cloud.account(), cloud.machine
+        bucket = account.bucket()
+        account.s3.put_object(Bucket=bucket, Key="k", Body=b"data", ServerSideEncryption="AES256")
+        first = int((machine.state / "run/controller.lock").read_text())
+        os.kill(first, signal.SIGKILL)
+        wait_until(lambda: machine.run("aws", "env", code=None).returncode == 0, "the controller has restarted")
+        assert read(account, bucket, "k") == b"data"
+
+        machine.run("backup", "--all", str(tmp_path / "backups"))
+        machine.run("backup", "--verify", str(tmp_path / "backups"))
+        machine.remove()
+        machine.run("restore", str(tmp_path / "backups"), "--yes")
+        cloud.start()
+        assert read(account, bucket, "k") == b"data"
