@@ -11,6 +11,7 @@ from http.server import ThreadingHTTPServer
 import pytest
 from playwright.sync_api import expect
 
+from tests.aws.clouds import Account
 from tests.distribution_mirror import Quiet, lay_out, sha512sum
 from tests.faults.processes import free_port
 from tests.waiting import wait_until
@@ -152,3 +153,20 @@ def test_the_overview_agrees_with_the_doctor_and_a_host_joins_with_the_shown_com
         wait_until(lambda: tab.host("added").count(), "the new host is shown")
     finally:
         subprocess.run(["bash", "-c", program + "nova0 down"], env=environment, check=True)
+
+
+def test_a_bucket_is_browsed_and_an_object_is_downloaded(cloud, visit):
+    [user] = cloud.ask("GET", "/identity/v3/users?name=admin")["users"]
+    path = f"/identity/v3/users/{user['id']}/credentials/OS-EC2"
+    key = cloud.ask("POST", path, {"tenant_id": cloud.project})["credential"]
+    s3 = Account(cloud.url, key["access"], key["secret"], None).s3
+    s3.create_bucket(Bucket="files")
+    s3.put_object(Bucket="files", Key="a é/<b>%.txt", Body=b"data")
+    tab = visit()
+    tab.go("buckets")
+    for name in ("files", "a é/"):
+        tab.main.get_by_role("link", name=name).click()
+    expect(tab.main).to_contain_text("<b>%.txt")
+    with tab.page.expect_download() as saved:
+        tab.click("Download")
+    assert saved.value.path().read_bytes() == b"data"

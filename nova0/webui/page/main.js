@@ -14,6 +14,7 @@ const screens = () => ({
   launch: t("Launch"),
   images: t("Images"),
   volumes: t("Volumes"),
+  buckets: t("Buckets"),
   networks: t("Networks"),
   backups: t("Backup plans"),
   keys: t("SSH keys"),
