@@ -157,11 +157,12 @@ def follow(http, text):
 
 
 def test_a_port_is_exposed_listed_and_removed_and_the_rule_that_it_lacks_is_named(lab, nova0):
-    lab.boot("web")
+    """The API names the missing rule, and the command adds it."""
+    blocked = lab.expose(lab.boot("web"), port=lab.port).json()["exposed_port"]["blocked"]
+    assert f"--dst-port {lab.port} --remote-ip 10.91.0.1/32" in blocked
+    assert nova0("expose", "web", "--rm")[0] == 0
     code, text = nova0("expose", "web", f"{lab.port}:8080")
     assert code == 0 and f"127.15.0.1:8080 forwards to port {lab.port} of web" in text
-    assert f"--dst-port {lab.port} --remote-ip 10.91.0.1/32" in text
-    follow(lab.cloud.demo, text)
     assert nova0("expose")[1].splitlines()[1].split()[:3] == ["web", str(lab.port), "127.15.0.1:8080"]
     [exposed] = json.loads(nova0("expose", "web", "--json")[1])
     assert (exposed["blocked"], exposed["host"]) == (None, None)
