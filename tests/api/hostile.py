@@ -261,6 +261,8 @@ def schemas() -> Iterator[tuple[str, dict[str, Any]]]:
     for _, name, _ in pkgutil.walk_packages(api.__path__, api.__name__ + "."):
         if name.endswith("image.schemas"):
             continue  # what it publishes is for clients; nothing is checked by it
+        if name.endswith("aws.shapes"):
+            continue  # This module holds botocore's model, which is not a JSON schema.
         module = importlib.import_module(name)
         for variable, value in vars(module).items():
             for schema in _within(value, module):

@@ -6,6 +6,8 @@ import hashlib
 import io
 import os
 import signal
+import subprocess
+from pathlib import Path
 from unittest import mock
 from urllib.parse import urlsplit
 
@@ -78,6 +80,46 @@ def test_a_refused_upload_leaves_the_old_object(cloud, account):
     assert error_of(s3.put_bucket_tagging, Bucket=bucket, Tagging=tags) == "MaxMessageLengthExceeded"
     assert read(account, bucket, "k") == b"old"
     assert set(cloud.data_files()) == before
+
+
+def test_an_aws_chunked_upload_is_decoded(account):
+    """boto3 uses this encoding only with HTTPS, so the test selects it."""
+    s3, bucket, data, sent = account.client("s3"), account.bucket(), os.urandom(3 * MIB + 1), {}
+    s3.meta.events.register(
+        "before-call", lambda context, **_: context["checksum"]["request_algorithm"].update({"in": "trailer"})
+    )
+    s3.meta.events.register("before-send", lambda request, **_: sent.update(request.headers))
+    s3.put_object(Bucket=bucket, Key="k", Body=data)
+    assert sent["Content-Encoding"] == b"aws-chunked"
+    assert read(account, bucket, "k", ChecksumMode="ENABLED") == data
+
+
+@pytest.mark.root
+def test_a_full_disk_is_reported_and_keeps_the_old_object(cloud, account):
+    bucket, directory = account.bucket(), cloud.machine.state / "objects"
+    directory.mkdir(exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=65m", "tmpfs", directory], check=True)
+    try:
+        account.s3.put_object(Bucket=bucket, Key="k", Body=b"old")
+        assert error_of(account.s3.put_object, Bucket=bucket, Key="k", Body=bytes(2 * MIB)) == "InsufficientStorage"
+        assert (read(account, bucket, "k"), len(cloud.data_files())) == (b"old", 1)
+    finally:
+        subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+@pytest.mark.long
+def test_memory_stays_flat_for_an_object_of_5_gib(cloud, account, tmp_path):
+    status = Path(f"/proc/{int((cloud.machine.state / 'run/controller.lock').read_text())}/status")
+
+    def peak_mib():
+        return int(status.read_text().partition("VmHWM:")[2].split()[0]) / 1024
+
+    where, before = {"Bucket": account.bucket(), "Key": "k"}, peak_mib()
+    with (tmp_path / "sparse").open("w+b") as file:
+        file.truncate(5 * 2**30)
+        assert requests.put(account.s3.generate_presigned_url("put_object", where), data=file, timeout=300).ok
+    assert sum(map(len, account.s3.get_object(**where)["Body"].iter_chunks(MIB))) == 5 * 2**30
+    assert peak_mib() - before < 15
 
 
 def test_only_public_objects_are_open_and_none_runs_script(cloud, account):

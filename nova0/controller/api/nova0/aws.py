@@ -16,7 +16,7 @@ from nova0.controller.identity.signers import account_id
 from nova0.controller.s3 import buckets, listing, objects, quotas
 
 PAGE_SIZE = 200
-_KEY = {"type": "string", "maxLength": objects.MAX_KEY_BYTES, "pattern": r"^[^\x00]*$"}
+_KEY = {"type": "string", "maxLength": objects.MAX_KEY_BYTES, "pattern": r"[^\x00]*"}
 _LIMITS = v.obj({name: {"type": ["integer", "null"], "minimum": -1, "maximum": 2**31 - 1} for name in quotas.RESOURCES})
 _BYTES = "application/octet-stream"
 
