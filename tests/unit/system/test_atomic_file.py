@@ -20,6 +20,8 @@ ROOT = Path(__file__).parents[3]
 
 # (file, function) -> why it may write by itself. Everything else goes through nova0.system.atomic_file.
 ALLOWED = {
+    ("nova0/controller/s3/files.py", "_create"): "an upload, which is linked to its name only after it is synced",
+    ("nova0/controller/s3/files.py", "_remove_unused"): "an empty lock file",
     ("nova0/cli/backups/disk_files.py", "write"): "a scratch directory for qemu-img, whose output is then moved",
     ("nova0/host/volumes/fake.py", "FakeVolumeDriver.copy_out"): "a file aside, which its caller moves into place",
     ("nova0/cli/operations/importing.py", "copied"): "a copy that goes when it is uploaded",
