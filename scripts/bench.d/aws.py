@@ -1,0 +1,149 @@
+"""Compare the EC2 API with moto's server, and S3 downloads with nginx, in alternating rounds on loopback.
+
+Both EC2 servers receive the same signed requests from a plain HTTP client, because boto3 itself would take most of the
+time. The results are written to docs/reference/performance.md. The benchmark needs curl, and apt's package lists.
+"""
+
+from __future__ import annotations
+
+import argparse
+import http.client
+import os
+import re
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from specification import measured, write_block
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+
+from tests.aws import clouds, programs
+from tests.ports import free_port
+from tests.waiting import wait_until
+
+ROUNDS, INSTANCES, LISTS, OBJECT_MIB = 5, 100, 10, 512
+NGINX = """daemon off; master_process off; pid nginx.pid; events {}
+http { access_log off; sendfile on; %s server { listen 127.0.0.1:%d; root .; } }"""
+
+
+def call(port: int, keys: Credentials, action: str, **parameters: Any) -> str:
+    fields = {"Action": action, "Version": "2016-11-15"} | parameters
+    form = {"Content-Type": "application/x-www-form-urlencoded"}
+    request = AWSRequest("POST", f"http://127.0.0.1:{port}/", headers=form, data=fields)
+    SigV4Auth(keys, "ec2", "us-east-1").add_auth(request)
+    connection = http.client.HTTPConnection("127.0.0.1", port)
+    connection.request("POST", "/", request.body, dict(request.headers))
+    response = connection.getresponse()
+    text = response.read().decode()
+    connection.close()
+    if response.status != 200:
+        raise SystemExit(f"bench: {action} failed: {text}")
+    return text
+
+
+def rate(function: Callable[[], object], count: int) -> float:
+    start = time.perf_counter()
+    for _ in range(count):
+        function()
+    return count / (time.perf_counter() - start)
+
+
+def start(stack: ExitStack, port: int, *command: str | Path) -> None:
+    process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+    stack.callback(process.terminate)
+
+    def is_listening() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    wait_until(is_listening, f"{command[0]} listens")
+
+
+def resident_mib(cloud: clouds.AwsCloud) -> float:
+    pid = int((cloud.machine.state / "run/controller.lock").read_text())
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") / 2**20
+
+
+def ec2_rates(cloud: clouds.AwsCloud, account: clouds.Account, moto_port: int) -> list[tuple[str, float, float]]:
+    keys, ports = Credentials(account.access_key, account.secret_key), (cloud.port, moto_port)
+    images = [re.findall(r"<imageId>(ami-\w+)", call(port, keys, "DescribeImages"))[0] for port in ports]
+    runs: list[list[float]] = [[], []]
+    for _ in range(ROUNDS):
+        for port, image, rates in zip(ports, images, runs, strict=True):
+            wanted = {"ImageId": image, "InstanceType": "t2.nano", "MinCount": 1, "MaxCount": 1}
+            rates.append(rate(partial(call, port, keys, "RunInstances", **wanted), INSTANCES // ROUNDS))
+            wait_until(lambda: ">pending<" not in call(cloud.port, keys, "DescribeInstances"), "all have started")
+    if (running := call(cloud.port, keys, "DescribeInstances").count(">running<")) != INSTANCES:
+        raise SystemExit(f"bench: only {running} instances are running")
+    lists = [[rate(partial(call, port, keys, "DescribeInstances"), LISTS) for port in ports] for _ in range(ROUNDS)]
+    return [
+        ("RunInstances per second, beside moto", statistics.median(runs[0]), statistics.median(runs[1])),
+        (f"DescribeInstances of {INSTANCES} per second, beside moto", *medians(lists)),
+    ]
+
+
+def medians(pairs: list[list[float]]) -> tuple[float, float]:
+    return statistics.median(one[0] for one in pairs), statistics.median(one[1] for one in pairs)
+
+
+def download_rates(account: clouds.Account, path: Path, nginx_port: int) -> tuple[float, float]:
+    where = {"Bucket": account.bucket(), "Key": path.name}
+    with path.open("rb") as file:
+        account.s3.put_object(**where, Body=file)
+    urls = account.s3.generate_presigned_url("get_object", where), f"http://127.0.0.1:{nginx_port}/{path.name}"
+    fetches = [
+        partial(subprocess.check_call, ["curl", "-qsf", "--noproxy", "*", "-o", os.devnull, url]) for url in urls
+    ]
+    return medians([[OBJECT_MIB * rate(fetch, 1) for fetch in fetches] for _ in range(ROUNDS)])
+
+
+def main() -> None:
+    argparse.ArgumentParser(prog="scripts/bench aws", description=__doc__).parse_args()
+    moto = programs.from_pypi("moto", "moto[server]==5.2.5") / "moto_server"
+    nginx = programs.from_debian("nginx", "nginx") / "usr/sbin/nginx"
+    with ExitStack() as stack:
+        folder, moto_port, nginx_port = (
+            Path(stack.enter_context(tempfile.TemporaryDirectory())),
+            free_port(),
+            free_port(),
+        )
+        paths = " ".join(f"{name}_temp_path tmp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+        (folder / "nginx.conf").write_text(NGINX % (paths, nginx_port))
+        (folder / "large").write_bytes(os.urandom(2**20) * OBJECT_MIB)
+        cloud = stack.enter_context(clouds.running(folder))
+        start(stack, moto_port, moto, "-H", "127.0.0.1", "-p", str(moto_port))
+        start(stack, nginx_port, nginx, "-p", folder, "-c", "nginx.conf", "-e", "stderr")
+        account = cloud.account()
+        cloud.machine.run("manage", "quota", account.project_id, "instances=-1", "cores=-1", "ram=-1")
+        before = resident_mib(cloud)
+        account.ec2.describe_instances()
+        rows = [
+            (f"GET of {OBJECT_MIB} MiB in MiB/s, beside nginx", *download_rates(account, folder / "large", nginx_port))
+        ]
+        growth = resident_mib(cloud) - before
+        rows += ec2_rates(cloud, account, moto_port)
+    lines = [f"{measured('moto 5.2.5')}, as medians of {ROUNDS} alternating rounds with one client.", ""]
+    lines += ["| Measurement | nova0 | Other | Ratio |", "|---|---|---|---|"]
+    lines += [f"| {name} | {ours:.1f} | {other:.1f} | {ours / other:.2f} |" for name, ours, other in rows]
+    lines += [
+        "",
+        f"The first EC2 request, the upload and the downloads added {growth:.1f} MiB to the controller's memory.",
+    ]
+    print(text := "\n".join(lines))
+    write_block("aws", text)
+
+
+if __name__ == "__main__":
+    main()
