@@ -1,4 +1,4 @@
-// The page of one server, with its actions and tabs.
+// This screen shows one server, with its actions and tabs.
 import { compute, may, nova0, unlessGone } from "../../api.js";
 import { Console } from "../../consoles/console.js";
 import { t } from "../../language.js";
