@@ -301,9 +301,7 @@ def _security_groups(context: RequestContext, asked: tuple[str, ...]) -> list[st
     """Names or ids as asked, without repeats, all of them the project's. None asked: "default"."""
     if not asked:
         return ["default"]
-    rows = SecurityGroupRow.select(SecurityGroupRow.id, SecurityGroupRow.name).where(
-        SecurityGroupRow.project_id == context.project_id
-    )
+    rows = SecurityGroupRow.where("project_id = ?", context.project_id, names=("id", "name"))
     ids, names = set(), []
     for row in rows:
         ids.add(row.id)

@@ -16,6 +16,8 @@ from nova0.controller.quota import check
 
 ID_PREFIX = "custom-"
 MAX_PER_PROJECT = 100
+_USABLE = """deleted_at IS NULL AND NOT disabled
+    AND (is_public OR CAST(id AS TEXT) IN (SELECT "owner" FROM flavor_projects WHERE "key" = ?))"""
 
 declare(
     [
@@ -30,14 +32,12 @@ declare(
 
 def find_or_create(context: RequestContext, *, vcpus: int, memory_mb: int, root_gb: int) -> FlavorRow:
     """Return a plain flavor of this size that the project can use. Raise Forbidden if one may not be created."""
-    usable = FlavorRow.is_public | FlavorRow.projects.has(context.project_id)
-    rows: list[FlavorRow] = list(FlavorRow.select().where(FlavorRow.deleted_at.is_null(), usable, ~FlavorRow.disabled))
-    for row in sorted(rows, key=lambda row: row.id):
-        is_plain = not (row.extra_specs or row.ephemeral_gb or row.swap_mb)
-        if is_plain and (row.vcpus, row.memory_mb, row.root_gb) == (vcpus, memory_mb, root_gb):
+    of_size = f"{_USABLE} AND vcpus = ? AND memory_mb = ? AND root_gb = ? ORDER BY id"
+    for row in FlavorRow.where(of_size, context.project_id, vcpus, memory_mb, root_gb):
+        if not (row.extra_specs or row.ephemeral_gb or row.swap_mb):
             return row
     if not context.is_admin:
-        _check_policy(rows, root_gb)
+        _check_policy(FlavorRow.where(_USABLE, context.project_id), root_gb)
     check.server_size(context.project_id, context.user_id, vcpus=vcpus, memory_mb=memory_mb)
     name = f"{ID_PREFIX}{vcpus}c-{memory_mb}m-{root_gb}g-{_suffix(context.project_id)}"
     sizes = {"vcpus": vcpus, "memory_mb": memory_mb, "root_gb": root_gb}

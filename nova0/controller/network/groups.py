@@ -37,8 +37,8 @@ def _bare(cidr: str) -> str:
 
 def default_group(project_id: str) -> SecurityGroupRow:
     """The project's `default`, made on first use: unless an admin says otherwise, all egress, ingress from itself."""
-    row = SecurityGroupRow.get_or_none(name=DEFAULT, project_id=project_id)
-    return row or make(name=DEFAULT, project_id=project_id, description="Default security group")
+    rows = SecurityGroupRow.where("name = ? AND project_id = ?", DEFAULT, project_id)
+    return rows[0] if rows else make(name=DEFAULT, project_id=project_id, description="Default security group")
 
 
 def make(**values: Any) -> SecurityGroupRow:
@@ -63,8 +63,7 @@ def ids_of(names_or_ids: list[str], project_id: str) -> list[str]:
         if wanted == DEFAULT:
             found.append(default_group(project_id).id)
             continue
-        table = SecurityGroupRow
-        rows = list(table.select().where((table.id == wanted) | (table.name == wanted), table.project_id == project_id))
+        rows = SecurityGroupRow.where("(id = ? OR name = ?) AND project_id = ?", wanted, wanted, project_id)
         exact = [row for row in rows if row.id == wanted] or rows
         if not exact:
             raise errors.BadRequest(f"Security group {wanted} not found for project {project_id}.")

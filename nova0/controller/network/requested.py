@@ -70,7 +70,7 @@ def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted 
 
 
 def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -> None:
-    row = NetworkRow.get_or_none(NetworkRow.id == entry["uuid"])
+    row = NetworkRow.one("id", entry["uuid"])
     if row is None or not (sharing.may_use(row, context) or external.is_open(row, context)):
         raise errors.BadRequest(f"Network {entry['uuid']} could not be found.")
     sharing.check_plugs_into(row, context)

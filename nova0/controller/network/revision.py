@@ -13,7 +13,6 @@ from nova0.controller.db.network_tables import (
     NetworkRow,
     PortRow,
     SecurityGroupRow,
-    SecurityGroupRuleRow,
 )
 from nova0.controller.db.sql.connection import DATABASE
 
@@ -24,13 +23,18 @@ _PAIRS = (
     'SELECT "key", "allowed_address_pairs" FROM "port_security_groups" JOIN "port" ON "id" = "owner" '
     'WHERE "allowed_address_pairs" != \'[]\' AND "key" IN'
 )
+_NAMING = (
+    'SELECT DISTINCT network_id FROM port WHERE id IN (SELECT "owner" FROM port_security_groups WHERE "key" IN '
+    "(SELECT security_group_id FROM security_group_rule WHERE remote_group_id IN {}))"
+)
 
 
 def touch(network_ids: Iterable[str]) -> list[str]:
     """Raise their revisions; returns the ids, for services.guests.networks_changed after the commit."""
     wanted = sorted(set(network_ids))
     if wanted:
-        NetworkRow.update(revision=NetworkRow.revision + 1, updated_at=now()).where(NetworkRow.id.in_(wanted)).execute()
+        change = f"UPDATE network SET revision = revision + 1, updated_at = ? WHERE id IN {placeholders(len(wanted))}"  # noqa: S608
+        NetworkRow.write(change, [now(), *wanted], updated=("revision", "updated_at"))
     return wanted
 
 
@@ -79,10 +83,7 @@ def networks_naming(group_ids: Iterable[str]) -> set[str]:
     wanted = list(set(group_ids))
     if not wanted:
         return set()
-    naming = SecurityGroupRuleRow.select(SecurityGroupRuleRow.security_group_id).where(
-        SecurityGroupRuleRow.remote_group_id.in_(wanted)
-    )
-    return networks_using({row.security_group_id for row in naming})
+    return {id for (id,) in DATABASE.execute_sql(_NAMING.format(placeholders(len(wanted))), wanted)}
 
 
 def ports_changed(ports: Iterable[PortRow], groups_before: Iterable[str] = ()) -> list[str]:
