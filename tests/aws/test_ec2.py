@@ -11,6 +11,7 @@ import requests
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from nova0.objects.network.topology import NO_DNS
 from nova0.processes import api_ports
 from nova0.testing.cloud import EphemeralCloud
 from tests.aws.clouds import error_of, running
@@ -222,3 +223,44 @@ def test_an_ephemeral_cloud_offers_a_session_and_resets_it(cloud):
         s3.put_object(Bucket="files", Key="a", Body=b"a")
         ephemeral.reset()
         assert (len(ec2.describe_vpcs()["Vpcs"]), s3.list_buckets()["Buckets"]) == (1, [])
+
+
+@pytest.mark.postgresql
+def test_snapshots_outlive_their_deleted_volume(account):
+    ec2 = account.ec2
+    volume = ec2.create_volume(AvailabilityZone="us-east-1a", Size=1)["VolumeId"]
+    account.wait_for_volume(volume, "available")
+    first, last = (ec2.create_snapshot(VolumeId=volume)["SnapshotId"] for _ in range(2))
+
+    def snapshots():
+        return [one["State"] for one in ec2.describe_snapshots()["Snapshots"]]
+
+    def stored():
+        return sorted(one["status"] for one in account.openstack.get("block-storage", "/volumes/detail")["volumes"])
+
+    wait_until(lambda: snapshots() == ["completed"] * 2, "both snapshots are complete")
+    ec2.delete_volume(VolumeId=volume)
+    assert error_of(ec2.describe_volumes, VolumeIds=[volume]) == "InvalidVolume.NotFound"
+    ec2.delete_snapshot(SnapshotId=first)
+    wait_until(lambda: len(snapshots()) == 1, "one snapshot is left")
+    account.wait_for_volume(ec2.create_volume(AvailabilityZone="us-east-1a", SnapshotId=last)["VolumeId"], "available")
+    assert stored() == ["available", "retained"]
+    ec2.delete_snapshot(SnapshotId=last)
+    wait_until(lambda: stored() == ["available"], "the volume is deleted with its last snapshot")
+
+
+def test_a_vpc_without_dns_support_offers_no_name_server(account):
+    ec2 = account.ec2
+    vpc = ec2.create_vpc(CidrBlock="10.9.0.0/16")["Vpc"]["VpcId"]
+
+    def servers():
+        subnets = account.openstack.get("network", "/subnets")["subnets"]
+        return [one["dns_nameservers"] for one in subnets if one["cidr"].startswith("10.9.")]
+
+    ec2.create_subnet(VpcId=vpc, CidrBlock="10.9.1.0/24")
+    ec2.modify_vpc_attribute(VpcId=vpc, EnableDnsSupport={"Value": False})
+    ec2.create_subnet(VpcId=vpc, CidrBlock="10.9.2.0/24")
+    assert not ec2.describe_vpc_attribute(VpcId=vpc, Attribute="enableDnsSupport")["EnableDnsSupport"]["Value"]
+    assert servers() == [[NO_DNS], [NO_DNS]]
+    ec2.modify_vpc_attribute(VpcId=vpc, EnableDnsSupport={"Value": True})
+    assert servers() == [[], []]

@@ -14,6 +14,9 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 from boto3.s3.transfer import TransferConfig
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 
 from tests.aws.clouds import error_of, running
 from tests.waiting import wait_until
@@ -189,3 +192,28 @@ def test_an_acknowledged_object_survives_a_kill_and_is_restored_from_a_backup(tm
         machine.run("restore", str(tmp_path / "backups"), "--yes")
         cloud.start()
         assert read(account, bucket, "k") == b"data"
+
+
+@pytest.mark.parametrize("is_altered", [False, True])
+def test_each_chunk_of_a_signed_upload_is_verified(account, is_altered):
+    """The Java and Go SDKs send this encoding over plain HTTP, but boto3 does not."""
+    bucket, chunks = account.bucket(), [b"a" * 65536, b"b" * 10, b""]
+    headers = {"Content-Encoding": "aws-chunked", "x-amz-decoded-content-length": "65546"}
+    request = AWSRequest("PUT", f"{account.url}/{bucket}/key", headers=headers)
+    signer = S3SigV4Auth(Credentials(account.access_key, account.secret_key), "s3", "us-east-1")
+    with mock.patch.object(signer, "payload", return_value="STREAMING-AWS4-HMAC-SHA256-PAYLOAD"):
+        signer.add_auth(request)
+    signature, body = request.headers["Authorization"].rpartition("=")[2], b""
+    for chunk in chunks:
+        lines = ["AWS4-HMAC-SHA256-PAYLOAD", request.context["timestamp"], signer.credential_scope(request), signature]
+        signature = signer.signature(
+            "\n".join(lines + [hashlib.sha256(one).hexdigest() for one in (b"", chunk)]), request
+        )
+        body += f"{len(chunk):x};chunk-signature={signature}\r\n".encode() + chunk + b"\r\n"
+    body = body.replace(b"b" * 10, b"c" * 10) if is_altered else body
+    response = requests.put(request.url, body, headers=dict(request.headers), timeout=60)
+    if is_altered:
+        assert "<Code>SignatureDoesNotMatch<" in response.text
+        assert error_of(account.s3.get_object, Bucket=bucket, Key="key") == "NoSuchKey"
+    else:
+        assert read(account, bucket, "key") == b"".join(chunks)

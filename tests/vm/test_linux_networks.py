@@ -10,7 +10,7 @@ import pytest
 from nova0.host.network.firewall import nft
 from nova0.host.network.linux import LinuxNetworkDriver
 from nova0.objects.errors import NetworkError
-from nova0.objects.network.topology import HostRoute, Rule, Subnet
+from nova0.objects.network.topology import NO_DNS, HostRoute, Rule, Subnet
 from tests.vm.networks import CLUSTER, EMPTY, PING, Network, StandIn, network_driver, tcp
 
 pytestmark = pytest.mark.root
@@ -372,6 +372,16 @@ def test_guests_of_several_subnets_get_their_own_routes_and_reach_each_other(clo
     with lab1.inside():
         cloud.network_drivers[lab1].tend()
         assert not cloud.network_drivers[lab1]._missing(network.view(lab1))
+
+
+def test_a_subnet_can_offer_no_name_server(cloud):
+    host = cloud.hosts[0]
+    network = cloud.network(74, subnets=(Subnet(cidr="192.168.74.0/24", gateway="192.168.74.1", dns=(NO_DNS,)),))
+    guest = cloud.boot(network, host, 5)
+    script = host.state_dir / "offered.sh"
+    script.write_text('#!/bin/sh\necho "ip=$ip dns=$dns."\n')
+    script.chmod(0o755)
+    assert f"ip={guest.port.ip} dns=." in guest.run("busybox", "udhcpc", "-i", "eth0", "-s", str(script), "-fqn")
 
 
 def test_a_sweep_takes_all_of_this_cluster_off_the_machine_even_without_records(cloud):

@@ -17,6 +17,7 @@ from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.network.routing import floating
 from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.volumes import RETAINED
 from nova0.objects.metadata import ec2_image_id
 
 TERMINATED_VISIBLE_S = 3600
@@ -133,7 +134,7 @@ GATEWAY = Kind("igw", "internet-gateway", "InvalidInternetGatewayID.NotFound", l
 DHCP_OPTIONS = Kind("dopt", "dhcp-options", "InvalidDhcpOptionID.NotFound", lambda one: one.records("dopt"))
 GROUP = _owned("sg", "security-group", "InvalidGroup.NotFound", SecurityGroupRow)
 RULE = _owned("sgr", "security-group-rule", "InvalidSecurityGroupRuleId.NotFound", SecurityGroupRuleRow)
-VOLUME = _owned("vol", "volume", "InvalidVolume.NotFound", VolumeRow)
+VOLUME = _owned("vol", "volume", "InvalidVolume.NotFound", VolumeRow, "status != ?", RETAINED)
 SNAPSHOT = _owned("snap", "snapshot", "InvalidSnapshot.NotFound", VolumeSnapshotRow)
 ADDRESS = _owned(
     "eipalloc", "elastic-ip", "InvalidAllocationID.NotFound", FloatingIpRow, "description != ?", floating.AUTOMATIC

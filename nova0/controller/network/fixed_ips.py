@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
 from nova0.controller.network import addresses
 from nova0.controller.network.extensions import dns, ipv6
-from nova0.objects.network.topology import FixedIpv4, FixedIpv6, HostRoute, Route
+from nova0.objects.network.topology import NO_DNS, FixedIpv4, FixedIpv6, HostRoute, Route
 
 
 def describe(ips: list[str], network: NetworkRow, subnets: list[SubnetRow]) -> tuple[FixedIpv4 | FixedIpv6, ...]:
@@ -28,7 +28,7 @@ def describe(ips: list[str], network: NetworkRow, subnets: list[SubnetRow]) -> t
             ip=ip,
             prefix_length=_prefix_length(subnet),
             gateway=subnet.gateway_ip,
-            dns=servers,
+            dns=tuple(one for one in servers if one != NO_DNS),
             routes=tuple(HostRoute(**route) for route in subnet.host_routes),
             dhcp=ip == leased,
             search=search,

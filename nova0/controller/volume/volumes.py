@@ -15,7 +15,8 @@ from nova0.controller.volume import attachments, messages, quotas, snapshots, ty
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
-DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing")
+RETAINED = "retained"  # The volume was deleted through EC2, and exists only because its snapshots are stored with it.
+DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing", RETAINED)
 _NOT_INHERITED = ("os_glance", "img_signature")
 
 
@@ -152,6 +153,13 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
         attachments.remove(one.id)
     if not any(one.kind == "volume.delete" for one in work.under_way(row.id)):
         work.begin("volume.delete", row, context, supersedes=True)
+
+
+def retain(row: VolumeRow) -> None:
+    """Make a volume unusable, and have it deleted together with its last snapshot."""
+    work.require(row, "be deleted", *DELETABLE)
+    work.refuse_while_copied(row)
+    work.change(row, status=RETAINED)
 
 
 def forget_host(host: str) -> None:

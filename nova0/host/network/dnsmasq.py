@@ -22,7 +22,7 @@ from nova0.host.network.links import entering
 from nova0.host.network.requirements import PATH
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
-from nova0.objects.network.topology import METADATA, NetworkView, Port, Subnet, Subnet6
+from nova0.objects.network.topology import METADATA, NO_DNS, NetworkView, Port, Subnet, Subnet6
 from nova0.system import atomic_file, programs
 
 LEASE_TIME = "24h"
@@ -288,7 +288,7 @@ def _range(view: NetworkView, subnet: Subnet, tag: str) -> list[str]:
         f"dhcp-range=set:{tag},{net.network_address},static,{net.netmask},{LEASE_TIME}",
         f"dhcp-option=tag:{tag},option:classless-static-route,{','.join(f'{to},{via}' for to, via in routes)}",
         f"dhcp-option=tag:{tag},option:router{',' + router if router else ''}",
-        f"dhcp-option=tag:{tag},option:dns-server{''.join(',' + server for server in servers)}",
+        f"dhcp-option=tag:{tag},option:dns-server{''.join(',' + server for server in servers if server != NO_DNS)}",
     ]
     if not subnet.gateway or subnet.has_gateway_outside:
         # No address of the range is on the leg for dnsmasq to find it by.

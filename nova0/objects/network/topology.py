@@ -81,6 +81,9 @@ class HostRoute(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     nexthop: Ipv4
 
 
+NO_DNS = "0.0.0.0"  # noqa: S104 - As in Neutron, a subnet with this name server offers none to its guests.
+
+
 class Subnet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A range of a network, and what DHCP says of it."""
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from ipaddress import IPv4Address
 
-from nova0.controller.db.network_tables import PortRow
+from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.account import Account, Item, in_use, invalid, random_id
 from nova0.controller.ec2.actions import tags
@@ -17,6 +17,7 @@ from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import AwsError
 from nova0.controller.network.service import ports, subnets
 from nova0.controller.network.service.port_specs import PortChanges
+from nova0.objects.network.topology import NO_DNS
 
 NONE = "default"  # This ID associates no options.
 MAX_SETS = 100
@@ -69,17 +70,28 @@ def associate_dhcp_options(account: Account, dhcp_options_id: str, vpc_id: str) 
     account.save(vpc_id, dhcp_options=dhcp_options_id)
     cleared = [{"opt_name": name, "opt_value": None} for name in _PORT_OPTIONS.values()]
     changes = PortChanges(extra_dhcp_opts=cleared + port_options(account, vpc_id))
-    for id, subnet in account.select(kinds.SUBNET, ()).items():
-        if kinds.vpc_of(account, id) == vpc_id and subnet.project_id == account.project_id:
-            servers = name_servers(account, vpc_id)
-            subnets.update(account.caller, subnet.id, subnets.SubnetChanges(dns_nameservers=servers))
-            for port in PortRow.where("network_id = ? AND project_id = ?", subnet.network_id, account.project_id):
-                if not port.device_owner.startswith("network:"):
-                    ports.update(account.caller, port.id, changes)
+    apply_name_servers(account, vpc_id)
+    for subnet in _own_subnets(account, vpc_id):
+        for port in PortRow.where("network_id = ? AND project_id = ?", subnet.network_id, account.project_id):
+            if not port.device_owner.startswith("network:"):
+                ports.update(account.caller, port.id, changes)
+
+
+def apply_name_servers(account: Account, vpc_id: str) -> None:
+    """Set the name servers of a VPC's subnets after its DHCP options or its DNS support have changed."""
+    changes = subnets.SubnetChanges(dns_nameservers=name_servers(account, vpc_id))
+    for subnet in _own_subnets(account, vpc_id):
+        subnets.update(account.caller, subnet.id, changes)
+
+
+def _own_subnets(account: Account, vpc_id: str) -> list[SubnetRow]:
+    rows = account.select(kinds.SUBNET, ()).items()
+    return [row for id, row in rows if kinds.vpc_of(account, id) == vpc_id and row.project_id == account.project_id]
 
 
 def name_servers(account: Account, vpc_id: str) -> list[str]:
-    return [one for one in _words(_of_vpc(account, vpc_id).get("domain-name-servers", [])) if one != _BUILT_IN_DNS]
+    servers = [one for one in _words(_of_vpc(account, vpc_id).get("domain-name-servers", [])) if one != _BUILT_IN_DNS]
+    return servers or ([] if account.record(vpc_id).data.get("dns_support", True) else [NO_DNS])
 
 
 def port_options(account: Account, vpc_id: str) -> list[Item]:

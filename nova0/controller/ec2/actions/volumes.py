@@ -16,7 +16,7 @@ from nova0.controller.ec2.kinds import SNAPSHOT, VOLUME
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
-from nova0.controller.volume import attachments, snapshots, types
+from nova0.controller.volume import attachments, types
 from nova0.controller.volume.service import snapshots as snapshot_service
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.service import volumes as service
@@ -62,11 +62,9 @@ def delete_volume(account: Account, volume_id: str) -> None:
     row = account.get(VOLUME, volume_id)
     if attachments.of_volume(row.id):
         raise AwsError("VolumeInUse", f"Volume {volume_id} is currently attached to an instance.")
-    if snapshots.of_volume(row.id):
-        raise AwsError("DependencyViolation", f"Delete the snapshots of {volume_id} first. They are stored with it.")
     if row.status != "deleting":
         _require(row, "available", "error")
-        service.delete(account.caller, row.id)
+        service.delete_after_snapshots(account.caller, row.id)
 
 
 @action()

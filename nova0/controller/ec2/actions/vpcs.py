@@ -93,7 +93,7 @@ def describe_vpcs(account: Account, query: Query, vpc_ids: Sequence[str] = ()) -
 def describe_vpc_attribute(account: Account, vpc_id: str, attribute: str) -> Item:
     values = {
         "enableDnsHostnames": account.get(VPC, vpc_id).data.get("dns_hostnames", False),
-        "enableDnsSupport": True,
+        "enableDnsSupport": account.get(VPC, vpc_id).data.get("dns_support", True),
         "enableNetworkAddressUsageMetrics": False,
     }
     if attribute not in values:
@@ -105,11 +105,12 @@ def describe_vpc_attribute(account: Account, vpc_id: str, attribute: str) -> Ite
 def modify_vpc_attribute(
     account: Account, vpc_id: str, enable_dns_hostnames: Item | None = None, enable_dns_support: Item | None = None
 ) -> None:
-    account.get(VPC, vpc_id)
+    has_dns = account.get(VPC, vpc_id).data.get("dns_support", True)
     if enable_dns_hostnames and enable_dns_support:
         raise bad_combination("Only one attribute can be modified at a time.")
-    if enable_dns_support and not enable_dns_support["Value"]:
-        raise unsupported("disabling DNS in a VPC")
+    if enable_dns_support and enable_dns_support["Value"] != has_dns:
+        account.save(vpc_id, dns_support=not has_dns)
+        dhcp_options.apply_name_servers(account, vpc_id)
     if enable_dns_hostnames:
         account.save(vpc_id, dns_hostnames=enable_dns_hostnames["Value"])
 

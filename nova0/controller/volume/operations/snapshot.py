@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
+from nova0.controller.context import RequestContext
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.volume import usage
+from nova0.controller.volume import snapshots, usage, volumes
 from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
 from nova0.controller.volume.scheduler import pools
-from nova0.controller.volume.tables import VolumeSnapshotRow
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.errors import VolumeNotFound
 from nova0.rpcapi.volume import VolumeAPI
 
@@ -60,3 +61,7 @@ class DeleteSnapshot(OfSnapshot):
         if row := self.about(self.row):
             usage.close(row)
         VolumeSnapshotRow.delete().where(VolumeSnapshotRow.id == self.state.snapshot_id).execute()
+        volume = VolumeRow.one("id", self.uuid)
+        if volume and volume.status == volumes.RETAINED and not snapshots.of_volume(volume.id):
+            context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
+            volumes.delete(volume, context, force=True)

@@ -10,7 +10,7 @@ from nova0.controller.compute import boot_image
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import volumes, work
+from nova0.controller.volume import snapshots, volumes, work
 from nova0.controller.volume.backups import backups
 from nova0.controller.volume.service.labels import Labels
 from nova0.controller.volume.tables import VolumeRow
@@ -73,6 +73,17 @@ def delete(caller: Caller, volume_id: str, *, cascade: bool = False, force: bool
     if force and not caller.context.is_admin:
         raise Forbidden("force: only an administrator can force-delete a volume.")
     volumes.delete(volumes.get(volume_id, caller.context), caller.context, cascade=cascade, force=force)
+
+
+@service_call("volume DELETE /volumes/{id}", needs="member", resource="volume")
+@transactional
+def delete_after_snapshots(caller: Caller, volume_id: str) -> None:
+    """Delete a volume now if it has no snapshots, and otherwise when the last of them is deleted."""
+    row = volumes.get(volume_id, caller.context)
+    if snapshots.of_volume(row.id):
+        volumes.retain(row)
+    else:
+        volumes.delete(row, caller.context)
 
 
 def _image_id(caller: Caller, named: str | None) -> str | None:
