@@ -127,7 +127,7 @@ class MeshAPI(Surface):
     @call(allow=MEMBER, timeout=SHORT, repeatable=True)
     def leave(self) -> None:
         """Remove the caller's machine from the cluster, revoke its key permanently and free its name. Only controllers
-        serve this. Raises NotAllowed for a controller's machine, and JoinRefused if this node cannot sign."""
+        serve this. Raises NotAllowed for this controller's machine, and JoinRefused if this node cannot sign."""
 
     @call(allow=CONTROLLER, timeout=SHORT, repeatable=True)
     def reissued(self, chain: Chain) -> None:

@@ -29,6 +29,7 @@ from nova0.mesh.trust import entitlement, keys, machine
 
 LOG = logging.getLogger(__name__)
 T = TypeVar("T")
+ANNOUNCEMENT_S = 0.1
 
 
 class Node(NodeParts, Bus):
@@ -145,6 +146,14 @@ class Node(NodeParts, Bus):
         with gevent.Timeout(2, False):  # frames under way; the rest is not worth waiting for
             gevent.get_hub().threadpool.apply(context.term)
         self._lock.close()
+
+    def lead(self, store_id: str, commit_mark: Callable[[], int], epoch: int) -> None:
+        """Act for a database as the leader of an epoch. Members then refuse controllers of earlier epochs."""
+        settings = self.settings
+        settings.store_id, settings.commit_mark, settings.epoch = store_id, commit_mark, epoch
+        self.stores.epochs.note(self.node, self.boot, epoch)
+        if self.this.running:  # Calls on one link start in order, so it is enough that the announcement is sent.
+            gevent.spawn(self.store_adoption.announce).join(ANNOUNCEMENT_S)
 
     def members(self) -> list[Member]:
         return self.view.members()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Any
 
 from nova0.mesh.wire import SPEAKS
 
@@ -61,6 +62,8 @@ class MeshSettings:
 
     store_id: str = ""  # controllers: identity of the store behind them
     commit_mark: Callable[[], int] = field(default=lambda: 0)
+    epoch: int = 0  # A controller with a store leads in this epoch.
+    token_store: Any = None  # A TokenStore that replaces the file of join tokens.
 
     @property
     def node(self) -> str:

@@ -93,6 +93,7 @@ class Hello(Struct, array_like=True, tag=1):
     tombstones: list[bytes] = []  # all our tombstones, in answer to SignedTombstones
     met: bytes = b""  # the digest in those SignedTombstones: they are merged here
     marks: dict[str, int] = {}  # topic -> number of the last cast on it, for all topics
+    epoch: int = 0  # A controller with a store leads in this epoch.
 
 
 class Welcome(Struct, array_like=True, tag=2):
@@ -107,6 +108,7 @@ class Welcome(Struct, array_like=True, tag=2):
     doubt: str = ""  # why nothing destructive is done for the one who said hello
     marks: dict[str, int] = {}  # as in Hello
     trust: tuple[int, int] = (0, 0)  # version of the root, generation of the signers it knows; (0, 0): does not say
+    epoch: int = 0  # as in Hello
 
 
 class Refused(Struct, array_like=True, tag=3):

@@ -89,6 +89,7 @@ class Balancer:
                 for p in (roster.peers.values() if host is None else roster.peers.of_host(host))
                 if (topic in p.info.topics or topic == dispatch.MESH)
                 and (host is not None or p.info.key not in roster.quarantined)
+                and (topic == dispatch.MESH or not self._call_server.is_replaced(p.node))
             ]
             sure = [p for p in found if p.listed and (p.chain is not None or p.certificate is None)]
             known = self._known_by[topic, host] = sorted(sure or found, key=lambda p: p.chain is None)

@@ -11,6 +11,7 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -107,7 +108,8 @@ class CallServer:
     ) -> None:
         self._settings, self._counts, self._refusals, self._here = this.settings, this.counts, this.refusals, this.node
         self._roster, self.dispatcher, self._operators, self._stores = roster, dispatcher, operators, stores
-        self._signals = signals
+        self._signals, self._scope = signals, stores.epochs.scope
+        self.is_replaced = stores.epochs.refusal
         self.journal = Journal(Path(this.settings.state_dir) / f"journal.{this.settings.process}", this.node)
         self._routes: dict[bytes, tuple[str, Peer]] = {}  # routing id -> (User-Id at its Hello, peer)
         self._route_of: dict[str, bytes] = {}
@@ -244,7 +246,8 @@ class CallServer:
         if isinstance(message, wire.Ping):
             self._put(wire.Pong(message.nonce, message.node, self._roster.ping_age(message.node)), route)
         elif isinstance(message, wire.Acknowledge):
-            self.journal.drop(peer.node, message.request_ids)
+            for scope, ids in groupby(message.request_ids, partial(self._scope, peer.node)):
+                self.journal.drop(scope, list(ids))
             self.journal.mark(peer.node, message.start, message.below)
             self.cancel(peer.node, message.cancelled)
         elif isinstance(message, wire.SignedTombstones):
@@ -290,7 +293,7 @@ class CallServer:
 
     def _call(self, route: bytes, peer: Peer, call: wire.Call) -> None:
         if self.leaving or self._is_full(peer):
-            key = peer.node, call.request_id
+            key = self._scope(peer.node, call.request_id), call.request_id
             if key not in self._jobs and key not in self.journal:  # a copy of what was begun is not refused as new
                 if self.leaving:
                     self._fail(route, call.id, Unreachable(f"{self._here} is stopping: not started"))
@@ -332,10 +335,12 @@ class CallServer:
             dispatch.authorise(handler, caller, self._here)
             if len(call.request_id) > wire.MAX_REQUEST_ID:
                 raise BadArguments(f"{self._here}: a request id must have at most {wire.MAX_REQUEST_ID} characters")
+            if call.topic != dispatch.MESH and (replaced := self._stores.epochs.refusal(caller.node)):
+                raise Unreachable(f"{self._here}: {call.method} was not started: {replaced}")
             doubt = self._stores.doubt(caller.node) if handler.row.destructive else ""
             if doubt:
                 raise StoreMismatch(f"{self._here}: {call.method} refused: {doubt}")
-            key = (caller.node, call.request_id)
+            key = (self._scope(caller.node, call.request_id), call.request_id)
             job = self._jobs.get(key)
             if job is not None:
                 if _hash(call) != _hash(job.call):
@@ -374,7 +379,7 @@ class CallServer:
     def cancel(self, caller: str, request_ids: list[str]) -> None:
         """Its caller waits for these no more."""
         for request_id in request_ids:
-            job = self._jobs.get((caller, request_id))
+            job = self._jobs.get((self._scope(caller, request_id), request_id))
             if job is not None:
                 job.running.cancel(f"{caller} cancelled the call")
 
@@ -386,7 +391,7 @@ class CallServer:
 
     def _once(self, handler: Handler, job: Job) -> tuple[bool, bytes]:
         """By the journal: run it, or repeat what was answered."""
-        call, caller = job.call, job.running.caller.node
+        call, caller = job.call, self._scope(job.running.caller.node, job.call.request_id)
         try:
             record, fresh = self.journal.begin(caller, call.request_id, _hash(call), f"{call.topic}.{call.method}")
             if not fresh:

@@ -51,6 +51,7 @@ class SessionHandshake:
             [] if met is None else self.roster.tombstones.signed(),
             met or b"",
             self.pubsub.publisher.sent(),
+            s.epoch,
         )
 
     def accept_hello(
@@ -81,7 +82,7 @@ class SessionHandshake:
         welcome = wire.Welcome(
             this.info(), self.roster.tombstone_digest, s.store_id, s.commit_mark(),
             members, adoption, doubt,
-            self.pubsub.publisher.sent(), this.identity.signers.age,
+            self.pubsub.publisher.sent(), this.identity.signers.age, s.epoch,
         )  # fmt: skip
         return peer, welcome
 
@@ -123,9 +124,8 @@ class SessionHandshake:
         """A controller's handshake says which store is behind it. Returns what speaks against it."""
         if not peer.is_controller:
             return ""
-        return self.stores.check_claim(
-            StoreClaim(peer.node, message.info.boot, message.store_id, message.commit_mark, message.adoption)
-        )
+        store = message.store_id, message.commit_mark, message.adoption
+        return self.stores.check_claim(StoreClaim(peer.node, message.info.boot, *store, message.epoch))
 
     def _same_store(self, info: wire.NodeInfo, store_id: str) -> None:
         this = self.this

@@ -32,7 +32,7 @@ def leave(this: ThisNode, call_client: CallClient) -> None:
 
 def let_go(this: ThisNode, eviction: Eviction, theirs: Certificate) -> None:
     """On a controller, for the machine that asks. Raises NotAllowed, JoinRefused."""
-    if "controller" in theirs.roles:
+    if theirs.host == this.host:
         raise NotAllowed(f"{theirs.host} holds a controller's certificate: evict it with `nova0 evict`")
     tombstone = sign_eviction(
         *(this.identity.signer(), theirs.cluster, theirs.key, theirs.host, LEFT, theirs.host), node_id=theirs.node_id

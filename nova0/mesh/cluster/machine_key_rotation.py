@@ -26,7 +26,16 @@ from nova0.mesh.membership.peer import Peer
 from nova0.mesh.membership.roster import Roster
 from nova0.mesh.membership.this_node import ThisNode
 from nova0.mesh.trust import identity, keys
-from nova0.mesh.trust.certificate import Certificate, Chain, Signed, issue, machine_of, renewed_topics
+from nova0.mesh.trust.certificate import (
+    Certificate,
+    Chain,
+    Signed,
+    issue,
+    machine_of,
+    renewed_topics,
+    role_topics,
+    verify,
+)
 from nova0.mesh.trust.tombstones import sign_eviction
 from nova0.mesh.wire import NodeInfo
 
@@ -42,6 +51,25 @@ RETIRING, WANTED = "retiring.cert", "rekey.wanted"
 def is_wanted(folder: Path) -> bool:
     """A new key was ordered while this machine was off."""
     return (folder / WANTED).exists()
+
+
+def become_controller(folder: Path) -> None:
+    """Give a stopped machine that has the signer a new key with the controller's role.
+
+    The key must change, because members ask for a certificate only when they meet an unknown key. The next start
+    revokes the old key."""
+    me = identity.load(folder)
+    old, signer = me.certificate, me.signer()
+    if "controller" in old.roles:
+        return
+    roles, pair = ("controller", *old.roles), keys.new_pair(folder / identity.NEXT_KEY)
+    signed = issue(
+        signer, old.cluster, old.host, roles, pair.public, topics=role_topics(roles, renewed_topics(old)),
+        serial=old.serial + 1, node_id=old.node_id, agent_signer=old.agent_signer,
+    )  # fmt: skip
+    verify(me.chain_for(signed), me.roots, me.signers)  # The signer may have been rotated since it was copied.
+    keys.write_public(folder / RETIRING, msgspec.msgpack.encode(me.chain.certificate))
+    identity.switch(folder, me.chain_for(signed))
 
 
 class MachineKeyRotation:

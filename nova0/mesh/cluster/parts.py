@@ -5,6 +5,7 @@ file; see DESIGN.md.
 from __future__ import annotations
 
 import logging
+from itertools import product
 from pathlib import Path
 
 import zmq
@@ -15,7 +16,7 @@ from nova0.mesh.calls.client import CallClient
 from nova0.mesh.calls.delegated_calls import DelegatedCalls
 from nova0.mesh.calls.server import CallServer
 from nova0.mesh.casts import pubsub
-from nova0.mesh.casts.audience import Audience
+from nova0.mesh.casts.audience import Audience, shielded
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.cluster.eviction import Eviction
 from nova0.mesh.cluster.handshake import SessionHandshake
@@ -75,13 +76,14 @@ class NodeParts:
         self.peer_files = PeerFiles(self.roster, self.node, state_dir / "peers", settings.peers)
         refuse_if_out(self.identity)
         self.stores = Stores(self.identity, settings.process)
-        self.admission = Admission(this, self.roster, TokenStore(state_dir))
+        self.admission = Admission(this, self.roster, settings.token_store or TokenStore(state_dir))
         self.operators = Operators(self.identity, self.roster.tombstones, self.node)
         self.signals = Signals()
         self.links = Links(this, self.roster, self.signals)
         self.audience = Audience(self.counts)
         self.view = MemberView(this, self.roster, self.stores, lambda: self.call_server.running)
         self.roster.on_change.append(self._changed)
+        self.stores.epochs.on_leader.append(self._leader_changed)
         self.opened: list[ZapHandler | Door | ListenerMonitor | sockets.StreamSockets] = []
         listen = settings.metrics_listen
         self.metrics_server = MetricsServer(listen, lambda: self.telemetry.families()) if listen else None
@@ -180,6 +182,15 @@ class NodeParts:
     def _changed(self, peer: Peer, old: Status) -> None:
         if self.this.running:
             self.streams.peer_changed(peer)
+
+    def _leader_changed(self, node: str) -> None:
+        """Route calls to the new leader, and have the agents fetch their state as after a controller's restart."""
+        self.roster.version += 1
+        if self.this.running and (peer := self.roster.peers.get(node)) is not None:
+            for changed in self.view.on_change:
+                shielded(changed, self.roster.member(peer), Status.UNKNOWN)
+            for missed, topic in product(self.audience.on_gap, self.dispatcher.topics):
+                shielded(missed, topic, node)
 
     # who is told what by whom
 

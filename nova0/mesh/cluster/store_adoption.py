@@ -42,9 +42,13 @@ class StoreAdoption:
             "missing": {name: str(answer) for name, answer in sorted(answers.items()) if answer != epoch},
         }
 
+    def announce(self) -> None:
+        """Send this controller's database and epoch to all nodes, which otherwise learn them at a handshake."""
+        self._tell_adoption()
+
     def _tell_adoption(self) -> dict[str, int | str]:
         this, s = self._this, self._this.settings
-        claim = StoreClaim(this.node, this.boot, s.store_id, s.commit_mark(), self._stores.adoption)
+        claim = StoreClaim(this.node, this.boot, s.store_id, s.commit_mark(), self._stores.adoption, s.epoch)
         peers = {p.node: p for p in self._roster.peers.values() if p.listed}
         answers = self._call_client.ask_each(list(peers.values()), "adopt", claim=claim)
         for node, answer in answers.items():

@@ -8,6 +8,7 @@ from pathlib import Path
 import zmq
 
 from nova0.mesh.errors import Incompatible, JoinRefused, MeshError, Unreachable
+from nova0.mesh.membership import peer_files
 from nova0.mesh.settings import MeshSettings
 from nova0.mesh.transport.addresses import own_address, parse_seed, remembered_ports, resolve
 from nova0.mesh.transport.door import AskCert, AskJoin, DoorClient, DoorReply
@@ -20,6 +21,7 @@ from nova0.mesh.trust.tombstones import Tombstones
 from nova0.mesh.wire import MAX_MEMBERS, MemberReport, apart, encode
 
 LOG = logging.getLogger(__name__)
+MAX_SEEDS = 6
 
 
 def mint_token(
@@ -43,8 +45,11 @@ def mint_token(
     if not port:
         raise JoinRefused(f"{settings.node} has no join port yet: start it first, then create the token")
     seeds = [Seed(own_address(settings), port, me.pair.public)]
+    if settings.token_store:  # The other controllers share it.
+        others = peer_files.controllers(Path(settings.state_dir) / "peers", Tombstones(me))
+        seeds += [Seed(one.address, one.door_port, one.key) for one in others if one.host != settings.host][:MAX_SEEDS]
     return tokens.mint(
-        TokenStore(settings.state_dir),
+        settings.token_store or TokenStore(settings.state_dir),
         me.cluster,
         seeds,
         roles=roles,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -13,7 +14,7 @@ from nova0.mesh.members import Status
 from nova0.mesh.membership.peer import Peer
 from nova0.mesh.membership.roster import Roster
 from nova0.mesh.trust import keys
-from nova0.mesh.trust.certificate import Chain
+from nova0.mesh.trust.certificate import Chain, machine_of
 from nova0.mesh.trust.tombstones import Tombstones
 from nova0.mesh.wire import BROKEN, NodeInfo
 from nova0.system.threads import offload
@@ -34,6 +35,16 @@ def hosts_let_in(folder: Path, tombstones: Tombstones) -> set[str]:
             continue
         if tombstones.of(chain) is None:
             found.add(info.host)
+    return found
+
+
+def controllers(folder: Path, tombstones: Tombstones) -> list[NodeInfo]:
+    """Return the controller nodes that this machine has met, except evicted ones."""
+    found = []
+    for path in sorted(folder.glob("*~controller")):
+        with suppress(*BROKEN, OSError):
+            chain, info = _read(path)
+            found += [info] if "controller" in machine_of(chain).roles and tombstones.of(chain) is None else []
     return found
 
 

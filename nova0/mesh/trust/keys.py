@@ -100,6 +100,11 @@ def public_of(key: Ed25519PrivateKey) -> bytes:
     return key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw)
 
 
+def public_of_secret(secret: bytes) -> bytes:
+    """Return the public half of a signing key as it is stored, or b"" if the bytes are not a key."""
+    return public_of(Ed25519PrivateKey.from_private_bytes(secret)) if len(secret) == 32 else b""
+
+
 def only_one(state_dir: Path, process: str, taken: str = "") -> IO[str]:
     """A lock held while this process of this machine runs. Raises Busy when another holds it."""
     state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -19,6 +19,7 @@ from msgspec import Struct
 from nova0.mesh.errors import JoinRefused
 from nova0.mesh.trust import keys
 from nova0.mesh.trust.certificate import FORMAT, Signed, check, sign
+from nova0.mesh.trust.epochs import Epochs
 from nova0.mesh.trust.identity import Identity
 from nova0.mesh.wire import BROKEN
 from nova0.system.threads import offload
@@ -47,6 +48,7 @@ class StoreClaim(Struct, frozen=True):
     store_id: str
     mark: int
     adoption: Signed | None = None
+    epoch: int = 0  # The controller leads in this epoch, which is unrelated to that of an adoption.
 
 
 class Memory(Struct):
@@ -69,6 +71,7 @@ class Stores:
         self._path = identity.state_dir / f"store.{process}"
         self._adoption_path = identity.state_dir / "adoption"
         self._memory: Memory | None = None
+        self.epochs = Epochs(identity.state_dir, process)
         self._doubts: dict[str, str] = {}  # controller's node -> why
         self._written = 0.0
         self._dirty = False
@@ -103,11 +106,15 @@ class Stores:
 
     def check_claim(self, claim: StoreClaim) -> str:
         """A controller said which store it works from. Returns the doubt, if there is one."""
+        memory, adopted, before = self._memory, self._epoch_of(claim), self.epochs.term
+        epoch, is_forced = claim.epoch if claim.store_id else None, memory is not None and adopted > memory.epoch
+        if not self.epochs.note(claim.node, claim.boot, epoch, is_forced=is_forced):
+            return self.epochs.refusal(claim.node)
+        if self.epochs.term != before:  # The doubts concerned an earlier leader, and are established again below.
+            self._doubts.clear()
         if not claim.store_id:
             self._doubts.pop(claim.node, None)
             return ""
-        memory = self._memory
-        adopted = self._epoch_of(claim)
         if memory is None or adopted > memory.epoch:
             if memory is not None:
                 LOG.warning("accepted database %s of %s (epoch %d)", claim.store_id[:8], claim.node, adopted)
