@@ -20,6 +20,7 @@ GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs fi
     "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
     "Cluster management": "hosts token join client agents doctor down leave destroy enable evict guests store backup "
     "restore status upgrade-check",
+    "High availability": "controllers standby",
     "AWS clients and certificates": "aws cert",
     "Teaching": "class trace",
     "Monitoring and configuration": "watch operation top ping net schedule metrics usage config manage "
@@ -40,6 +41,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "operation": "Follow or cancel long operations, such as a drain",
     "operator": "Manage operator keys, which grant access to every host",
     "schedule": "Analyze scheduling decisions",
+    "standby": "Keep a copy of an SQLite controller on another machine",
     "store": "Reconcile or copy the controller's database",
     "volume": "Manage volumes",
 }

@@ -22,6 +22,7 @@ from nova0.controller.conductor.instance_view import instance_of
 from nova0.controller.conductor.removals import Removals
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts import privacy
 from nova0.controller.hosts.auto_evacuation import AutoEvacuation
@@ -50,6 +51,7 @@ from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 MAX_CONCURRENT_MEASUREMENTS = 256
+TAKEOVER_GRACE_S = 10.0
 
 TELL_S = 0.05  # network changes are gathered this long and cast once
 BELIEVED_S = 0.15  # until no API worker believes any more what it knew of a host
@@ -90,6 +92,12 @@ class Controller:
             state_dir=state_dir,
             public_url=public_url,
         )
+
+    def take_over(self) -> None:
+        """Before `start`, release the operations of the previous leader, and give hosts time to report."""
+        self.liveness.doubt_failures(TAKEOVER_GRACE_S)
+        unfinished = OperationRow.state.in_(UNFINISHED) & OperationRow.lease_until.is_null(False)
+        self.store.write(OperationRow.update(lease_until=None).where(unfinished).execute)
 
     def start(self) -> None:
         """Audit the claims, then take up the work an earlier run left."""

@@ -6,6 +6,7 @@ controller may ask (boot, delete, claims) stays with the conductor.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -14,6 +15,7 @@ import msgspec
 from nova0.mesh.errors import Busy
 from nova0.mesh.membership import joining
 from nova0.mesh.node import Node
+from nova0.objects.redundancy import Redundancy
 from nova0.system.threads import offload
 
 DELEGATED_ROLES = ("member", "operator")
@@ -27,6 +29,7 @@ class MeshProxy:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._at_work = 0
+        self.redundancy: Callable[[], Redundancy] = Redundancy
 
     def call(
         self,

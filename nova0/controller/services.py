@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -17,6 +18,7 @@ from nova0.controller.identity.policy import Policy
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.quota.images import Uploads
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
+from nova0.objects.redundancy import Redundancy
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
 
@@ -115,6 +117,10 @@ class Mesh(Protocol):
 
     def join_token(self, lifetime_s: float) -> str:
         """Create a token with which one machine can join as a host."""
+
+    @property
+    def redundancy(self) -> Callable[[], Redundancy]:
+        """A function that returns the state of the other controllers and of the standby."""
 
     def members(self) -> list[dict[str, Any]]:
         """mesh.bus.Member in plain values, this node's first."""

@@ -37,13 +37,8 @@ def ensure(folder: Path, names: list[str]) -> TlsFiles:
     """Files for a server reached as `names` (addresses or host names), made or renewed where needed.
 
     The authority stays the same for the life of `folder`, so that clients need to be told only once."""
-    folder.mkdir(parents=True, exist_ok=True, mode=0o755)
-    files = TlsFiles(folder / "ca.pem", folder / "server.pem", folder / "server.key")
-    ca_key_path = folder / "ca.key"
-    if not (files.ca.exists() and ca_key_path.exists()):
-        ca_key = ec.generate_private_key(ec.SECP256R1())
-        atomic_file.write(ca_key_path, certificates.private_bytes(ca_key), 0o600)
-        atomic_file.write(files.ca, _authority(ca_key).public_bytes(serialization.Encoding.PEM), 0o644)
+    ensure_authority(folder)
+    files, ca_key_path = TlsFiles(folder / "ca.pem", folder / "server.pem", folder / "server.key"), folder / "ca.key"
     wanted = sorted({*names, "localhost", "127.0.0.1", socket.gethostname()})
     if _serves(files, wanted):
         return files
@@ -63,6 +58,15 @@ def ensure(folder: Path, names: list[str]) -> TlsFiles:
     atomic_file.write(files.key, certificates.private_bytes(key), 0o600)
     atomic_file.write(files.certificate, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
     return files
+
+
+def ensure_authority(folder: Path) -> None:
+    """Create the certificate authority if it is missing."""
+    folder.mkdir(parents=True, exist_ok=True, mode=0o755)
+    if not ((folder / "ca.pem").exists() and (folder / "ca.key").exists()):
+        key = ec.generate_private_key(ec.SECP256R1())
+        atomic_file.write(folder / "ca.key", certificates.private_bytes(key), 0o600)
+        atomic_file.write(folder / "ca.pem", _authority(key).public_bytes(serialization.Encoding.PEM), 0o644)
 
 
 def _serves(files: TlsFiles, wanted: list[str]) -> bool:

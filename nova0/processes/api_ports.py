@@ -24,6 +24,7 @@ from nova0.processes import node_options  # noqa: F401  (declares what is read h
 log = logging.getLogger(__name__)
 
 RELEASE_TIMEOUT_S = 10.0
+PORT_API = "nova0.port_api"  # This key of the WSGI environment names the API of a dedicated port.
 CUSTOMARY = {"identity": 5000, "image": 9292, "network": 9696, "placement": 8778, "volume": 8776}
 CUSTOMARY |= {"ec2": 8773, "s3": 3333}
 
@@ -111,15 +112,19 @@ def listen_when_released(places: list[Place]) -> list[socket.socket]:
 
 def serve(app: WsgiApp, places: list[Place], listeners: list[socket.socket], processes: int = 1) -> server.Handle:
     ports = [
-        server.Port(
-            listener, partial(_below, app, one.api) if one.api else app, one.tls and server.tls_context(*one.tls)
-        )
+        server.Port(listener, at_port(app, one.api), one.tls and server.tls_context(*one.tls))
         for one, listener in zip(places, listeners, strict=True)
     ]
     return server.serve_at(ports, CONF.api.connections_per_address, processes)
 
 
+def at_port(app: WsgiApp, api: str) -> WsgiApp:
+    """Return the application as it is served on the dedicated port of `api`, or on the shared port for ""."""
+    return partial(_below, app, api) if api else app
+
+
 def _below(app: WsgiApp, api: str, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+    environ[PORT_API] = api
     if api in routing.REQUIRED_APIS:  # An AWS signature covers the path, so it must stay as it is.
         environ[routing.OWN_PORT] = api
     else:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import logging
+import os
 import secrets
-from functools import partial
+from collections.abc import Callable
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -12,36 +14,46 @@ from nova0.agents.capture import CaptureAgent
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.images import ImagesAgent
 from nova0.agents.recovery import RecoveryAgent
+from nova0.agents.redundancy import RedundancyAgent
 from nova0.config import CONF
 from nova0.controller import assembly
-from nova0.controller.api.application import make_app
+from nova0.controller.api.application import WsgiApp, make_app
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
 from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.db import facts, witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.witness import Witness
+from nova0.controller.failover import options as _failover_options  # noqa: F401 - It declares the options.
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
 from nova0.controller.recovery.catalog import StoreCatalog
+from nova0.controller.replication import keys, standby
+from nova0.controller.replication.standby import Sender
 from nova0.mesh.node import Node
-from nova0.processes import api_ports, node_options
+from nova0.objects.redundancy import Inheritance, Redundancy
+from nova0.processes import api_ports, demotion, node_options
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.volume import VolumeAPI
+from nova0.system import paths
 
 log = logging.getLogger(__name__)
 
 
 class ControllerProcess:
-    def __init__(self) -> None:
+    """With failover, the leader passes its running `node` and the `epoch` of its lease."""
+
+    def __init__(self, node: Node | None = None, epoch: int = 0) -> None:
         state_dir = node_options.state_dir()
         cluster = cluster_key()
-        self.location = factory.configured(state_dir)
+        self.location, self._lease_epoch = factory.configured(state_dir), epoch
+        self.node = node or Node(node_options.mesh_settings("controller", ("controller",)))
+        self._epoch = epoch or self._epoch_alone(state_dir)
         with witness.kept_closed(state_dir):  # a restore under way ends first
             self.note = witness.check(state_dir, cluster, self.location)
-            self.store = factory.open_store(self.location)
+            self.store = factory.open_store(self.location, epoch)
         if self.note:
             log.warning("%s", self.note)
         taken = (witness.read(state_dir) or Witness()).this_wanted
@@ -51,14 +63,6 @@ class ControllerProcess:
         known = passwords(state_dir)
         bootstrap(self.store, known["admin"], known["demo"])
         self.store.write(seed_flavors)
-        self.node = Node(
-            node_options.mesh_settings(
-                "controller",
-                ("controller",),
-                store_id=store_facts.store_id,
-                commit_mark=self.store.commit_mark,
-            )
-        )
         self.controller = Controller(
             self.store,
             self.node,
@@ -67,18 +71,47 @@ class ControllerProcess:
             public_url=public_url(),
             owner=f"{node_options.host_name()}#{store_facts.boot}",
         )
-        self.controller.services.mesh = MeshProxy(self.node)
+        if self._epoch:
+            self.controller.take_over()
+        self.controller.services.mesh = self.mesh_proxy = MeshProxy(self.node)
+        self._standby = Sender(self.store, self.node, state_dir, inheritance) if self.witness.in_file else None
         self.node.serve(ConductorAgent(self.controller))
         self.node.serve(ImagesAgent(self.controller))
         self.node.serve_locally(RecoveryAgent(self.controller.context))
         stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
         self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
+        self.node.lead(store_facts.store_id, self.store.commit_mark, self._epoch)
+        if node is None:
+            self.mesh_proxy.redundancy = lambda: Redundancy(standby=self._standby.status() if self._standby else None)
+            self.node.serve_locally(RedundancyAgent(self.mesh_proxy.redundancy, self._standby))
         self.server: server.Handle | None = None
         self.pool: Pool | None = None
 
-    def start(self) -> None:
+    def _epoch_alone(self, state_dir: Path) -> int:
+        """Return the epoch of a controller without failover. The process exits when it learns of a later one."""
+        term, epochs = self.node.stores.epochs.term, self.node.stores.epochs
+        epoch = term.epoch + (term.host not in ("", self.node.host))
+
+        def replaced(_: str) -> None:
+            if epochs.term.epoch > epoch and isinstance(self.location, Path):
+                demotion.step_down(state_dir, epochs.term.host)
+            if epochs.term.epoch > epoch:  # Another machine has enabled failover, which the next start finds.
+                os._exit(paths.RESTART_EXIT_CODE)
+
+        epochs.on_leader.append(replaced)
+        if isinstance(self.location, Path) and standby.target_of(state_dir):
+            self.node.start()
+            demotion.ask_standby(self.node, state_dir, epoch)
+        return epoch
+
+    @cached_property
+    def app(self) -> WsgiApp:
+        return make_app(self.controller.services)
+
+    def start(self, before_listening: Callable[[], None] = lambda: None) -> None:
         """The API first (a port in use is reported at once), then the mesh, then the work left undone."""
         options, services, places = CONF.api, self.controller.services, api_ports.configured()
+        before_listening()
         listeners = (api_ports.listen_when_released if options.api_workers else api_ports.listen)(places)
         services.own_urls = api_ports.own_urls(places, services.public_url)
         if options.api_workers or options.external_workers:
@@ -88,14 +121,17 @@ class ControllerProcess:
                 state_dir=services.state_dir,
                 public_url=services.public_url,
                 places=places,
+                epoch=self._lease_epoch,
             )
             self.pool = Pool(services, listeners, settings)
         if not options.api_workers:
-            self.server = api_ports.serve(make_app(services), places, listeners)
+            self.server = api_ports.serve(self.app, places, listeners)
         self.node.start()
         self.controller.start()
         if self.pool:
             self.pool.start()
+        if self._standby:
+            self._standby.start()
         log.info("API at %s", public_url())
 
     def see_store(self) -> None:
@@ -104,17 +140,11 @@ class ControllerProcess:
         witness.write(node_options.state_dir(), self.witness)
 
     def facts(self) -> dict[str, Any]:
-        address = self.node.address
-        alone = node_options.alone_note(address)
-        return {
-            "api_url": public_url(),
-            "door_port": self.node.door_port,
-            "address": address,
-            "alone": bool(alone),
-            "notes": [note for note in (self.note, alone) if note],
-        }
+        return facts_of(self.node, self.note)
 
     def stop(self) -> None:
+        if self._standby:
+            self._standby.stop()
         if self.server:
             assembly.quietly("API", self.server.stop)
         if self.pool:
@@ -123,6 +153,27 @@ class ControllerProcess:
         assembly.quietly("mesh", self.node.stop)
         assembly.quietly("witness", self.see_store)
         assembly.quietly("store", self.store.close)
+
+
+def facts_of(node: Node, note: str = "") -> dict[str, Any]:
+    """Return what a controller publishes in run/controller.json."""
+    alone = node_options.alone_note(node.address)
+    return {
+        "api_url": public_url(),
+        "door_port": node.door_port,
+        "address": node.address,
+        "alone": bool(alone),
+        "notes": [one for one in (note, alone) if one],
+    }
+
+
+def inheritance() -> Inheritance:
+    return Inheritance(
+        files=keys.read(node_options.state_dir()),
+        api_port=CONF.api.osapi_listen_port,
+        is_public=bool(CONF.api.tls_cert_file),
+        vip=CONF.failover.vip or "",
+    )
 
 
 def cluster_key() -> str:

@@ -11,6 +11,7 @@ from typing import Any
 import gevent
 
 from nova0.agents.capture import CaptureAgent
+from nova0.agents.replica import ReplicaAgent
 from nova0.config import CONF, value_of
 from nova0.host.backup.catalog import HostCatalog
 from nova0.host.compute.compute_host import ComputeHost, Settings
@@ -31,6 +32,8 @@ class HostProcess:
     def __init__(self) -> None:
         self.node = Node(node_options.mesh_settings("host", ("host", "member")))
         self.notes: list[str] = []
+        self.node.serve(replica := ReplicaAgent(self.node, node_options.state_dir()))
+        self.node.serve_locally(replica)
         self.machine: ComputeHost | None = None
         if "host" not in self.node.identity.certificate.roles:
             self.notes.append(

@@ -13,7 +13,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import gevent
@@ -35,7 +35,8 @@ def run(name: str) -> int:
     if name not in ("controller", "host"):
         print(f"nova0: unknown process {name!r}: must be controller or host", file=sys.stderr)
         return 2
-    make = _load(name)
+    names = ["controller", "host"] if name == "controller" and CONF.conductor.use_local else [name]
+    makers = {one: _load(one) for one in names}
     log.setup(
         CONF.log_level, CONF.log_file, most_bytes=CONF.max_logfile_size_mb * 1024 * 1024, kept=CONF.max_logfile_count
     )
@@ -45,13 +46,20 @@ def run(name: str) -> int:
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, end.set)
     try:
-        with only_one(name):
-            process = make()
-            process.start()
+        with ExitStack() as locks:
+            for one in makers:
+                locks.enter_context(only_one(one))
+            started = {}
+            for one, make in makers.items():
+                started[one] = make()
+                started[one].start()
             _spare_the_collector()
-            with announced(name, process.facts()):
+            with ExitStack() as announcements:
+                for one, process in started.items():
+                    announcements.enter_context(announced(one, process.facts()))
                 end.wait()
-            process.stop()
+            for process in reversed(started.values()):
+                process.stop()
     except Exception as error:
         logger.debug("start failed", exc_info=True)
         reason = error.message if isinstance(error, MeshError) else error
@@ -68,9 +76,9 @@ def _load(name: str) -> Callable[[], Any]:
             from nova0.processes.host_process import HostProcess
 
             return HostProcess
-        from nova0.processes.controller_process import ControllerProcess
+        from nova0.processes.controller_start import create
 
-        return ControllerProcess
+        return create
     finally:
         gc.freeze()
         gc.enable()

@@ -73,6 +73,18 @@ config.declare(
     group="mesh",
 )
 
+config.declare(
+    [
+        cfg.BoolOpt(
+            "use_local",
+            default=False,
+            help="On the controller's machine, run the host's agents in the controller process. This saves memory, but "
+            "a restart of either affects both. Other machines are not affected by this option.",
+        )
+    ],
+    group="conductor",
+)
+
 
 def host_name() -> str:
     """This machine's name in the cluster: the one it joined with, whatever it is called by now."""

@@ -6,6 +6,10 @@ import os
 from pathlib import Path
 
 GIVEN_FILE = "NOVA0_FILE_OF_UP"  # in the environment
+# These two files are in the state directory.
+FAILOVER_MARKER = "mesh/failover"  # It exists on a machine that is one of several controllers.
+DEMOTED_MARKER = "demoted"  # It names the standby that has replaced this machine as the controller.
+RESTART_EXIT_CODE = 75  # A controller exits with it when it is no longer the leader, which is not a failure.
 
 
 def state_home() -> Path:

@@ -23,6 +23,8 @@ def clean_environment(home: Path) -> dict[str, str]:
 class Machine:
     """A machine whose files are all in `folder`. Its host name is the name of that directory."""
 
+    inside: tuple[str, ...] = ()  # These words run a command in the machine's network namespace.
+
     def __init__(self, folder: Path) -> None:
         self.folder, self.name, self.state = folder, folder.name, folder / "state"
         (folder / "home").mkdir(parents=True, exist_ok=True)
@@ -41,7 +43,7 @@ class Machine:
     def run(self, *words: str, code: int | None = 0, **variables: str) -> subprocess.CompletedProcess[str]:
         """Run a command with empty input, and verify its exit code unless `code` is None."""
         done = subprocess.run(
-            [sys.executable, "-m", "nova0.cli.main", *words],
+            [*self.inside, sys.executable, "-m", "nova0.cli.main", *words],
             env={**self.environment, **variables},
             cwd=self.folder,
             input="",

@@ -11,6 +11,7 @@ from nova0.cli.backups.client import Client
 from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.restoring import DiskRestore
 from nova0.cli.backups.saving import Backup
+from nova0.cli.cluster import controllers
 from nova0.cli.machine import mesh_door, settings
 from nova0.cli.output import Progress, counted, say, show_json, show_table
 from nova0.cli.store import access
@@ -55,6 +56,7 @@ def backup(args: argparse.Namespace) -> int:
 def _save(args: argparse.Namespace, path: Path, progress: Progress) -> dict[str, Any]:
     state_path = settings.state_path(args)
     access.own(state_path)
+    controllers.require_leader(args, state_path)
     with mesh_door.local_node(args, ("controller",)) as node:
         repository = Repository.create(path, _cluster(state_path))
         with repository.locked():
@@ -70,6 +72,7 @@ def restore_disks(args: argparse.Namespace) -> int:
     state_path, repository, progress = settings.state_path(args), Repository(Path(args.file)), Progress(args.json)
     access.own(state_path)
     repository.require_cluster(_cluster(state_path))
+    controllers.require_leader(args, state_path)
     with mesh_door.local_node(args, ("controller",)) as node:
         restore = DiskRestore(Client(node), repository, state_path, progress)
         try:

@@ -19,7 +19,7 @@ from nova0.cli import asking
 from nova0.cli.checks import configuration, proxies
 from nova0.cli.cloud import clouds, seed, ssh_key
 from nova0.cli.cloud.cloud import Cloud
-from nova0.cli.cluster import first_start, host_names, leaving
+from nova0.cli.cluster import controllers, first_start, host_names, leaving
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.machine import outside, processes, settings, start
 from nova0.cli.machine import role as roles
@@ -49,6 +49,7 @@ def up(args: argparse.Namespace) -> int:
     leaving.refuse_if_leaving(state_path)
     if args.new_store or args.this_store:
         _say_which_store(args, state_path)
+    controllers.finish_joining(state_path)
     role = first_start.role_of(args, state_path, conf)
 
     assert processes
@@ -175,7 +176,13 @@ class FrontDoor:
         if name == "controller":
             entries = _write_clouds(self._state_path, facts["api_url"])
             self.demo, self.admin_entry = Cloud(entries["nova0"], "nova0"), entries["nova0-admin"]
-            self.demo.sign_in()
+            try:
+                self.demo.sign_in()
+            except Failure as failure:
+                if not facts.get("failover"):
+                    raise
+                print(f"the API is not available until a controller leads: {failure.message}", flush=True)
+                self.demo, facts["is_waiting"] = None, True
             self.answered_s = time.monotonic() - self._began
 
 
@@ -259,6 +266,9 @@ def _farewell(
             )
         return
     where = facts["controller"]["api_url"]
+    if facts["controller"].get("is_waiting"):
+        print(f"this controller has started after {took_s:.1f} s: `nova0 controllers` shows its state")
+        return
     print(f"nova0 is up after {took_s:.1f} s: {where} (first API response after {answered_s:.1f} s)")
     beside = state_path / "clouds.yaml"
     path = beside if beside.exists() else clouds.path_of(caller(), state_path)

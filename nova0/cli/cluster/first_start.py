@@ -14,6 +14,9 @@ from nova0.cli.machine import processes, state
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.mesh_door import ROOTS_STATE
 from nova0.cli.machine.role import Role
+from nova0.controller.failover import options  # noqa: F401 - It declares the options.
+
+VIP = "NOVA0_FAILOVER__VIP"
 
 
 def role_of(args: argparse.Namespace, state_path: Path, conf: Any) -> Role:
@@ -23,12 +26,14 @@ def role_of(args: argparse.Namespace, state_path: Path, conf: Any) -> Role:
     if args.no_host and "host" in role.runs and "controller" in role.runs:
         role.runs = ["controller"]
     given = {name: value for name, _, value in _given(args) if name != "NOVA0_PUBLIC_ADDRESS"}
-    if args.public:
-        if "controller" not in role.runs:
-            raise Failure("--public applies only to the controller, and this machine is a compute host", code=2)
-        given.update(public(args.public, state_path))
-    elif (address := role.environment.get("NOVA0_PUBLIC_ADDRESS", "")) in ("0.0.0.0", "::"):  # noqa: S104
-        given.update(public(address, state_path))  # The certificate must name the machine's current address.
+    if (args.public or args.vip) and "controller" not in role.runs:
+        option = "--public" if args.public else "--vip"
+        raise Failure(f"{option} applies only to the controller, and this machine is a compute host", code=2)
+    address = role.environment.get("NOVA0_PUBLIC_ADDRESS", "")
+    vip = _checked_vip(args.vip or role.environment.get(VIP) or conf.failover.vip) if "controller" in role.runs else ""
+    # With a wildcard address, the certificate must name the machine's current address.
+    if args.public or vip or address in ("0.0.0.0", "::"):  # noqa: S104
+        given.update(public(args.public or address, state_path, vip))
     role.environment.update(given)
     return role
 
@@ -41,6 +46,7 @@ def _given(args: argparse.Namespace) -> list[tuple[str, str, str]]:
         ("NOVA0_COMPUTE_DRIVER", "--fake" if args.fake else "--driver", "fake" if args.fake else args.driver),
         ("NOVA0_MESH__JOIN", "--join", ",".join(args.join) if args.join else None),
         ("NOVA0_PUBLIC_ADDRESS", "--public", args.public),
+        (VIP, "--vip", args.vip),
     ]
     return [(name, option, str(value)) for name, option, value in given if value is not None]
 
@@ -59,16 +65,35 @@ def _new(args: argparse.Namespace, state_path: Path) -> list[str]:
     return ["controller"] if args.no_host else ["controller", "host"]
 
 
-def public(address: str, state_path: Path) -> dict[str, str]:
-    """Options that put the API on `address` with TLS. An address of another machine (NAT, a name): listen on all."""
+def uses_postgresql() -> bool:
+    from nova0.config import CONF
+    from nova0.controller.db.backends import factory  # noqa: F401 - It declares the option.
+
+    return bool(CONF.store)
+
+
+def _checked_vip(vip: str | None) -> str:
+    if vip and (not _is_address(vip) or ":" in vip):
+        raise Failure(f"--vip {vip}: give an IPv4 address without a prefix length", code=2)
+    if vip and not uses_postgresql():
+        raise Failure("a virtual IP needs PostgreSQL: set the option `store` (docs/how-to/failover.md)")
+    return vip or ""
+
+
+def public(address: str, state_path: Path, vip: str = "") -> dict[str, str]:
+    """Options that put the API on `address` with TLS. An address of another machine (NAT, a name): listen on all.
+
+    A virtual IP replaces the address, unless that is a host name."""
     from nova0.controller import tls
     from nova0.processes.node_options import reachable_address
 
+    address = vip if vip and (not address or _is_address(address)) else address
     if not address or (any(character in address for character in "/ :") and not _is_address(address)):
         raise Failure(f"--public {address}: give an address or a host name, without port or scheme", code=2)
-    files = tls.ensure(state_path / "tls", list(dict.fromkeys([address, reachable_address(address)])))
+    names = [address, reachable_address(address), *([vip, reachable_address("0.0.0.0")] if vip else [])]  # noqa: S104
+    files = tls.ensure(state_path / "tls", list(dict.fromkeys(names)))
     return {
-        "NOVA0_API__OSAPI_LISTEN": address if _is_local(address) else "0.0.0.0",  # noqa: S104 - asked for
+        "NOVA0_API__OSAPI_LISTEN": address if _is_local(address) and not vip else "0.0.0.0",  # noqa: S104 - asked for
         "NOVA0_API__TLS_CERT_FILE": str(files.certificate),
         "NOVA0_API__TLS_KEY_FILE": str(files.key),
         "NOVA0_PUBLIC_ADDRESS": address,

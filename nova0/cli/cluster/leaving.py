@@ -20,7 +20,7 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings, state
 from nova0.cli.machine import role as roles
 from nova0.mesh.errors import Busy, Evicted, MeshError, RemoteError
-from nova0.system import atomic_file
+from nova0.system import atomic_file, paths
 from nova0.system.crashpoints import crash_point
 
 if TYPE_CHECKING:
@@ -53,7 +53,8 @@ def leave(args: argparse.Namespace) -> int:
         return 0
     state.refuse_if_not_ours(state_path)
     role = roles.load(state_path)
-    if (state_path / "mesh/signer.key").exists() if role is None else "controller" in role.runs:
+    is_controller = (state_path / "mesh/signer.key").exists() if role is None else "controller" in role.runs
+    if is_controller and not _is_one_of_several(state_path):
         raise Failure("this machine is the controller and cannot leave: `nova0 destroy` removes the whole cloud")
     roles.make_state(state_path)
     if role is not None:
@@ -65,6 +66,18 @@ def leave(args: argparse.Namespace) -> int:
         _begin(args, state_path, noted)
     _remove(args, state_path)
     return 0
+
+
+def _is_one_of_several(state_path: Path) -> bool:
+    """Return whether the cloud has failover, and this machine knows another controller."""
+    from nova0.mesh.membership import peer_files
+    from nova0.mesh.trust import identity, tombstones
+
+    if not (state_path / paths.FAILOVER_MARKER).exists():
+        return False
+    me = identity.load(state_path / "mesh")
+    known = peer_files.controllers(state_path / "mesh/peers", tombstones.Tombstones(me))
+    return any(one.host != me.certificate.host for one in known)
 
 
 def _refuse_to_lose_volumes(args: argparse.Namespace, state_path: Path) -> None:
@@ -159,12 +172,12 @@ def _notify_controller(state_path: Path, me: Identity, before: bool) -> list[str
     from nova0.rpcapi.conductor import ConductorAPI
 
     answered = before
-    roles = tuple(me.certificate.roles)
+    roles = tuple(role for role in me.certificate.roles if role != "controller")
     node = Node(dataclasses.replace(node_options.mesh_settings("host", roles), host=me.certificate.host))
     try:
         node.start()
         deadline = time.monotonic() + REACHED_WITHIN_S
-        while not any("controller" in m.roles and m.status == "up" for m in node.members()):
+        while not any(ConductorAPI.topic in m.topics and m.status == "up" for m in node.members()):
             if time.monotonic() > deadline:
                 raise ControllerUnavailable(f"the controller did not respond within {REACHED_WITHIN_S:g} s. {CALL}")
             gevent.sleep(0.05)

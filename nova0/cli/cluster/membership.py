@@ -30,6 +30,11 @@ def mint(
     if facts is None:
         raise Failure("no controller runs here: create tokens on the controller (see `nova0 agents`)")
     settings = node_options.mesh_settings("controller", ("controller",))
+    if facts.get("failover"):
+        from nova0.cli.store import access
+        from nova0.controller.failover.join_tokens import SharedTokens
+
+        settings.token_store = SharedTokens(state_path / "mesh", str(access.own(state_path)))
     settings.door_port = int(facts["door_port"])
     settings.advertise = facts.get("address") or settings.advertise  # as others hear it, whatever this shell has set
     try:
@@ -54,7 +59,7 @@ def doors(token: str, named: list[str]) -> list[str]:
     return found
 
 
-def refuse_unfit(state_path: Path, token: str) -> None:
+def refuse_unfit(state_path: Path, token: str, *, runs_servers: bool = True) -> None:
     """What would keep this machine's agents from starting, looked at before the token is spent. Raises Failure,
     JoinRefused for what is no token."""
     from nova0.cli.cluster.first_start import is_free
@@ -76,7 +81,7 @@ def refuse_unfit(state_path: Path, token: str) -> None:
         host, port = scraped.rsplit(":", 1)
         if not is_free(host.strip("[]"), int(port)):
             raise Failure(f"mesh.metrics_listen = {scraped} is in use or cannot be bound. {kept}")
-    if roles and "host" not in roles:
+    if not runs_servers or (roles and "host" not in roles):
         return  # no servers run on such a machine
     try:
         host_process.refuse_unfit()

@@ -4,12 +4,16 @@ Get the token from `nova0 up` or `nova0 token` on the controller. The command re
 for it, because command-line arguments are visible to all local users. No secret is sent until the controller's identity
 has been verified against the token.
 
+With a token from `nova0 token --role controller`, the machine also becomes a controller (docs/how-to/failover.md).
+
 Example:
     $ sudo nova0 join - --daemon <<< lQGsYzc4...
     this host is up after 1.9 s: `nova0 agents` lists the cluster's nodes
 """
 
 import argparse
+
+from nova0.cli import number
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -28,16 +32,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--driver", metavar="NAME", help="virt driver: auto (libvirt), fake, a plugin's name, or package.module:Class"
     )
     parser.add_argument("--fake", action="store_true", help="simulate servers; needs neither root nor libvirt")
+    parser.add_argument("--no-host", action="store_true", help="as a controller: run no servers here")
+    parser.add_argument("--public", metavar="ADDR", help="as a controller: serve the API on this address, with TLS")
+    parser.add_argument(
+        "--port", type=number.whole(1, 65535), metavar="N", help="as a controller: API port (default: the leader's)"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
     import time
     from pathlib import Path
 
-    from nova0.cli.cluster import bring_up, host_names, joining_token, leaving, membership
+    from nova0.cli.cluster import bring_up, controllers, host_names, joining_token, leaving, membership
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, role, settings
     from nova0.cli.machine.role import Role
+    from nova0.mesh.trust import tokens
+    from nova0.system import atomic_file, paths
 
     driver = "fake" if args.fake else args.driver
     conf = settings.load(args, {"host": args.host, "compute_driver": driver})
@@ -54,12 +65,23 @@ def run(args: argparse.Namespace) -> int:
         "NOVA0_HOST": args.host,
         "NOVA0_COMPUTE_DRIVER": driver,
         "NOVA0_MESH__JOIN": ",".join(doors),
+        "NOVA0_PUBLIC_ADDRESS": args.public,
+        "NOVA0_API__OSAPI_LISTEN_PORT": args.port and str(args.port),
     }
     this = Role(runs=["host"], environment={name: value for name, value in environment.items() if value})
-    membership.refuse_unfit(state_path, token)
+    if "controller" in (parsed := tokens.parse(token)).roles:
+        this.runs, this.seeded = ["controller"] if args.no_host else ["controller", "host"], True
+        controllers.check_before_joining(parsed.cluster)
+    elif args.no_host or args.public or args.port:
+        raise Failure("--no-host, --public and --port need a token from `nova0 token --role controller`", code=2)
+    membership.refuse_unfit(state_path, token, runs_servers=not args.no_host)
     membership.join(token, doors)
+    if "controller" in this.runs:
+        atomic_file.create(state_path / paths.FAILOVER_MARKER, "")
     role.save(state_path, this)
     try:
+        controllers.finish_joining(state_path)
+        this = role.load(state_path) or this
         return bring_up.run(this, state_path, daemon=args.daemon, seeding=False, began=began)
     except Failure as failure:
         raise Failure(

@@ -41,6 +41,7 @@ def run(args: argparse.Namespace) -> int:
     from pathlib import Path
 
     from nova0.cli import asking
+    from nova0.cli.cluster import controllers
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door, settings
     from nova0.cli.output import show_json
@@ -53,6 +54,7 @@ def run(args: argparse.Namespace) -> int:
     if args.drop_now:
         question = "Drop the old signer immediately? Unreachable members will have to join again."
         asking.confirm(question, args.yes)
+    controllers.require_leader(args, folder.parent)
     with mesh_door.local_node(args, ("controller",)) as node:
         if args.new_root_key:
             changed = signer_rotation.rotate_root(

@@ -28,9 +28,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from nova0.cli.machine import mesh_door
+    from nova0.cli.cluster import controllers
+    from nova0.cli.machine import mesh_door, settings
     from nova0.cli.store import accepting
 
+    controllers.require_leader(args, settings.state_path(args))
     with mesh_door.local_node(args, ("controller",)) as node:
         accepting.accept(node, args)
     return 0

@@ -4,6 +4,9 @@ Run this command on a controller. The token is shown only once, and only a hash 
 determines which RPC topics the machine may serve. Every member may serve `user/...` topics. Other custom topics must be
 granted with --topic.
 
+A controller token lets one machine join as an additional controller, which receives the cloud's keys. The first one
+enables failover, and restarts the controller. See docs/how-to/failover.md.
+
 Example:
     $ sudo nova0 token --uses 3 --expires 1d
     nova0 join - <<< lQGsYzc4...
@@ -30,7 +33,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--host", metavar="NAME", help="restrict the token to a machine with this name")
     parser.add_argument(
-        "--role", default="host", choices=["host", "member"], help="role of the joining machine (default: host)"
+        "--role",
+        default="host",
+        choices=["host", "member", "controller"],
+        help="role of the joining machine (default: host)",
     )
     parser.add_argument(
         "--topic",
@@ -54,7 +60,7 @@ def seconds(text: str) -> float:
 def run(args: argparse.Namespace) -> int:
     import sys
 
-    from nova0.cli.cluster import joining_token, membership
+    from nova0.cli.cluster import controllers, joining_token, membership
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, settings
     from nova0.cli.machine import role as roles
@@ -64,12 +70,17 @@ def run(args: argparse.Namespace) -> int:
     if args.host is not None and (why := names.fault(args.host)):
         raise Failure(f"--host: {why}", code=2)
     lifetime_s = seconds(args.expires)
+    is_controller = args.role == "controller"
+    if is_controller and args.uses != 1:
+        raise Failure("a controller token can be used only once: create one for each machine", code=2)
+    if is_controller and controllers.enable_failover(settings.state_path(args)):
+        print("nova0: the controller was restarted with failover", file=sys.stderr)
     token = membership.mint(
         settings.state_path(args),
         uses=args.uses,
         lifetime_s=lifetime_s,
         host=args.host,
-        roles=(args.role,),
+        roles=("controller", "host") if is_controller else (args.role,),
         topics=tuple(args.topic),
     )
     facts = processes.facts(settings.state_path(args), "controller") or {}
@@ -80,5 +91,5 @@ def run(args: argparse.Namespace) -> int:
         show_json({"token": token, **about, "topics": args.topic})
     else:
         role = roles.load(settings.state_path(args))
-        print(joining_token.line(token, fake=args.role == "host" and role is not None and role.is_simulated()))
+        print(joining_token.line(token, fake=args.role != "member" and role is not None and role.is_simulated()))
     return 0

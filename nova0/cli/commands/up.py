@@ -35,6 +35,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--public", metavar="ADDR", help="serve the API on this address, with TLS")
     parser.add_argument(
+        "--vip", metavar="ADDRESS", help="serve the API on this virtual IP, which follows the leading controller"
+    )
+    parser.add_argument(
         "--ephemeral", action="store_true", help="with --fake: start a temporary test cloud that is removed on exit"
     )
     parser.add_argument(

@@ -16,7 +16,18 @@ from nova0.cli.failure import Failure
 from nova0.testing import CloudError, EphemeralCloud
 
 LOOK_S = 0.2  # whether who started this command is still there
-OF_LASTING_CLOUDS = ("config_file", "driver", "public", "host", "join", "no_host", "new_store", "this_store", "no_seed")
+OF_LASTING_CLOUDS = (
+    "config_file",
+    "driver",
+    "public",
+    "vip",
+    "host",
+    "join",
+    "no_host",
+    "new_store",
+    "this_store",
+    "no_seed",
+)
 
 
 def up(args: argparse.Namespace) -> int:

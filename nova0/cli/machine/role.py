@@ -12,6 +12,11 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import state
 from nova0.system import atomic_file, paths
 
+_PUBLIC_API = {
+    "NOVA0_PUBLIC_ADDRESS",
+    *(f"NOVA0_API__{name}" for name in ("OSAPI_LISTEN", "PUBLIC_URL", "TLS_CERT_FILE", "TLS_KEY_FILE")),
+}
+
 
 @dataclass
 class Role:
@@ -33,6 +38,13 @@ class Role:
             "NOVA0_STATE_PATH": str(state_path),
             "NOVA0_FROM_UP": ",".join(name for name in self.environment if name not in os.environ),
         }
+
+    def follow_demotion(self, state_path: Path) -> bool:
+        """Become a plain host if a standby has replaced this controller. Return whether the role has changed."""
+        if is_changed := "controller" in self.runs and (state_path / paths.DEMOTED_MARKER).exists():
+            self.runs = ["host"]
+            self.environment = {name: value for name, value in self.environment.items() if name not in _PUBLIC_API}
+        return is_changed
 
     def apply(self) -> None:
         """Have this process take the options that the processes start with, at its next look at the configuration."""
@@ -58,7 +70,9 @@ def path_of(state_path: Path) -> Path:
 def load(state_path: Path) -> Role | None:
     """None on a machine that was never up. Raises Failure on a file that can't be read."""
     try:
-        return Role(**json.loads(path_of(state_path).read_text()))
+        role = Role(**json.loads(path_of(state_path).read_text()))
+        role.follow_demotion(state_path)
+        return role
     except FileNotFoundError:
         return None
     except PermissionError as error:

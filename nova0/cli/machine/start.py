@@ -42,7 +42,8 @@ class Running:
 def start(role: Role, state_path: Path, *, daemon: bool) -> subprocess.Popen[bytes]:
     """Start the supervisor: detached with its words in log/up.log, or tied to this process."""
     processes.forget_ended(state_path)
-    command = [sys.executable, "-P", "-m", "nova0.cli.machine.supervise", "daemon" if daemon else "tied", *role.runs]
+    command = [sys.executable, "-P", "-m", "nova0.cli.machine.supervise", "daemon" if daemon else "tied"]
+    command += _processes(role)
     environment = role.for_children(state_path)
     if daemon:
         path = state_path / "log/up.log"
@@ -59,6 +60,17 @@ def start(role: Role, state_path: Path, *, daemon: bool) -> subprocess.Popen[byt
                 cwd="/",
             )
     return subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, start_new_session=True)
+
+
+def _processes(role: Role) -> list[str]:
+    """Return the processes to supervise. With use_local, the controller process also runs the host."""
+    from nova0.processes import node_options  # noqa: F401 - It declares the option.
+
+    if not CONF.conductor.use_local or "controller" not in role.runs:
+        return role.runs
+    if "host" not in role.runs:
+        raise Failure("[conductor] use_local runs this machine's host, so it cannot be combined with --no-host")
+    return ["controller"]
 
 
 def wait_ready(
@@ -85,6 +97,11 @@ def wait_ready(
         refused = next(
             (refusal for name in role.runs if name not in ready and (refusal := _refusal(state_path, name, marks))), ""
         )
+        if role.follow_demotion(state_path):
+            print("the standby was promoted, so this machine is now a plain host", flush=True)
+            marks.setdefault("host", _size(state_path, "host"))
+            ready.pop("controller", None)
+            continue
         if supervisor.poll() is not None:
             if processes.runs_unseen(state_path):
                 raise Failure(

@@ -18,6 +18,7 @@ _TEXT = "This folder is nova0's. `nova0 destroy --purge` or `nova0 leave --purge
 _ROLE = ("role.*", "leaving.json*", "outside.json*")  # last: by these an interrupted removal is gone on with
 OURS = (
     *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "volume.kek", "store.sqlite*"),
+    *("standby", "standby.json", "demoted"),
     *("images", "objects", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
     *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),
     *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),

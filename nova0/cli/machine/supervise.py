@@ -19,9 +19,11 @@ from pathlib import Path
 
 from nova0 import log
 from nova0.cli.machine import processes, watchdog
+from nova0.system import paths
 
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.5, 30.0
 STEADY_AFTER_S = 60.0  # having run this long, its next death counts as the first
+FAILOVER_STEADY_AFTER_S = 5.0  # A leader that restarts at once resumes before its lease has expired.
 CHILD_ENDS_WITHIN_S = 15.0
 
 
@@ -30,6 +32,7 @@ class Child:
 
     def __init__(self, name: str, log_file: Path, say: Callable[[str], None]) -> None:
         self.name, self.log, self._say = name, log_file, say
+        self.steady_after_s = STEADY_AFTER_S
         self.process: subprocess.Popen[bytes] | None = None
         self.start_at: float | None = time.monotonic()
         self._started = 0.0
@@ -65,7 +68,7 @@ class Child:
             return
         code = self.process.returncode
         self.process = None
-        if time.monotonic() - self._started > STEADY_AFTER_S:
+        if time.monotonic() - self._started > self.steady_after_s or code == paths.RESTART_EXIT_CODE:
             self._pause_s = FIRST_PAUSE_S
         how = f"killed by signal {-code}" if code < 0 else f"exit code {code}"
         why = last_line(self.log)
@@ -125,6 +128,7 @@ def run(names: list[str], state_path: Path, tied: bool) -> int:
         children = [Child(name, state_path / "log" / f"{name}.log", _say) for name in names]
         try:
             while not ending:
+                children = _adjusted(children, state_path)
                 for child in children:
                     child.look()
                     if child.start_at is not None and time.monotonic() >= child.start_at:
@@ -141,6 +145,21 @@ def run(names: list[str], state_path: Path, tied: bool) -> int:
             for child in reversed(children):  # hosts first: they say goodbye while the controller hears it
                 child.end()
     return 0
+
+
+def _adjusted(children: list[Child], state_path: Path) -> list[Child]:
+    """Follow a change of the controller's role, once its process has exited."""
+    controller = next((child for child in children if child.name == "controller"), None)
+    if controller is None or (controller.process is not None and controller.process.poll() is None):
+        return children
+    if (state_path / paths.FAILOVER_MARKER).exists():
+        controller.steady_after_s = FAILOVER_STEADY_AFTER_S
+    if not (state_path / paths.DEMOTED_MARKER).exists():
+        return children
+    _say("the standby was promoted, so this machine is now a plain host")
+    return [child for child in children if child is not controller] or [
+        Child("host", state_path / "log/host.log", _say)
+    ]
 
 
 def _drain(reader: int) -> None:

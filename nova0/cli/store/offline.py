@@ -21,6 +21,7 @@ from nova0.controller.api.application import make_app
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
+from nova0.controller.failover.registry import Registry
 from nova0.controller.hosts.liveness import unknown_status
 from nova0.controller.identity.assignments import implied
 from nova0.controller.identity.tokens import Claims, Identity
@@ -35,6 +36,8 @@ def store(args: argparse.Namespace, *, stopped: bool = False, migrate: bool = Fa
     """`stopped`: no controller may run meanwhile. `migrate`: an older schema is brought forward. Raises Failure."""
     location = access.own(settings.state_path(args))
     with ExitStack() as held, access.refusals():
+        if stopped and _has_leader(location):
+            raise Failure("a controller is leading and would not see this change: run `nova0 down` on all controllers")
         if stopped:
             try:
                 held.enter_context(only_one("controller"))
@@ -44,6 +47,13 @@ def store(args: argparse.Namespace, *, stopped: bool = False, migrate: bool = Fa
             if runner.pending(connection) and not migrate:
                 raise Failure("the database has an older schema: run `nova0 backup`, then `nova0 manage db sync`")
         yield held.enter_context(closing(factory.open_store(location)))
+
+
+def _has_leader(location: factory.Location) -> bool:
+    if not isinstance(location, str):
+        return False
+    with closing(Registry(location)) as registry:
+        return registry.exists() and registry.read().is_valid
 
 
 class _Alone:

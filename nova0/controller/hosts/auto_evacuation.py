@@ -70,7 +70,9 @@ class AutoEvacuation:
     def __init__(self, context: OperationContext) -> None:
         self._context, self._started = context, clock.ticks()
         self._outages: dict[str, _Outage] = {}
-        self._seen_up: set[str] = set()  # since this process began
+        # These hosts were up since this process began. A new leader knows some of them from its time as a follower.
+        members = (one for one in context.bus.members() if ComputeAPI.topic in one.topics)
+        self._seen_up = {one.host for one in members if one.status is Status.DOWN and one.beat_age_s is not None}
         self._working = Group()
         context.bus.on_member(self._member_changed)
 

@@ -22,7 +22,12 @@ class HostLiveness:
         self._looked_at = -1e9
         self._answering: tuple[float, int, set[str]] = (-1e9, 0, set())  # when, at which `changes`
         self.changes = 0  # grows whenever the mesh says that a member came, went or fell silent
+        self._doubts_until = 0.0
         bus.on_member(self._changed)
+
+    def doubt_failures(self, seconds: float) -> None:
+        """Treat hosts that seem down as unknown for a while, because it may be this controller that was cut off."""
+        self._doubts_until = time.monotonic() + seconds
 
     def alive(self) -> set[str]:
         """Hosts with a compute agent that is alive, for those who ask of many hosts: one look at all members twice
@@ -44,7 +49,11 @@ class HostLiveness:
         if come := {host for host, member in best.items() if member.status in _ALIVE} - self._alive:
             self._alive |= come
             self.changes += 1
-        return [_status(member, self._bus.host) for member in best.values()]
+        is_sure = time.monotonic() >= self._doubts_until
+        return [
+            _status(member, self._bus.host) if is_sure or member.status is not Status.DOWN else unknown_status(host)
+            for host, member in best.items()
+        ]
 
     def status_of(self, host: str) -> HostStatus:
         """What is believed of `host` now; a host not seen since our start is `unknown`."""

@@ -44,6 +44,7 @@ LIFETIME_S = 4 * 3600
 CLOCKS_DIFFER_S = 300.0  # a token issued so far ahead of the clock is still taken
 FORGOTTEN_AT_ONCE = 500  # of those taken back, in one transaction
 KEPT_S, KEPT_MOST = 5.0, 1000  # looked-up tokens; a look-up is a third of a small request's work
+KEY_FILE = "token.key"
 GENERATION_BYTES = 8
 
 
@@ -119,7 +120,7 @@ class Tokens:
 
     def __init__(self, store: Store, state_dir: Path, generation: mmap | None = None) -> None:
         self._store = store
-        self._fernet = Fernet(_key(state_dir / "token.key"))
+        self._fernet = Fernet(read_key(state_dir))
         self._known: OrderedDict[str, tuple[float, bytes, Identity]] = OrderedDict()
         self._loaded: OrderedDict[str, tuple[float, bytes, Any]] = OrderedDict()
         self._generation = bytearray(GENERATION_BYTES) if generation is None else generation
@@ -142,7 +143,7 @@ class Tokens:
     def validate(self, text: str) -> Identity:
         """The holder of a token; TokenInvalid when it is not good now. What was looked up is kept for
         KEPT_S, or until `forget`."""
-        generation = bytes(self._generation)  # before the store is read
+        generation = self.generation()  # before the store is read
         at, then, known = self._known.get(text, (0.0, b"", None))
         if known is not None and then == generation and time.monotonic() - at < KEPT_S:
             self._in_time(known.claims)
@@ -156,13 +157,17 @@ class Tokens:
 
     def cached(self, key: str, load: Callable[[], T]) -> T:
         """Return the result of `load`, which is reused for KEPT_S or until `forget`, like the holder of a token."""
-        generation = bytes(self._generation)
+        generation = self.generation()
         at, then, value = self._loaded.get(key, (-KEPT_S, b"", None))
         if then != generation or time.monotonic() - at >= KEPT_S:
             self._loaded[key] = (time.monotonic(), generation, value := load())
             while len(self._loaded) > KEPT_MOST:
                 self._loaded.popitem(last=False)
         return cast(T, value)
+
+    def generation(self) -> bytes:
+        """Return a value that changes whenever cached look-ups become invalid."""
+        return bytes(self._generation)
 
     def forget(self) -> None:
         """Something of users, projects, roles or tokens changed: look everything up again."""
@@ -227,8 +232,9 @@ def new_audit_id() -> str:
     return os.urandom(12).hex()
 
 
-def _key(path: Path) -> bytes:
-    """The key in `path`. Made so that of two processes starting together both end with the same one."""
+def read_key(state_dir: Path) -> bytes:
+    """Return the token key, and create it if it is missing. Processes that start together get the same key."""
+    path = state_dir / KEY_FILE
     if not path.exists():
         atomic_file.create(path, Fernet.generate_key())
     key = path.read_bytes().strip()

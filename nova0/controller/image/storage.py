@@ -23,6 +23,7 @@ from typing import IO
 import gevent
 
 from nova0.controller.db.store import CommitUnknown
+from nova0.controller.replication import second_copy
 from nova0.disk_image import inspection
 from nova0.system import atomic_file
 from nova0.system.threads import offload
@@ -185,6 +186,7 @@ def renamed(final: Path, part: Path, received: Received) -> Iterator[Received]:
         raise ImageGone(final.name) from None
     try:
         offload(atomic_file.sync_folder, final.parent)
+        second_copy.require(final.parent.parent, final)
         yield received
     except (CommitUnknown, gevent.GreenletExit):
         raise  # the image may be active: its bytes stay

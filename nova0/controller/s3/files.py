@@ -22,6 +22,7 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.store import Store, StoreUnavailable
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.identity.credentials import KEY_FILE, Vault
+from nova0.controller.replication import second_copy
 from nova0.controller.s3.checksums import Checksum
 from nova0.controller.s3.tables import FileRow
 from nova0.system import atomic_file
@@ -75,6 +76,7 @@ def received(state_dir: Path, content: Content, *, algorithm: str, encrypted: bo
             row.etag, row.checksum = md5.hexdigest(), checksum.value()
             content.verify(row)
             offload(finish)
+            second_copy.require(state_dir, final)
             may_be_committed = True
             yield row
         except BaseException as error:

@@ -1,7 +1,8 @@
 """Calls both ways between the controller and one of its API workers.
 
 Values travel pickled. Both ends are one program of one user: a socket pair has no name by which anybody else could
-reach it, and at a socket that has one both ask `is_own_user` first.
+reach it, and at a socket that has one both ask `is_own_user` first. A worker on another machine uses the
+restricted decoder of `remote`.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import os
 import pickle
 import socket
 import struct
+from collections.abc import Callable
 from typing import Any
 
 from gevent.event import AsyncResult
@@ -33,8 +35,8 @@ def is_own_user(transport: socket.socket) -> bool:
 class Channel:
     """`serve` runs in a greenlet for as long as the channel is used."""
 
-    def __init__(self, transport: socket.socket) -> None:
-        self._transport = transport
+    def __init__(self, transport: socket.socket, decode: Callable[[bytes], Any] = pickle.loads) -> None:
+        self._transport, self._decode = transport, decode
         self._numbers = itertools.count(1)
         self._waiting: dict[int, AsyncResult] = {}
         self._outgoing: Queue = Queue()  # one greenlet sends: a caller that is killed leaves no half of a message
@@ -63,7 +65,7 @@ class Channel:
         try:
             with self._transport.makefile("rb") as incoming, contextlib.suppress(OSError):
                 while (size := int.from_bytes(incoming.read(4))) and len(body := incoming.read(size)) == size:
-                    number, method, value = pickle.loads(body)  # noqa: S301 - see above
+                    number, method, value = self._decode(body)
                     if method:
                         at_work.spawn(self._answer, number, getattr(target, method), value)
                     elif number in self._waiting:

@@ -48,6 +48,7 @@ class Settings:
     state_dir: Path
     public_url: str
     places: list[api_ports.Place]
+    epoch: int = 0  # With failover, the store checks this epoch in every commit.
 
 
 class ForWorker:

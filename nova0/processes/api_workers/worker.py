@@ -93,7 +93,7 @@ def opened(channel: Channel, generation: mmap.mmap, settings: Settings) -> tuple
     """A worker's store, for it to close, and its APIs."""
     if isinstance(settings.store, Path) and not settings.store.stat().st_size:  # a worker makes no store
         raise RuntimeError(f"{settings.store} is empty")
-    store = open_store(settings.store)
+    store = open_store(settings.store, settings.epoch)
     try:
         services = services_of_worker(channel, store, settings)
         services.tokens = Tokens(store, settings.state_dir, generation)

@@ -114,6 +114,7 @@ class _Handler(WSGIHandler):
             "REMOTE_ADDR": str(self.client_address[0]) if self.client_address else "",
             "nova0.connection": self.connection,
             "nova0.fields": head.fields,
+            "nova0.target": self.path,
         }
         for name, value in head.fields:
             if "_" in name:
@@ -353,6 +354,11 @@ class Handle:
         self._servers = servers
         self.host: str = servers[0].server_host
         self.port: int = servers[0].server_port
+
+    def stop_listening(self) -> None:
+        """Free the ports. Open connections are still served."""
+        for server in self._servers:
+            server.close()
 
     def stop(self, within_s: float = 2.0) -> None:
         """Stop listening, give running requests `within_s`, then end them."""

@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller.api.nova0 import redundancy
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.compute_tables import InstanceRow
@@ -40,7 +41,7 @@ def index(request: Request) -> dict[str, Any]:
                 one.update({key: privacy.redact(one[key], names) for key in ("host", "what", "remedy")})
         return seen
 
-    return {"troubles": [*_incompatible_hosts(request), *request.store.read(closure)]}
+    return {"troubles": [*_incompatible_hosts(request), *_redundancy_problems(request), *request.store.read(closure)]}
 
 
 def _incompatible_hosts(request: Request) -> list[dict[str, Any]]:
@@ -51,6 +52,11 @@ def _incompatible_hosts(request: Request) -> list[dict[str, Any]]:
         for status in statuses
         if status.incompatibility
     ]
+
+
+def _redundancy_problems(request: Request) -> list[dict[str, Any]]:
+    problems = redundancy.status(request).problems() if request.context.is_admin else []
+    return [msgspec.to_builtins(one) | {"server": ""} for one in problems]
 
 
 def _troubles(reported: Any) -> list[Trouble]:

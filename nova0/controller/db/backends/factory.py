@@ -65,20 +65,23 @@ def located(text: str) -> Location:
     return text
 
 
-def open_store(location: Location) -> Store:
-    """Made if absent. Raises StoreTooNew, StoreUnavailable."""
+def open_store(location: Location, epoch: int = 0) -> Store:
+    """Made if absent. With an `epoch`, PostgreSQL refuses its commits once another controller has become the leader.
+
+    Raises StoreTooNew, StoreUnavailable."""
     if isinstance(location, Path):
         return SqliteStore(location)
-    store: Store = _postgresql("postgresql").PostgresqlStore(location, CONF.store_connections, CONF.store_timeout_s)
+    kind = _postgresql("postgresql").PostgresqlStore
+    store: Store = kind(location, CONF.store_connections, CONF.store_timeout_s, epoch)
     return store
 
 
-def connect(location: Location, *, write: bool = False) -> Connection:
+def connect(location: Location, *, write: bool = False, timeout_s: float | None = None) -> Connection:
     """One blocking connection, for a command. It migrates nothing, and without `write` makes no file. Raises
     StoreUnavailable."""
     if isinstance(location, Path):
         return SqliteConnection(location, write=write)
-    found = _postgresql("postgresql_connection").PostgresqlConnection(location, CONF.store_timeout_s)
+    found = _postgresql("postgresql_connection").PostgresqlConnection(location, timeout_s or CONF.store_timeout_s)
     if write:  # whole tables at a time
         found.timeout_s = _postgresql("postgresql").MIGRATION_S
     return cast(Connection, found)

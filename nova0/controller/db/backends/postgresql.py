@@ -19,6 +19,7 @@ from gevent import monkey
 from nova0.controller.db.backends.postgresql_connection import (
     BEGIN_ALONE,
     BEGIN_SHARED,
+    LIMIT_IDLE_TIME,
     PostgresqlConnection,
     sqlstate,
 )
@@ -32,7 +33,6 @@ TWICE = "NOVA0_CLOSURES_TWICE"  # in the environment, for tests: every closure i
 PAUSE_S = 0.05  # between two tries to reach the server
 MIGRATION_S = 600.0  # for one statement of a start
 _ROW_LOCK_MS = 50  # then it counts as a conflict: the server itself would look for a deadlock only after a second
-_IDLE_MS = 5000  # so long a process that stands still in a transaction may hold the others up
 # Serialization, deadlock, row lock; and a unique value, which another may have taken since the closure saw it free.
 _CONFLICTS = ("40001", "40P01", "55P03", "23505")
 _READ_ONLY = "25006"
@@ -42,6 +42,9 @@ _COMMIT = """
     ON CONFLICT (id) DO UPDATE SET commits = excluded.commits, mark = excluded.mark RETURNING mark;
     COMMIT
 """
+# A takeover needs the exclusive lock, so the epoch cannot change between this check and the commit.
+_CHECK_EPOCH = """; DO $$ BEGIN IF NOT EXISTS (SELECT FROM leader_lease WHERE epoch = {:d}) THEN
+    RAISE 'the epoch has changed' USING ERRCODE = 'N0001'; END IF; END $$"""
 # A write, so that its commit waits for a synchronous standby as the one in doubt did not.
 _RECALL = "UPDATE store_writer SET commits = commits WHERE id = ? RETURNING commits, mark"
 _REACHED = "SELECT max(mark), max(commits) FILTER (WHERE id = ?) FROM store_writer"
@@ -57,8 +60,8 @@ class PostgresqlStore(Store):
 
     writes_together = 32  # PostgreSQL slows down for everybody beyond 64 savepoints in a transaction
 
-    def __init__(self, url: str, connections: int, timeout_s: float) -> None:
-        self._timeout_s = timeout_s
+    def __init__(self, url: str, connections: int, timeout_s: float, epoch: int = 0) -> None:
+        self._timeout_s, self._check_epoch = timeout_s, _CHECK_EPOCH.format(epoch) if epoch else ""
         self._twice = bool(os.environ.get(TWICE))
         self._id, self._commits = uuid.uuid4().hex, 0
         self._in_doubt: list[Job] | None = None  # whose commit was sent and not answered
@@ -75,7 +78,7 @@ class PostgresqlStore(Store):
 
     def _open(self, connection: PostgresqlConnection) -> None:  # type: ignore[override]
         connection.connect()
-        connection.timeout_s = MIGRATION_S
+        connection.timeout_s, connection.limits_idle_time = MIGRATION_S, bool(self._check_epoch)
         super()._open(connection)
         connection.timeout_s = self._timeout_s
 
@@ -137,7 +140,7 @@ class PostgresqlStore(Store):
 
     def _begin(self, connection: PostgresqlConnection, *, alone: bool) -> None:
         begin = BEGIN_ALONE if alone else f"{BEGIN_SHARED}; SET LOCAL lock_timeout = {_ROW_LOCK_MS}"
-        connection.execute_sql(f"{begin}; SET LOCAL idle_in_transaction_session_timeout = {_IDLE_MS}")
+        connection.execute_sql(f"{begin}; {LIMIT_IDLE_TIME}{self._check_epoch}")
 
     def _run_each(self, connection: PostgresqlConnection, jobs: list[Job], of_all: tuple[str, ...]) -> None:
         for job in jobs:

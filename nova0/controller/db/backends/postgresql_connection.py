@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import select
 from functools import lru_cache
+from itertools import cycle
 from typing import Any
 
 import gevent
@@ -26,6 +27,10 @@ OLDEST = 15
 # who had to wait sees what those before did.
 BEGIN_ALONE = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN SHARE ROW EXCLUSIVE MODE"
 BEGIN_SHARED = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN ROW EXCLUSIVE MODE"
+# A process that stands still in a transaction can hold up the others for this many milliseconds.
+LIMIT_IDLE_TIME = "SET LOCAL idle_in_transaction_session_timeout = 5000"
+_OUTSIDE_SCHEMA = {"schema_version", "store_writer", "leader_lease", "known_controller", "shared_setting"}
+_last_primary: dict[str, int] = {}  # For each URL with several hosts, the position of the one that was last reached.
 _FIRST_TABLES = """
     SELECT pg_advisory_xact_lock(hashtext('nova0'));
     CREATE TABLE IF NOT EXISTS schema_version (number INTEGER NOT NULL);
@@ -55,6 +60,7 @@ _REFUSED = {  # SQLSTATE, or its class -> (what it is, the operator's remedy)
     "58": ("the database disk is failing", "see PostgreSQL's log"),
     "42501": _RIGHTS,
     "3F000": _RIGHTS,
+    "N0001": ("another controller has become the leader", "retry the request"),
 }
 _NOT_LET_IN = {  # a failed connection has no SQLSTATE: words of its message -> as above
     "password": ("database authentication failed", "correct the password in the URL's passfile (mode 0600)"),
@@ -97,6 +103,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
     dialect = "postgresql"
     string_agg = "string_agg"
     param = "?"
+    limits_idle_time = False  # If it is True, a frozen process cannot keep the exclusive lock.
 
     def __init__(self, url: str, timeout_s: float) -> None:
         try:
@@ -120,8 +127,14 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         super().__init__(self.shown, thread_safe=False, prefer_psycopg3=True)
 
     def _connect(self) -> _Blocking:
+        # The last primary is tried first, because each dead host before it would cost the whole connection timeout.
+        lists = {
+            name: str(self._options[name]).split(",") for name in ("host", "hostaddr", "port") if name in self._options
+        }
+        first = _last_primary.get(self.shown, 0)
+        rotated: dict[str, Any] = {name: ",".join(values[first:] + values[:first]) for name, values in lists.items()}
         try:
-            made = _Blocking.connect(autocommit=True, cursor_factory=psycopg.RawCursor, **self._options)
+            made = _Blocking.connect(autocommit=True, cursor_factory=psycopg.RawCursor, **self._options | rotated)
         finally:
             if not (hub := gevent.get_hub()).main_hub:  # made for this thread while it waited; it holds descriptors
                 hub.destroy(destroy_loop=True)
@@ -133,6 +146,11 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         except BaseException:
             made.close()
             raise
+        for position, (host, port) in enumerate(
+            zip(lists.get("host", ()), cycle(lists.get("port", [""])), strict=False)
+        ):
+            if host == made.info.host and port in ("", str(made.info.port)):
+                _last_primary[self.shown] = position
         self._cursor = made.cursor()
         return made
 
@@ -170,7 +188,11 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
     def begin_alone(self) -> None:
         if not self._has("schema_version"):
             self.execute_sql(_FIRST_TABLES)
-        self.execute_sql(BEGIN_ALONE)
+        self.execute_sql(f"{BEGIN_ALONE}; {LIMIT_IDLE_TIME}" if self.limits_idle_time else BEGIN_ALONE)
+
+    def begin_limited(self) -> None:
+        """Begin an ordinary transaction that the server ends if this process stands still."""
+        self.execute_sql(f"BEGIN; {LIMIT_IDLE_TIME}")
 
     def abandon(self) -> None:
         if not self.is_closed() and self.connection().pgconn.transaction_status != TransactionStatus.IDLE:
@@ -182,7 +204,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
 
     def table_names(self) -> set[str]:
         found = {name for (name,) in self.rows("SELECT tablename FROM pg_tables WHERE schemaname = current_schema()")}
-        return found - {"schema_version", "store_writer"} if "store_writer" in found else found
+        return found - _OUTSIDE_SCHEMA if "store_writer" in found else found
 
     def schema_version(self) -> int:
         if not self._has("store_writer"):

@@ -64,6 +64,11 @@ def unwrap(state_dir: Path, wrapped: str) -> VolumeKey:
     return key
 
 
+def fingerprint(state_dir: Path, *, may_make: bool) -> str:
+    """Return a value by which controllers compare their secrets. Raises Locked."""
+    return hashlib.sha256(b"nova0 fingerprint\0" + _read(state_dir, may_make)).hexdigest()
+
+
 def _unwrapped(wrapping: bytes, wrapped: str) -> VolumeKey | None:
     try:
         plain = keywrap.aes_key_unwrap(wrapping, bytes.fromhex(wrapped))

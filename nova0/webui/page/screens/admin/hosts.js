@@ -4,7 +4,7 @@ import { ask, attempt } from "../../dialog.js";
 import { gib, mib, percent } from "../../format.js";
 import { Icon } from "../../icons.js";
 import { t } from "../../language.js";
-import { servers } from "../../live.js";
+import { servers, useData } from "../../live.js";
 import { html, useState } from "../../view.js";
 import { Badge, Copyable, Empty, Facts, loaded, Menu, Meter, Screen } from "../../widgets.js";
 import { Operations, startOperation, useOperations } from "../../workflows.js";
@@ -17,6 +17,8 @@ const SAME = {
   nova0: ["nova0 hosts", "# nova0 migrate SERVER", "# nova0 rebalance", "# nova0 drain HOST"],
   python: ["for host in cloud.compute.hypervisors(details=True):", "    print(host.name, host.state)"],
 };
+const REDUNDANCY_MS = 5000;
+const MAX_STANDBY_AGE_S = 10;
 const FIRST_SERVERS = 6; // A host's card shows more on request.
 const MOVABLE = ["ACTIVE", "PAUSED", "SHUTOFF"];
 
@@ -126,9 +128,32 @@ function List({ hosts }) {
     </div>`;
 }
 
+/** Shows the controllers of a cloud with failover, or the age of the standby's copy. */
+function Redundancy() {
+  const { controllers = [], standby } = useData(["hosts"], () => nova0.get("/redundancy"), [], REDUNDANCY_MS).data ?? {};
+  if (!controllers.length && !standby) return null;
+  const roles = { leader: t("Leader"), follower: t("Follower"), api: t("API only") };
+  const isCurrent = standby?.age_s != null && standby.age_s <= MAX_STANDBY_AGE_S && !standby.error;
+  return html`<section class="card" aria-label=${t("Control plane")}>
+    <div class="heading"><h2>${t("Control plane")}</h2></div>
+    <ul class="lines">
+      ${controllers.map((one) => html`<li key=${one.host}>${one.host}
+        <${Badge} tone=${one.state === "up" ? "good" : "bad"}>${one.state === "up" ? roles[one.role] : t("Down")}<//>
+      </li>`)}
+      ${standby && html`<li>${t("Standby {host}", standby)}
+        <${Badge} tone=${isCurrent ? "good" : "bad"}>
+          ${standby.age_s == null ? t("No complete copy") : t("The copy is {seconds} s old", { seconds: Math.round(standby.age_s) })}
+        <//>
+      </li>`}
+    </ul>
+    ${standby?.error && html`<p class="problem">${standby.error}</p>`}
+  </section>`;
+}
+
 export default function Hosts() {
   const actions = html`<button class="primary" onClick=${attempt(addHost)}>${t("Add a host")}</button>`;
   return html`<${Screen} title=${t("Hosts")} actions=${actions} same=${SAME}>
+    <${Redundancy} />
     ${loaded(useHosts(), (hosts) => hosts.length
       ? html`<${List} hosts=${hosts} />`
       : html`<${Empty} icon="hosts" title=${t("No hosts yet.")} text=${t("A host is a machine that runs servers. Add one to get its join command.")} />`)}

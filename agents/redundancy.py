@@ -1,0 +1,51 @@
+"""Serves `nova0 controllers` and `nova0 standby` on the controller's local socket."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from nova0.controller.replication.standby import Sender
+from nova0.mesh.errors import BadArguments, Unreachable
+from nova0.mesh.surface import MEMBER, SELF, Surface, call
+from nova0.objects.fields import HostName
+from nova0.objects.redundancy import DataFile, Redundancy
+
+
+class RedundancyAgent(Surface):
+    """`sender` is None unless the database is in SQLite."""
+
+    topic = "redundancy"
+
+    def __init__(self, status: Callable[[], Redundancy], sender: Sender | None = None) -> None:
+        self._status, self._sender = status, sender
+
+    @call(allow=MEMBER)
+    def status(self) -> Redundancy:
+        return self._status()
+
+    @call(allow=SELF)
+    def add_standby(self, host: HostName) -> None:
+        self._standby().add(host)
+
+    @call(allow=SELF)
+    def remove_standby(self) -> str:
+        return self._standby().remove()
+
+    def _standby(self) -> Sender:
+        if self._sender is None:
+            raise BadArguments(
+                "a warm standby needs SQLite: with PostgreSQL, add controllers (docs/how-to/failover.md)"
+            )
+        return self._sender
+
+
+class FailoverAgent(RedundancyAgent):
+    """The agent of one of several controllers. Only the leader has `copy_file`."""
+
+    copy_file: Callable[[str], None] | None = None
+
+    @call(allow=SELF)
+    def copy(self, name: DataFile) -> None:
+        if self.copy_file is None:
+            raise Unreachable("this controller is not the leader")
+        self.copy_file(name)

@@ -1,0 +1,138 @@
+"""The agents that receive copies from the controller: a warm standby, and the other controllers."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from gevent.lock import RLock
+from msgspec.structs import replace
+
+from nova0.controller.replication import keys, store_copy
+from nova0.controller.replication.directory import Directory
+from nova0.controller.replication.store_copy import Record
+from nova0.mesh.errors import BadArguments, NotAllowed
+from nova0.mesh.node import Node
+from nova0.mesh.streams.files import FileOffer
+from nova0.mesh.trust.keys import public_of_secret
+from nova0.objects.redundancy import Inheritance, StoreCopy
+from nova0.rpcapi.replication import ControllerAPI, DataFilesAPI, ReplicaAPI
+from nova0.system import clock
+from nova0.system.clock import Moment
+from nova0.system.threads import offload
+
+
+class _DataFiles(DataFilesAPI):
+    def __init__(self, node: Node, root: Path) -> None:
+        self._node, self._directory = node, Directory(root, node)
+        self._directory.remove_partial_files()
+
+    def list_files(self, shard: str) -> dict[str, int]:
+        return self._directory.list(shard)
+
+    def receive_file(self, name: str, offer: FileOffer, modified: int) -> None:
+        self._directory.receive(name, offer, modified, self._node.caller().host)
+
+    def remove_files(self, names: list[str]) -> None:
+        for name in names:
+            self._directory.remove(name)
+
+
+class ControllerAgent(_DataFiles, ControllerAPI):
+    """Stores the leader's data files in this controller's own directories, so that it can take over at once."""
+
+    def __init__(self, node: Node, state_dir: Path, on_synchronized: Callable[[], None]) -> None:
+        super().__init__(node, state_dir)
+        self._on_synchronized = on_synchronized
+
+    def offer_file(self, name: str) -> FileOffer:
+        return self._directory.offer(name, self._node.caller().host)
+
+    def synchronized(self, mesh_files: dict[str, bytes]) -> None:
+        # The list of signers is in the order of their creation, and a leader may have missed a rotation.
+        signers, state_dir = self._node.identity.signers.signers, self._directory.root
+        offered, own = mesh_files.get("mesh/signer.key", b""), (state_dir / "mesh/signer.key").read_bytes()
+        rank = {signer: number for number, signer in enumerate(signers)}
+        if rank.get(public_of_secret(offered), -1) >= rank.get(public_of_secret(own), 0):
+            offload(
+                keys.install, state_dir, {name: body for name, body in mesh_files.items() if name.startswith("mesh/")}
+            )
+        self._on_synchronized()
+
+
+class ReplicaAgent(_DataFiles, ReplicaAPI):
+    """Keeps a copy of an SQLite controller in the directory `standby`, until `nova0 standby promote` installs it."""
+
+    def __init__(self, node: Node, state_dir: Path) -> None:
+        self._files, self._lock = store_copy.Files(state_dir), RLock()
+        self._confirmed: tuple[int, Moment, int] | None = None  # The mark, its time, and the number of missing files.
+        super().__init__(node, self._files.root)
+
+    def status(self) -> StoreCopy:
+        record, epoch = self._files.read(), self._node.stores.epochs.term.epoch
+        if record is None or record.keys is None or record.taken is None:
+            return StoreCopy(controller=record.controller if record else "", epoch=epoch)
+        mark, taken, missing = self._confirmed or (-1, record.taken, 0)
+        return StoreCopy(
+            controller=record.controller,
+            store_id=record.store_id,
+            mark=record.mark,
+            keys_digest=keys.digest(record.keys),
+            age_s=clock.since(taken if mark == record.mark else record.taken),
+            missing_files=missing,
+            epoch=epoch,
+        )
+
+    def begin(self, store_id: str) -> None:
+        with self._lock:
+            record = None
+            with suppress(msgspec.DecodeError):
+                record = self._files.read()
+            record = record or Record(controller="", accepts="")
+            self._files.write(replace(record, controller=self._node.caller().host, accepts=store_id, min_mark=0))
+
+    def discard(self) -> None:
+        with self._lock, suppress(FileNotFoundError):
+            self._files.forget()
+            offload(shutil.rmtree, self._files.root)
+
+    def list_files(self, shard: str) -> dict[str, int]:
+        self._record(self._node.caller().host)
+        return super().list_files(shard)
+
+    def block_hashes(self) -> bytes:
+        with self._lock:
+            return offload(store_copy.block_hashes, self._files.spare(self._record(self._node.caller().host)))
+
+    def write_blocks(self, blocks: dict[int, bytes]) -> None:
+        with self._lock:
+            offload(self._files.write_blocks, self._record(self._node.caller().host), blocks)
+
+    def commit(self, store_id: str, mark: int, size: int, digest: bytes, keys: Inheritance, age_s: float) -> None:
+        with self._lock:
+            record, taken = self._record(self._node.caller().host), _ago(age_s)
+            if store_id != record.accepts or mark < record.min_mark:
+                raise NotAllowed(
+                    f"the copy on {self._node.host} is newer than the controller's database, or of another one: "
+                    "promote the standby, or replace its copy with `nova0 standby add`"
+                )
+            if not offload(self._files.finish, record, size, digest):
+                raise BadArguments("the assembled copy does not match its digest")
+            changes = {"store_id": store_id, "mark": mark, "min_mark": mark, "taken": taken, "keys": keys}
+            self._files.write(replace(record, file=1 - record.file, **changes))
+
+    def confirm(self, mark: int, age_s: float, missing_files: int) -> None:
+        self._confirmed = mark, _ago(age_s), missing_files
+
+    def _record(self, controller: str) -> Record:
+        if (record := self._files.read()) is None or record.controller != controller:
+            raise NotAllowed(f"{self._node.host} is not the standby of {controller}: run `nova0 standby add` again")
+        return record
+
+
+def _ago(seconds: float) -> Moment:
+    now = clock.moment()
+    return Moment(now.boot, now.ticks - seconds, now.wall - seconds)

@@ -1,0 +1,41 @@
+"""List the controllers of a cloud with failover, and show which one is the leader.
+
+Run this command on any controller. docs/how-to/failover.md explains how to add one.
+
+Example:
+    $ sudo nova0 controllers
+    HOST  ROLE      STATE  VERSION  SCHEMA
+    lab1  leader    up     0.2.0    43
+    lab2  follower  up     0.2.0    43
+    lab3  follower  down   0.2.0    43
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    pass
+
+
+def run(args: argparse.Namespace) -> int:
+    import msgspec
+
+    from nova0.cli.cluster import controllers
+    from nova0.cli.output import say, show_json, show_table
+
+    status = controllers.status(args)
+    if args.json:
+        show_json(
+            {"controllers": msgspec.to_builtins(status.controllers), "epoch": status.epoch, "error": status.error}
+        )
+        return 0
+    show_table(
+        ["HOST", "ROLE", "STATE", "VERSION", "SCHEMA"],
+        [[one.host, one.role, one.state, one.version, str(one.schema)] for one in status.controllers],
+        empty="this cloud has a single controller: docs/how-to/failover.md explains how to add more",
+    )
+    if status.error:
+        say(status.error)
+    return 0

@@ -1,0 +1,1 @@
+"""Automatic failover between controllers that share a PostgreSQL database (decision 54)."""

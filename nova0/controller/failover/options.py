@@ -1,0 +1,33 @@
+"""The options of failover."""
+
+from __future__ import annotations
+
+from oslo_config import cfg
+
+from nova0.config import declare
+
+declare(
+    [
+        cfg.IPOpt(
+            "vip",
+            version=4,
+            help="Virtual IPv4 address of the API, which only the leading controller has. It must be a free address in "
+            "the controllers' subnet. Setting it enables failover. See docs/how-to/failover.md.",
+        ),
+        cfg.IntOpt(
+            "lease_s",
+            default=4,
+            min=4,
+            max=60,
+            help="Seconds after which another controller replaces a leader that has not renewed its lease. Raise it if "
+            "a commit can take more than a second.",
+        ),
+        cfg.BoolOpt(
+            "conductor",
+            default=True,
+            help="Let this controller become the leader, which runs the conductor and the scheduler. If false, the "
+            "machine only serves the APIs.",
+        ),
+    ],
+    group="failover",
+)

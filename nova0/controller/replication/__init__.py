@@ -1,0 +1,1 @@
+"""Copies the keys, the data files and an SQLite database to machines that can replace the controller."""

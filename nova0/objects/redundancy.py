@@ -1,0 +1,93 @@
+"""The state of additional controllers and of the warm standby, and the messages that keep their copies current."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from nova0.objects.fields import HostName
+
+MAX_STANDBY_AGE_S = 10.0
+# A data file is an image, a part of a volume backup, or S3 data. Its name is relative to the state path.
+DataFile = Annotated[
+    str, Meta(pattern=r"\A(?:images/[A-Za-z0-9-]{1,80}(?:\.staged)?|objects/[0-9a-f]{2}/[0-9a-f]{32})\Z")
+]
+Shard = Annotated[str, Meta(pattern=r"\A(?:images|[0-9a-f])\Z")]  # A digit selects the objects that begin with it.
+SHARDS = ("images", *"0123456789abcdef")
+Timestamp = Annotated[int, Meta(ge=0, le=2**33)]
+KeyFile = Annotated[
+    str,
+    Meta(
+        pattern=r"\A(?:token\.key|volume\.kek|secrets/(?:admin\.password|demo\.password|credential\.key)"
+        r"|tls/ca\.(?:pem|key)|mesh/(?:signer\.key|adoption|operators/[A-Za-z0-9_@-][A-Za-z0-9._@-]{0,63}))\Z"
+    ),
+]
+
+
+class Inheritance(Struct, frozen=True, kw_only=True):
+    """The keys and API settings that another machine needs to act as the controller."""
+
+    files: dict[KeyFile, bytes]
+    api_port: Annotated[int, Meta(ge=1, le=65535)]
+    is_public: bool
+    vip: Annotated[str, Meta(pattern=r"\A[0-9.]{0,15}\Z")] = ""
+
+    def __repr__(self) -> str:
+        return f"<{len(self.files)} secret files>"
+
+
+class StoreCopy(Struct, frozen=True, kw_only=True):
+    """Describes the copy on a standby. `age_s` is None until the first copy is complete."""
+
+    controller: str = ""  # It is empty if the machine is not a standby.
+    store_id: str = ""
+    mark: int = -1
+    keys_digest: bytes = b""
+    age_s: float | None = None
+    missing_files: int = 0
+    epoch: int = 0  # The latest epoch that the machine has seen.
+
+
+class StandbyStatus(Struct, frozen=True, kw_only=True):
+    host: HostName
+    age_s: float | None
+    missing_files: int
+    error: str
+
+
+class ControllerStatus(Struct, frozen=True, kw_only=True):
+    host: HostName
+    role: Literal["leader", "follower", "api"]
+    state: str
+    version: str
+    schema: int
+
+
+class Problem(Struct, frozen=True):
+    host: str
+    what: str
+    remedy: str
+
+
+class Redundancy(Struct, frozen=True, kw_only=True):
+    """`controllers` is empty without failover. `error` says why the reporting controller cannot take part in it."""
+
+    controllers: list[ControllerStatus] = []
+    epoch: int = 0
+    error: str = ""
+    standby: StandbyStatus | None = None
+
+    def problems(self) -> list[Problem]:
+        """Return the conditions that reduce the cloud's protection against the loss of a machine."""
+        found = [
+            Problem(one.host, f"the controller is {one.state}", f"run `nova0 up` there, or `nova0 evict {one.host}`")
+            for one in self.controllers
+            if one.state not in ("up", "suspect")
+        ]
+        if (standby := self.standby) and (standby.age_s is None or standby.age_s > MAX_STANDBY_AGE_S):
+            age = "is not complete" if standby.age_s is None else f"is {standby.age_s:.0f} s old"
+            found.append(Problem(standby.host, f"the standby's copy {age}", standby.error or "wait for the transfer"))
+        elif standby and standby.error:
+            found.append(Problem(standby.host, "the standby's copy is not complete", standby.error))
+        return found

@@ -1,0 +1,1 @@
+"""The controller process of a cloud with several controllers."""

@@ -1,0 +1,186 @@
+"""Runs a controller as a follower, and starts everything that must run once when it becomes the leader.
+
+`_lead` is the only place that starts such work. The work stops with the process, which exits when it loses the lease.
+Its supervisor then starts it again as a follower.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import closing
+from typing import Any
+
+import gevent
+import peewee
+from gevent.event import Event
+
+from nova0 import __version__, log
+from nova0.agents.redundancy import FailoverAgent
+from nova0.agents.replica import ControllerAgent
+from nova0.config import CONF
+from nova0.controller import assembly
+from nova0.controller.api import application
+from nova0.controller.db import witness
+from nova0.controller.db.migrations import runner
+from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.failover import admission
+from nova0.controller.failover.election import POLL_INTERVAL_S, Election
+from nova0.controller.failover.join_tokens import SharedTokens
+from nova0.controller.failover.registry import Entry, Registry
+from nova0.controller.replication.directory import Directory
+from nova0.controller.replication.followers import Followers
+from nova0.mesh.node import Node
+from nova0.objects.redundancy import ControllerStatus, Redundancy
+from nova0.processes import api_ports, controller_process, node_options
+from nova0.processes.controller_process import ControllerProcess
+from nova0.processes.failover.api_machine import ApiMachine
+from nova0.processes.failover.forwarding import Forwarder
+from nova0.processes.failover.leader_agent import LeaderAgent
+from nova0.system import atomic_file, paths
+from nova0.system.threads import Mailbox, offload
+
+LOG = logging.getLogger(__name__)
+READY_TIMEOUT_S = 20.0  # The process reports that it is ready after this time even if no controller leads.
+
+
+class FailoverProcess:
+    def __init__(self, url: str) -> None:
+        if not CONF.failover.conductor and (CONF.failover.vip or CONF.api.api_workers or CONF.api.external_workers):
+            raise ValueError(
+                "[failover] conductor = false cannot be combined with vip, api_workers or external_workers"
+            )
+        self._url, self._state_dir = url, node_options.state_dir()
+        self._tokens = SharedTokens(node_options.mesh_dir(), url)
+        self.node = Node(node_options.mesh_settings("controller", ("controller",), token_store=self._tokens))
+        machine, schema = self.node.identity.certificate.node_id.hex(), runner.numbered()[-1][0]
+        self._own = Entry(self.node.host, machine, __version__, schema, CONF.failover.conductor)
+        self._elected = Mailbox(lambda epoch: gevent.spawn(self._or_exit, self._lead, epoch))
+        self._election = Election(Registry(url), self._own, self.node, self._elected.post)
+        self._forwarder, self._agent = Forwarder(self.node), FailoverAgent(self.status)
+        self._api_machine = None if self._own.may_lead else ApiMachine(self.node, url, self._forwarder)
+        self._leader: ControllerProcess | None = None
+        self._followers: Followers | None = None
+        self._not_leading = Event()  # It is clear during a takeover.
+        self._not_leading.set()
+
+    def start(self) -> None:
+        if vip := self._election.vip:
+            try:
+                vip.release()
+            except OSError as error:
+                raise ValueError(f"cannot use the virtual IP {vip.address}: {error.strerror}") from None
+        with witness.kept_closed(self._state_dir):  # A restore that is in progress ends first.
+            is_admitted = self._try_admission()
+        application.load()
+        places = api_ports.configured()
+        listeners = (api_ports.listen_when_released if CONF.api.api_workers else api_ports.listen)(places)
+        self._server = api_ports.serve(self._api_machine or self._forwarder, places, listeners)
+        self.node.serve(ControllerAgent(self.node, self._state_dir, self._synchronized))
+        self.node.serve_locally(self._agent)
+        self.node.start()
+        if self._api_machine:
+            self._api_machine.start()
+        if not is_admitted:
+            gevent.spawn(self._or_exit, self._wait_for_database)
+            return
+        self._election.start()
+        with gevent.Timeout(READY_TIMEOUT_S, False):
+            while not (self._followers or self._election.error or self._forwarder.knows_leader()):
+                gevent.sleep(0.02)
+
+    def facts(self) -> dict[str, Any]:
+        note = self._leader.note if self._leader else self._election.error
+        return controller_process.facts_of(self.node, note) | {"failover": True}
+
+    def stop(self) -> None:
+        self._not_leading.wait()
+        self._elected.close()
+        assembly.quietly("API", self._server.stop)
+        if self._api_machine:
+            self._api_machine.stop()
+        if self._followers:
+            self._followers.stop()
+        assembly.quietly("controller", self._leader.stop if self._leader else self.node.stop)
+        offload(self._election.stop)
+
+    def status(self) -> Redundancy:
+        election = self._election
+        states = {one.host: str(one.status) for one in self.node.members() if "controller" in one.roles}
+        leader = self._own.host if election.epoch else election.lease.holder if election.lease.is_valid else ""
+        controllers = [
+            ControllerStatus(
+                host=one.host,
+                role="leader" if one.host == leader else "follower" if one.may_lead else "api",
+                state=states.get(one.host, "unknown"),
+                version=one.version,
+                schema=one.schema,
+            )
+            for one in election.entries
+        ]
+        return Redundancy(controllers=controllers, epoch=election.epoch or election.lease.epoch, error=election.error)
+
+    def _lead(self, epoch: int) -> None:
+        """Start the conductor, the periodic tasks, the APIs and the replication of files, as after a crash."""
+        LOG.warning("%s takes over as the leader in epoch %d", self._own.host, epoch)
+        self._not_leading.clear()
+        self._leader = leader = ControllerProcess(self.node, epoch)
+        followers = Followers(leader.store, self.node, Directory(self._state_dir, self.node), self._other_hosts)
+        leader.mesh_proxy.redundancy, self._agent.copy_file = self.status, followers.copy
+        services = leader.controller.services
+        leader.start(before_listening=self._server.stop_listening)
+        self._forwarder.serve_locally(leader.app)
+        self.node.serve(LeaderAgent(self.node, services, leader.app, epoch, self._is_registered))
+        followers.start()
+        self._followers = followers
+        self._not_leading.set()
+
+    def _other_hosts(self) -> list[str]:
+        return [one.host for one in self._election.entries if one.host != self._own.host]
+
+    def _is_registered(self, host: str) -> bool:
+        machine = (self.node.roster.key_of(host) or (b"", b""))[1].hex()
+        return any((one.host, one.machine) == (host, machine) for one in self._election.entries)
+
+    def _synchronized(self) -> None:
+        self._election.is_synchronized = True
+
+    def _admit(self) -> None:
+        """Check the database, the clock and the keys, and register this controller. This method blocks."""
+        with closing(Registry(self._url, CONF.store_timeout_s)) as registry:
+            admission.check_database(registry, self.node.cluster_id, must_exist=False)
+            witness.check(self._state_dir, self.node.cluster_id, self._url)
+            registry.create()
+            admission.check_keys(registry, self._state_dir)
+            registry.register(self._own)
+            self._election.entries = registry.entries()
+        atomic_file.create(self._state_dir / paths.FAILOVER_MARKER, "")
+        self._tokens.import_file()
+
+    def _try_admission(self) -> bool:
+        """Return False if the database is unavailable to a known controller, which is normal after a power failure."""
+        try:
+            offload(self._admit)
+        except (StoreUnavailable, peewee.PeeweeException) as error:
+            if not (self._state_dir / paths.FAILOVER_MARKER).exists():
+                raise
+            if not self._election.error:
+                LOG.warning("waiting for the database: %s", error)
+            self._election.error = f"waiting for the database: {error}"
+            return False
+        return True
+
+    def _wait_for_database(self) -> None:
+        while not self._try_admission():
+            gevent.sleep(POLL_INTERVAL_S)
+        self._election.start()
+
+    def _or_exit(self, step: Any, *arguments: Any) -> None:
+        """Run a step after the start. If it fails, give up the lease and exit as a failed start does."""
+        try:
+            step(*arguments)
+        except Exception as error:
+            LOG.debug("the step failed", exc_info=True)
+            os.write(2, f"nova0 controller: {log.plain(str(error))}\n".encode())
+            offload(self._election.stop)
+            os._exit(paths.RESTART_EXIT_CODE if isinstance(error, StoreUnavailable) else 1)

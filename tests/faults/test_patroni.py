@@ -1,0 +1,286 @@
+"""Three controllers on Patroni lose one machine at a time, while clients create and delete servers with volumes.
+
+With `-s`, the tests print each outage. NOVA0_SEED repeats the order and the moments of the faults.
+"""
+
+import itertools
+import os
+import random
+import signal
+import time
+from collections import Counter
+from contextlib import closing, suppress
+
+import gevent
+import psycopg
+import pytest
+import requests
+from gevent.pool import Group
+
+from nova0.cli.machine import processes
+from tests import stores
+from tests.faults import patroni
+from tests.faults.lab import download, tracebacks, upload
+from tests.faults.patroni import PAGE, VIP
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.root, pytest.mark.once]
+DATABASE = (
+    "postgresql://postgres:SUPERUSER_PASSWORD@192.0.2.1,192.0.2.2,192.0.2.3/postgres"
+    "?target_session_attrs=read-write&connect_timeout=2"
+)
+MACHINE_FAULTS = ("kill", "freeze", "partition")
+
+
+class Traffic:
+    """Uses the cloud through its virtual IP. Each name is requested once, so a request that ran twice shows."""
+
+    def __init__(self, boxes):
+        self._boxes, self._greenlets, self._is_ending = boxes, Group(), False
+        self._cloud = cloud = boxes[0].cloud()
+        unlimited = {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
+        cloud.ask("PUT", "compute", f"/os-quota-sets/{cloud.project_id}", json=unlimited)
+        cloud.ask("PUT", "block-storage", f"/os-quota-sets/{cloud.project_id}", json={"quota_set": {"volumes": -1}})
+        self._network = cloud.post("network", "/networks", {"network": {"name": "traffic"}})["network"]["id"]
+        cloud.post(
+            "network", "/subnets", {"subnet": {"network_id": self._network, "ip_version": 4, "cidr": "10.9.0.0/20"}}
+        )
+        self._server = {
+            "imageRef": cloud.get("image", "/images", name="tiny")["images"][0]["id"],
+            "flavorRef": next(
+                one["id"] for one in cloud.get("compute", "/flavors")["flavors"] if one["name"] == "m1.nano"
+            ),
+            "networks": [{"uuid": self._network}],
+        }
+        self.created, self.doomed, self.deleted, self.attached = set(), set(), set(), Counter()
+        self.api_writes, self.database_writes, self.shared_vip = [], [], []
+
+    def start(self):
+        for work in (self._use_servers, self._use_servers, self._probe_api, self._watch_vip):
+            self._greenlets.spawn(work)
+        for box in self._boxes:
+            self._greenlets.spawn(self._probe_database, box)
+
+    def finish(self):
+        self._is_ending = True
+        self._greenlets.join(raise_error=True)
+
+    def kill(self):
+        self._greenlets.kill()
+
+    def _ask(self, method, service, path, body=None, timeout_s=5):
+        """Return the answer, or None if the request has failed or its outcome is unknown."""
+        headers = {"X-Auth-Token": self._cloud.token, "X-OpenStack-Nova-API-Version": "2.37"}
+        with suppress(requests.RequestException):
+            url, ca = self._cloud.endpoint(service) + path, self._cloud.entry["cacert"]
+            answer = requests.request(method, url, json=body, headers=headers, verify=ca, timeout=(0.5, timeout_s))
+            assert answer.status_code in (400, 404, 409, 502, 503) or answer.ok, answer.text
+            return (answer.json() if answer.content else {}) if answer.ok else None
+
+    def _reaches(self, service, kind, id, status):
+        for _ in range(20):
+            if (self._ask("GET", service, f"/{kind}s/{id}") or {}).get(kind, {}).get("status") == status:
+                return True
+            gevent.sleep(0.3)
+        return False
+
+    def _use_servers(self):
+        while not self._is_ending:
+            gevent.sleep(0.3)
+            if not (
+                made := self._ask(
+                    "POST", "compute", "/servers", {"server": self._server | {"name": os.urandom(8).hex()}}
+                )
+            ):
+                continue
+            self.created.add(server := made["server"]["id"])
+            wanted = {"size": 1, "name": server}
+            volume = (
+                (self._ask("POST", "block-storage", "/volumes", {"volume": wanted}) or {}).get("volume", {}).get("id")
+            )
+            is_ready = volume and self._reaches("compute", "server", server, "ACTIVE")
+            path, body = f"/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}}
+            if (
+                is_ready
+                and self._reaches("block-storage", "volume", volume, "available")
+                and self._ask("POST", "compute", path, body)
+            ):
+                self.attached[server] += 1
+                self._reaches("block-storage", "volume", volume, "in-use")
+            if len(self.created) % 40 not in (1, 2):  # A few servers stay until the end.
+                self.doomed.add(server)
+                if self._ask("DELETE", "compute", f"/servers/{server}") is not None:
+                    self.deleted.add(server)
+                if volume and self._reaches("block-storage", "volume", volume, "available"):
+                    self._ask("DELETE", "block-storage", f"/volumes/{volume}")
+
+    def _probe_api(self):
+        for number in itertools.takewhile(lambda _: not self._is_ending, itertools.count()):
+            if self._ask(
+                "PUT", "network", f"/networks/{self._network}", {"network": {"description": str(number)}}, 1.5
+            ):
+                self.api_writes.append(time.monotonic())
+            gevent.sleep(0.2)
+
+    def _probe_database(self, box):
+        """Commit directly on one server, so that a dead one does not delay the probes of the others."""
+        url = DATABASE.replace("192.0.2.1,192.0.2.2,192.0.2.3", box.address)
+        while not self._is_ending:
+            with (
+                suppress(psycopg.Error),
+                closing(psycopg.connect(url, autocommit=True, tcp_user_timeout=2000)) as direct,
+            ):
+                while not self._is_ending:
+                    direct.execute("SELECT pg_logical_emit_message(true, 'probe', '')")
+                    self.database_writes.append(time.monotonic())
+                    gevent.sleep(0.2)
+            gevent.sleep(0.5)
+
+    def _watch_vip(self):
+        while not self._is_ending:
+            if len(holders := [one.name for one in self._boxes if one.has_vip()]) > 1:
+                self.shared_vip.append(holders)
+            gevent.sleep(0.05)
+
+
+def longest_gap(moments, since):
+    recent = [since, *(one for one in moments if one > since)]
+    return max(later - earlier for earlier, later in itertools.pairwise(recent))
+
+
+def leader_of(boxes):
+    """Wait until these controllers see each other and agree on a leader among them, and return it."""
+
+    def agreed():
+        views = [one.roles() for one in boxes]
+        is_complete = all(one.name in view for one in boxes for view in views)
+        return is_complete and next((one for one in boxes if all(view[one.name] == "leader" for view in views)), None)
+
+    return wait_until(agreed, lambda: [one.ask("redundancy.status") for one in boxes], timeout_s=300, interval_s=0.2)
+
+
+def inject(kind, victim, boxes, traffic):
+    """Cause a fault, and repair it when the API works again. Return the outages of the API and the database."""
+    began, others = time.monotonic(), [one for one in boxes if one is not victim]
+    if kind == "kill the controller":
+        victim.send(signal.SIGKILL, "controller")
+    elif kind == "kill":
+        victim.power_off()
+    elif kind == "freeze":
+        victim.signal_all(signal.SIGSTOP)
+    else:
+        victim.set_link(is_connected=False)
+    injected = time.monotonic()
+    leader_of(boxes if kind == "kill the controller" else others)
+    wait_until(lambda: sum(one > injected for one in traffic.api_writes) >= 10, "the API works", timeout_s=300)
+    outages = longest_gap(traffic.api_writes, began), longest_gap(traffic.database_writes, began)
+    victim.set_link(is_connected=True)
+    if kind == "kill":
+        victim.start_database()
+        victim.run("up", "--daemon")
+    victim.signal_all(signal.SIGCONT)
+    return outages
+
+
+def check(boxes, traffic):
+    def query(sql):
+        return stores.sql(boxes[0].environment["NOVA0_STORE"], sql)
+
+    unfinished = "SELECT kind, state, step, subject FROM operation WHERE finished_at IS NULL"
+    wait_until(lambda: not query(unfinished), lambda: query(unfinished), timeout_s=300, interval_s=0.5)
+    rows = query("SELECT uuid, name, vm_state, task_state, deleted_at FROM instance")
+    existing = {uuid: state for uuid, _, state, task, deleted_at in rows if deleted_at is None and not task}
+    assert len({name for _, name, *_ in rows}) == len(rows), "a request has created two servers"
+    assert traffic.created - traffic.doomed <= existing.keys() and not traffic.deleted & existing.keys()
+    assert len(existing) == sum(deleted_at is None for *_, deleted_at in rows), "a server is stuck"
+    active = sorted(uuid for uuid, state in existing.items() if state == "active")
+
+    def guests():
+        return sorted(uuid for one in boxes for uuid in one.guests())
+
+    wait_until(lambda: guests() == active, lambda: (guests(), active), timeout_s=200, interval_s=0.5)
+    assert sorted(uuid for (uuid,) in query("SELECT instance_uuid FROM claim")) == active
+    addresses = query("SELECT subnet_id, ip_address FROM fixed_address")
+    assert len(set(addresses)) == len(addresses)
+    attaches = Counter(uuid for (uuid,) in query("SELECT subject FROM operation WHERE kind = 'attach_volume'"))
+    assert attaches >= traffic.attached and set(attaches.values()) == {1}
+    volumes = query("SELECT status, (SELECT count(*) FROM volume_attachment WHERE volume_id = volume.id) FROM volume")
+    assert set(volumes) <= {("available", 0), ("in-use", 1), ("error", 0)}
+    assert not traffic.shared_vip and not tracebacks(boxes)
+    return len(existing) - len(active)
+
+
+def start_cloud(boxes, *, from_sqlite):
+    first = boxes[0]
+    if from_sqlite:
+        first.run("up", "--daemon")
+        first.run("launch", "tiny", "from-sqlite")
+    for one in boxes:
+        one.configure_nova0()
+    if from_sqlite:
+        first.drill(PAGE, "move", first.places)
+    assert f"https://{VIP}:8774" in first.drill(PAGE, "first")
+    for one in boxes[1:]:
+        one.join(first.drill(PAGE, "token"))
+    leader_of(boxes)
+    assert first.drill(PAGE, "check").count("follower") == 2
+    for one in boxes:  # The client entries name the virtual IP, and each controller also answers at its own address.
+        assert VIP in one.entry()["auth"]["auth_url"]
+        assert requests.get(f"https://{one.address}:8774/v2.1", verify=one.entry()["cacert"], timeout=60).ok
+    assert not from_sqlite or "from-sqlite" in boxes[2].run("ps").stdout
+
+
+def run(folder, faults, *, from_sqlite):
+    """Each fault is a kind and a victim, which is a machine's number, "leader" or "primary"."""
+    print(f"\nseed {(seed := int(os.environ.get('NOVA0_SEED', random.randrange(10**6))))}")
+    dice = random.Random(seed)
+    with patroni.machines(folder) as boxes:
+        start_cloud(boxes, from_sqlite=from_sqlite)
+        image, traffic = upload(boxes[0].cloud(), "kept", b"image data"), Traffic(boxes)
+        traffic.start()
+        try:
+            wait_until(lambda: traffic.attached, "the traffic flows", timeout_s=120)
+            for kind, which in faults(dice):
+                patroni.wait_for_replication(boxes)
+                leader, primary = (
+                    leader_of(boxes),
+                    wait_until(lambda: next((one for one in boxes if one.database_is("primary")), None)),
+                )
+                wait_until(
+                    lambda leader=leader: time.time() - processes.facts(leader.state, "controller")["ready_at"] > 5
+                )
+                gevent.sleep(dice.uniform(0, 2))
+                victim = {"leader": leader, "primary": primary}.get(which) or boxes[which]
+                roles = ["leader"] * (victim is leader) + ["primary"] * (victim is primary)
+                roles += ["synchronous standby"] * bool(victim.database_is("synchronous"))
+                api_s, database_s = inject(kind, victim, boxes, traffic)
+                print(
+                    f"{kind} {victim.name} ({', '.join(roles)}): API outage {api_s:.1f} s, database {database_s:.1f} s"
+                )
+            leader_of(boxes)
+            traffic.finish()
+        finally:
+            traffic.kill()
+        failed = check(boxes, traffic)
+        assert download(boxes[1].cloud(), image) == b"image data"
+        print(f"{len(traffic.created)} servers created, {len(traffic.attached)} attached, {failed} left in ERROR")
+
+
+@pytest.mark.timeout(900)
+def test_an_sqlite_cloud_becomes_highly_available_and_survives_two_faults(tmp_path):
+    run(tmp_path, lambda dice: [("kill the controller", "leader"), ("partition", "leader")], from_sqlite=True)
+
+
+@pytest.mark.long
+def test_the_outages_of_the_worst_faults(tmp_path):
+    faults = [*[("kill the controller", "leader")] * 3, *((kind, "primary") for kind in MACHINE_FAULTS)]
+    run(tmp_path, lambda dice: faults, from_sqlite=False)
+
+
+@pytest.mark.long
+def test_thirty_faults_lose_and_repeat_nothing(tmp_path):
+    def faults(dice):
+        each = list(itertools.product(MACHINE_FAULTS, range(3)))
+        return [one for _ in range(4) for one in dice.sample(each, len(each))][:30]
+
+    run(tmp_path, faults, from_sqlite=False)
