@@ -23,6 +23,8 @@ nav:
       - how-to/remote-access.md
       - how-to/upgrade.md
       - how-to/postgresql.md
+      - how-to/failover.md
+      - how-to/standby.md
       - how-to/api-server.md
       - how-to/join.md
       - how-to/remove-host.md
