@@ -96,7 +96,7 @@ class PostgresqlStore(Store):
                 if self._statement_failed(connection, job):
                     connection.abandon()
                     connection.begin_reading()
-            connection.execute_sql("COMMIT")  # a rollback makes psycopg drop its prepared statements
+            connection.execute_sql("COMMIT")
 
         self._with_retries(connection, jobs, attempt)
 

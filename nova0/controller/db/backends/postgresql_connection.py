@@ -3,24 +3,19 @@
 from __future__ import annotations
 
 import math
-import select
-from functools import lru_cache
 from itertools import cycle
 from typing import Any
 
 import gevent
 import peewee
 import psycopg
-from gevent import monkey
 from psycopg.conninfo import conninfo_to_dict
-from psycopg.pq import ExecStatus, TransactionStatus
+from psycopg.pq import TransactionStatus
 from psycopg.types.numeric import IntLoader
-from psycopg.waiting import Ready, Wait
 
-from nova0.controller.db.sql.connection import Connection, Result
+from nova0.controller.db.backends.postgresql_statements import Statements
+from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreUnavailable
-
-_poll = monkey.get_original("select", "poll")
 
 OLDEST = 15
 # Every transaction that writes holds this table's lock: shared with the others, or alone. LOCK takes no snapshot, so
@@ -40,7 +35,7 @@ _FIRST_TABLES = """
 """
 _SETTINGS = """
     SET jit = off; SET standard_conforming_strings = on; SET extra_float_digits = 3; SET lock_timeout = 0;
-    SET plan_cache_mode = force_custom_plan; SET default_transaction_isolation = 'read committed';
+    SET plan_cache_mode = auto; SET default_transaction_isolation = 'read committed';
     SET random_page_cost = 1.1;  -- a store fits in memory: else a page's addresses are found by reading them all
     SET client_connection_check_interval = 500;  -- ms: what we have given up on shall not go on there
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
@@ -70,30 +65,6 @@ _NOT_LET_IN = {  # a failed connection has no SQLSTATE: words of its message -> 
     "read-only": ("the database is read-only", "promote the standby, or set the option store to the primary"),
     "too many": _REFUSED["53"],
 }
-
-
-class _Blocking(psycopg.Connection[Any]):
-    """Waits by the kernel's own poll: gevent's, which psycopg would take, costs more than a statement."""
-
-    timeout_s: float
-
-    def wait(self, gen: Any, *args: Any, **options: Any) -> Any:
-        poller = _poll()
-        try:
-            wanted = next(gen)
-            while True:
-                events = (select.POLLIN if wanted & Wait.R else 0) | (select.POLLOUT if wanted & Wait.W else 0)
-                poller.register(self.pgconn.socket, events)
-                ready = poller.poll(self.timeout_s * 1000)
-                if not ready:
-                    self.close()
-                    raise psycopg.OperationalError(f"no response for {self.timeout_s:.1f} s")
-                came = ready[0][1]
-                wanted = gen.send(
-                    (Ready.R if came & ~select.POLLOUT else 0) | (Ready.W if came & select.POLLOUT else 0)
-                )
-        except StopIteration as end:
-            return end.value
 
 
 class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
@@ -126,7 +97,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         }
         super().__init__(self.shown, thread_safe=False, prefer_psycopg3=True)
 
-    def _connect(self) -> _Blocking:
+    def _connect(self) -> psycopg.Connection[Any]:
         # The last primary is tried first, because each dead host before it would cost the whole connection timeout.
         lists = {
             name: str(self._options[name]).split(",") for name in ("host", "hostaddr", "port") if name in self._options
@@ -134,15 +105,15 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         first = _last_primary.get(self.shown, 0)
         rotated: dict[str, Any] = {name: ",".join(values[first:] + values[:first]) for name, values in lists.items()}
         try:
-            made = _Blocking.connect(autocommit=True, cursor_factory=psycopg.RawCursor, **self._options | rotated)
+            made = psycopg.connect(autocommit=True, **self._options | rotated)
         finally:
             if not (hub := gevent.get_hub()).main_hub:  # made for this thread while it waited; it holds descriptors
                 hub.destroy(destroy_loop=True)
-        made.timeout_s, made.prepared_max = self.timeout_s, 400
         made.adapters.register_loader("numeric", IntLoader)  # sums of integers
         try:
             self._check_server(made.info)
-            made.execute(_SETTINGS)
+            self._runner = Statements(made, self.timeout_s)
+            self._runner.run(_SETTINGS)
         except BaseException:
             made.close()
             raise
@@ -151,7 +122,6 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         ):
             if host == made.info.host and port in ("", str(made.info.port)):
                 _last_primary[self.shown] = position
-        self._cursor = made.cursor()
         return made
 
     def _check_server(self, server: psycopg.ConnectionInfo) -> None:
@@ -166,18 +136,13 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
     def execute_sql(self, sql: str, params: Any = None) -> Any:
         self.statements += 1
         try:
-            self.connection().timeout_s = self.timeout_s
-            with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
-                cursor = self._cursor
-                if params:
-                    cursor.execute(_numbered(sql), [_plain(value) for value in params])
-                else:
-                    cursor.execute(sql, prepare=False)
-                answer: Any = cursor.pgresult
-                if answer.status != ExecStatus.TUPLES_OK:
-                    return Result([], None, cursor.rowcount)
-                names = [(answer.fname(number).decode(),) for number in range(answer.nfields)]
-                return Result(cursor.fetchall(), names, cursor.rowcount)
+            self.connection()
+            self._runner.timeout_s = self.timeout_s
+            try:
+                return self._runner.run(sql, params)
+            except psycopg.Error:
+                with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+                    raise
         except peewee.PeeweeException as error:
             self.failure = self.failure or error
             raise
@@ -260,17 +225,3 @@ def sqlstate(error: BaseException) -> str:
 def _cause(error: Any) -> psycopg.Error | None:
     cause = getattr(error, "orig", None)
     return cause if isinstance(cause, psycopg.Error) else None
-
-
-@lru_cache(512)
-def _numbered(sql: str) -> str:
-    """$1, $2, ... for each ?: no statement has one inside a text."""
-    first, *others = sql.split("?")
-    return first + "".join(f"${number}{part}" for number, part in enumerate(others, 1))
-
-
-def _plain(value: Any) -> Any:
-    """Members of enums as their values. No text of PostgreSQL's holds NUL, which a host's message or a filter may."""
-    if isinstance(value, str):
-        return str.replace(value, "\0", "\ufffd")
-    return int(value) if isinstance(value, int) and not isinstance(value, bool) else value
