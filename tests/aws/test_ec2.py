@@ -3,6 +3,7 @@
 import base64
 import datetime
 import subprocess
+import uuid
 from unittest import mock
 
 import botocore.auth
@@ -11,6 +12,7 @@ import requests
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from nova0.objects.metadata import ec2_image_id
 from nova0.objects.network.topology import NO_DNS
 from nova0.processes import api_ports
 from nova0.testing.cloud import EphemeralCloud
@@ -197,6 +199,23 @@ def test_an_image_is_registered_from_a_bucket_and_copied(cloud, account):
     account.wait(account.run(ImageId=second)["InstanceId"], "running")
     stranger = cloud.account().ec2
     assert error_of(stranger.register_image, Name="stolen", ImageLocation=f"{bucket}/disk.raw") == "InvalidManifest"
+
+
+def test_the_older_of_two_images_with_one_hash_keeps_the_short_id(account):
+    def collision():
+        seen = {}
+        while (short := ec2_image_id(id := str(uuid.uuid4()), "ami")) not in seen:
+            seen[short] = id
+        return short, seen[short], id
+
+    short, *ids = collision()
+    for name, id in zip(("older", "newer"), sorted(ids), strict=True):
+        image = {"id": id, "name": name, "disk_format": "raw", "container_format": "bare"}
+        account.openstack.post("image", "/images", image)
+    shown = {image["Name"]: image["ImageId"] for image in account.ec2.describe_images(Owners=["self"])["Images"]}
+    assert shown["older"] == short != shown["newer"]
+    for name, id in shown.items():
+        assert [image["Name"] for image in account.ec2.describe_images(ImageIds=[id])["Images"]] == [name]
 
 
 @pytest.mark.covers("S051")
