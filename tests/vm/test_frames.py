@@ -248,3 +248,14 @@ def test_nobody_is_told_a_neighbours_metadata(lab):
     )
     assert said.splitlines()[0] == "ended" and "vm" not in said, said
     lab.is_well()
+
+
+def test_a_metadata_session_token_works_only_in_the_guest_that_asked_for_it(lab):
+    def ask(guest, request, header):
+        command = f"printf '{request} HTTP/1.0\\r\\n{header}\\r\\n\\r\\n' | nc -w 5 169.254.169.254 80"
+        return lab.says(guest, command).splitlines()
+
+    token = ask(lab.me, "PUT /latest/api/token", "X-aws-ec2-metadata-token-ttl-seconds: 600")[-1]
+    request = ("GET /latest/meta-data/hostname", f"X-aws-ec2-metadata-token: {token}")
+    assert ask(lab.me, *request)[-1] == "vm11"
+    assert " 401 " in ask(lab.you, *request)[0]
