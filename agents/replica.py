@@ -11,14 +11,14 @@ import msgspec
 from gevent.lock import RLock
 from msgspec.structs import replace
 
-from nova0.controller.replication import keys, store_copy
-from nova0.controller.replication.directory import Directory
-from nova0.controller.replication.store_copy import Record
 from nova0.mesh.errors import BadArguments, NotAllowed
 from nova0.mesh.node import Node
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.trust.keys import public_of_secret
 from nova0.objects.redundancy import Inheritance, StoreCopy
+from nova0.replica import keys, store_copy
+from nova0.replica.directory import Directory
+from nova0.replica.store_copy import Record
 from nova0.rpcapi.replication import ControllerAPI, DataFilesAPI, ReplicaAPI
 from nova0.system import clock
 from nova0.system.clock import Moment

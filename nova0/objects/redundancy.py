@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from nova0.objects.fields import HostName
+from nova0.objects.fields import HostName, Line, Word
 
 MAX_STANDBY_AGE_S = 10.0
 # A data file is an image, a part of a volume backup, or S3 data. Its name is relative to the state path.
@@ -40,8 +40,8 @@ class Inheritance(Struct, frozen=True, kw_only=True):
 class StoreCopy(Struct, frozen=True, kw_only=True):
     """Describes the copy on a standby. `age_s` is None until the first copy is complete."""
 
-    controller: str = ""  # It is empty if the machine is not a standby.
-    store_id: str = ""
+    controller: Line = ""  # It is empty if the machine is not a standby.
+    store_id: Word = ""
     mark: int = -1
     keys_digest: bytes = b""
     age_s: float | None = None

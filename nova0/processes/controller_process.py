@@ -28,13 +28,14 @@ from nova0.controller.failover import options as _failover_options  # noqa: F401
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
 from nova0.controller.recovery.catalog import StoreCatalog
-from nova0.controller.replication import keys, standby
+from nova0.controller.replication import standby
 from nova0.controller.replication.standby import Sender
 from nova0.mesh.node import Node
 from nova0.objects.redundancy import Inheritance, Redundancy
 from nova0.processes import api_ports, demotion, node_options
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
+from nova0.replica import keys
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.volume import VolumeAPI
 from nova0.system import paths

@@ -135,6 +135,8 @@ def run_everything(cli: Scenario) -> None:
     _servers(cli)
     _volumes(cli)
     _administration(cli)
+    cli.each("standby add lab2\nstandby status\ncontrollers")
+    cli.run("standby rm")
     _mesh(cli)
     _loss_of_a_host(cli, second)
     cli.each("mesh rotate --root-key state/mesh/root.key --yes\nnode rekey")

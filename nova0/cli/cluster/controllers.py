@@ -75,7 +75,7 @@ def check_before_joining(cluster: bytes) -> None:
 
 def finish_joining(state_path: Path) -> None:
     """Fetch the cloud's keys if this machine has joined as a controller and does not have them yet."""
-    from nova0.controller.replication import keys
+    from nova0.replica import keys
 
     if not (state_path / paths.FAILOVER_MARKER).exists() or (state_path / keys.LAST_FILE).exists():
         return
@@ -89,7 +89,7 @@ def finish_joining(state_path: Path) -> None:
 
 def inherit(role: roles.Role, inheritance: Inheritance, state_path: Path) -> None:
     """Install another controller's keys, and give the role its API settings, unless the role has its own."""
-    from nova0.controller.replication import keys
+    from nova0.replica import keys
 
     keys.install(state_path, inheritance.files)
     (state_path / "tls/server.pem").unlink(missing_ok=True)  # Another authority may have signed it.

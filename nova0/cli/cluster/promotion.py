@@ -19,10 +19,10 @@ from nova0.cli.output import age, counted
 from nova0.cli.store import accepting, access
 from nova0.controller.db import witness
 from nova0.controller.db.transfer import archive
-from nova0.controller.replication import directory, store_copy
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.trust import epochs, identity
 from nova0.objects.redundancy import StoreCopy
+from nova0.replica import directory, store_copy
 from nova0.system import atomic_file, paths
 
 HOSTS_TIMEOUT_S = 15.0

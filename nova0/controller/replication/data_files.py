@@ -8,11 +8,11 @@ from functools import partial
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
 from nova0.controller.image import storage
-from nova0.controller.replication.directory import Directory
 from nova0.controller.volume.backups import kept
 from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.files import FileOffer
 from nova0.objects.redundancy import SHARDS
+from nova0.replica.directory import Directory
 from nova0.rpcapi.replication import DataFilesAPI
 
 

@@ -10,10 +10,11 @@ from gevent.event import Event
 from gevent.pool import Group
 
 from nova0.controller.db.store import Store, StoreUnavailable
-from nova0.controller.replication import data_files, keys
-from nova0.controller.replication.directory import Directory
+from nova0.controller.replication import data_files
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import MeshError, Unreachable
+from nova0.replica import keys
+from nova0.replica.directory import Directory
 from nova0.rpcapi.replication import ControllerAPI
 
 LOG = logging.getLogger(__name__)

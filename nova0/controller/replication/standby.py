@@ -16,13 +16,13 @@ from gevent.pool import Group
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store, StoreUnavailable
 from nova0.controller.db.witness import store_of
-from nova0.controller.replication import keys
 from nova0.controller.replication.data_files import Synchronization
-from nova0.controller.replication.directory import Directory
-from nova0.controller.replication.store_copy import HASH_BYTES, block_hashes
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.node import Node
 from nova0.objects.redundancy import Inheritance, StandbyStatus, StoreCopy
+from nova0.replica import keys
+from nova0.replica.directory import Directory
+from nova0.replica.store_copy import HASH_BYTES, block_hashes
 from nova0.rpcapi.replication import BLOCK_BYTES, ReplicaAPI
 from nova0.system import atomic_file
 from nova0.system.clock import ticks

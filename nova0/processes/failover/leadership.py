@@ -28,7 +28,6 @@ from nova0.controller.failover import admission
 from nova0.controller.failover.election import POLL_INTERVAL_S, Election
 from nova0.controller.failover.join_tokens import SharedTokens
 from nova0.controller.failover.registry import Entry, Registry
-from nova0.controller.replication.directory import Directory
 from nova0.controller.replication.followers import Followers
 from nova0.mesh.node import Node
 from nova0.objects.redundancy import ControllerStatus, Redundancy
@@ -37,6 +36,7 @@ from nova0.processes.controller_process import ControllerProcess
 from nova0.processes.failover.api_machine import ApiMachine
 from nova0.processes.failover.forwarding import Forwarder
 from nova0.processes.failover.leader_agent import LeaderAgent
+from nova0.replica.directory import Directory
 from nova0.system import atomic_file, paths
 from nova0.system.threads import Mailbox, offload
 

@@ -41,7 +41,7 @@ def test_it_is_there_for_users_agents_and_answers_no_topic_of_a_host(cloud):
             return members.get("one/host") if members.get("one/host", {}).get("status") == "up" else None
 
         member = wait_until(shown, "it is up")
-        assert (member["roles"], member["topics"], member["wrong_topics"]) == (["member"], [], [])
+        assert (member["roles"], member["topics"], member["wrong_topics"]) == (["member"], ["replica"], [])
         assert cloud.up() == [], "no host for servers"
         assert nova0(cloud, "call", "mesh@one", "ping").returncode == 0
     finally:

@@ -27,11 +27,13 @@ from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
 from nova0.rpcapi.network import NetworkAPI
 from nova0.rpcapi.notifications import NotificationsAPI
+from nova0.rpcapi.replication import ControllerAPI, LeaderAPI, ReplicaAPI
 from nova0.rpcapi.volume import VolumeAPI
 
 pytestmark = pytest.mark.quick
 
 SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI, VolumeAPI)
+SURFACES += (ControllerAPI, LeaderAPI, ReplicaAPI)
 # free by their nature, and nothing but a value of JSON on their way to a guest or a person
 FREE = {
     "notifications.notify.message",

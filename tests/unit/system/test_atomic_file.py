@@ -93,6 +93,12 @@ ALLOWED = {
     ("nova0/controller/volume/operations/backup.py", "RestoreBackup.assemble"): "the same",
     ("nova0/host/image/debian.py", "_disk"): "in that folder",
     ("nova0/cli/servers/adding_images.py", "_nameless"): "a file without a name, which is gone with its process",
+    ("nova0/replica/store_copy.py", "Files.write_blocks"): "the spare file, which is used only after its digest matches",
+    ("nova0/replica/store_copy.py", "Files.finish"): "the spare file, which is used only after its digest matches",
+    ("nova0/cli/cluster/promotion.py", "_install"): "it copies into a file of atomic_file",
+    ("nova0/controller/failover/election.py", "Election._exit"): "a line on standard error",
+    ("nova0/processes/failover/leadership.py", "FailoverProcess._or_exit"): "a line on standard error",
+    ("nova0/processes/demotion.py", "step_down"): "a line on standard error",
 }  # fmt: skip
 METHODS = {"write_bytes", "write_text"}
 OS_CALLS = {"write", "writev", "pwrite", "pwritev", "rename", "replace", "sendfile", "copy_file_range"}

@@ -37,6 +37,7 @@ _SETTINGS = """
     SET jit = off; SET standard_conforming_strings = on; SET extra_float_digits = 3; SET lock_timeout = 0;
     SET plan_cache_mode = auto; SET default_transaction_isolation = 'read committed';
     SET random_page_cost = 1.1;  -- a store fits in memory: else a page's addresses are found by reading them all
+    SET enable_seqscan = off;  -- A new table has no statistics yet, and would be read whole for each row of a join.
     SET client_connection_check_interval = 500;  -- ms: what we have given up on shall not go on there
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
 """
