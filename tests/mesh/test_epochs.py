@@ -101,3 +101,12 @@ def test_accepting_a_database_overrides_its_lower_epoch(lab):
     lab.take_over(lab.new, 2, mark=20)
     assert "lab1/host" in lab.old.store_adoption.adopt()["taken"]
     assert lab.old.stub(CounterAPI, "lab1").increment() == 1
+
+
+def test_a_controller_that_no_longer_serves_a_topic_counts_as_unreachable(lab):
+    """A leader can restart as a follower while a call to it is on its way."""
+    for node in (lab.old, lab.new):
+        node.call_server.dispatcher.agents.pop(NameAPI.topic)
+        node.call_server.dispatcher._methods.pop((NameAPI.topic, "name"))
+    with pytest.raises(Unreachable, match="no agent serves 'name'"):
+        lab.host.stub(NameAPI).name()

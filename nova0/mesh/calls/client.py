@@ -28,6 +28,7 @@ from nova0.mesh.errors import (
     Evicted,
     MeshError,
     ProtocolMismatch,
+    UnknownMethod,
     Unreachable,
     from_wire,
     kind_of,
@@ -177,6 +178,8 @@ class CallClient:
                 asked, answered_by,
             )  # fmt: skip
             answered = True
+            if isinstance(outcome, UnknownMethod) and outcome.data.get("unserved") and not (host or node):
+                raise Unreachable(outcome.message)  # The chosen node has restarted without the topic.
             if isinstance(outcome, Exception):
                 raise outcome
             tally.took(time.monotonic() - started)

@@ -197,7 +197,7 @@ class Dispatcher:
         handler = self._methods.get((topic, method))
         if handler is None or handler.row.kind != kind:
             if topic not in self.agents:
-                raise UnknownMethod(f"{self.node}: no agent serves {topic!r} on this node")
+                raise UnknownMethod(f"{self.node}: no agent serves {topic!r} on this node", unserved=True)
             raise UnknownMethod(f"{self.node}: {topic} has no {kind} {method!r}; see `nova0 agents describe`")
         return handler
 
