@@ -150,6 +150,8 @@ class FailoverProcess:
         with closing(Registry(self._url, CONF.store_timeout_s)) as registry:
             admission.check_database(registry, self.node.cluster_id, must_exist=False)
             witness.check(self._state_dir, self.node.cluster_id, self._url)
+            if witness.look(self._url) is None:  # The keys that are created next must not suggest a lost database.
+                witness.write(self._state_dir, witness.Witness(new_wanted=True))
             registry.create()
             admission.check_keys(registry, self._state_dir)
             registry.register(self._own)

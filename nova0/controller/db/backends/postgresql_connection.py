@@ -80,7 +80,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
     def __init__(self, url: str, timeout_s: float) -> None:
         try:
             given: dict[str, Any] = conninfo_to_dict(url)
-            place = ":".join(str(given[name]) for name in ("host", "port") if name in given)
+            place = ":".join(str(given[name]) for name in ("host", "port") if given.get(name, "").strip(","))
             if "@" in place + given.get("dbname", ""):  # the rest of a password with @ or / in it
                 raise ValueError
         except (psycopg.ProgrammingError, ValueError):  # libpq's own words would repeat the password
