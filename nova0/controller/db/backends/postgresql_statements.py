@@ -39,6 +39,7 @@ class Statements:
         self._poller.register(self._socket, select.POLLIN)
         self._runs: dict[tuple[str, Any], int] = {}
         self._names: dict[tuple[str, Any], bytes] = {}
+        self._columns: dict[str, list[tuple[str]]] = {}
         self._planned_at = time.monotonic()
 
     def run(self, sql: str, params: Sequence[Any] | None = None) -> Result:
@@ -54,8 +55,11 @@ class Statements:
             changed = answer.command_tuples
             return Result([], None, -1 if changed is None else changed)
         self._values.set_pgresult(answer)
-        names = [((answer.fname(number) or b"").decode(),) for number in range(answer.nfields)]
-        return Result(self._values.load_rows(0, answer.ntuples, tuple), names, answer.ntuples)
+        if (columns := self._columns.get(sql)) is None:
+            columns = [((answer.fname(number) or b"").decode(),) for number in range(answer.nfields)]
+            if params:
+                self._columns[sql] = columns
+        return Result(self._values.load_rows(0, answer.ntuples, tuple), columns, answer.ntuples)
 
     def _send_with(self, sql: str, params: Sequence[Any]) -> None:
         if time.monotonic() - self._planned_at > MAX_PLAN_AGE_S:
@@ -87,9 +91,12 @@ class Statements:
             self._answer()
         self._names.clear()
         self._runs.clear()
+        self._columns.clear()
 
     def _answer(self) -> PGresult:
         libpq = self._libpq
+        if not libpq.flush():
+            self._wait()  # Asking libpq first would release the GIL once more for each statement.
         while libpq.flush():
             self._poller.modify(self._socket, select.POLLIN | select.POLLOUT)
             self._wait()
