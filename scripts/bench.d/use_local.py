@@ -15,15 +15,15 @@ def memory_mib(use_local: bool) -> float:
     os.environ["NOVA0_CONDUCTOR__USE_LOCAL"] = str(use_local).lower()
     with cloud("--fake") as made:
         made.crowd(BOOTS)
-        return sum({made.pid(name): made.pss_mib(name) for name in ("up", "controller", "host")}.values())
+        return sum({made.pid(name): made.pss_mib(name) for name in ("controller", "host")}.values())
 
 
 def main() -> None:
     rounds = [(memory_mib(False), memory_mib(True)) for _ in range(ROUNDS)]
     separate, together = (median(column) for column in zip(*rounds, strict=True))
     text = (
-        f"{measured()}: after {BOOTS} boots, all nova0 processes use {together:.0f} MiB (PSS) with `use_local`, "
-        f"and {separate:.0f} MiB without it."
+        f"{measured()}: after {BOOTS} boots, the controller and its host use {together:.0f} MiB (PSS) "
+        f"with `use_local`, and {separate:.0f} MiB without it."
     )
     print(text)
     write_block("bench use_local", text)
