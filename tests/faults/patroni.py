@@ -23,7 +23,8 @@ from tests.mesh.namespaces import ip
 from tests.waiting import wait_until
 
 PAGE, VIP = "failover.md", "192.0.2.10"
-ETCD = Path(sys.prefix, "etcd/usr/bin/etcd")
+ETCD = Path(sys.prefix, "trixie/etcd-server/usr/bin/etcd")
+PATRONI = Path(sys.prefix, "trixie/patroni/usr/lib/python3/dist-packages")
 _BLOCKS = re.findall(r"```(?:ini|yaml)\n(.*?)```", (HOW_TO / PAGE).read_text(), re.DOTALL)
 _AS_NOBODY = ("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups")
 
@@ -39,7 +40,7 @@ class Box(Machine):
         namespaces.make_host(self.namespace, self.name, "br0", f"{self.address}/24")
         self._witness = subprocess.Popen([*self.inside, "sleep", "infinity"])
         self._data.mkdir()
-        paths = {"/var/lib/postgresql": self._data, "/usr/lib/postgresql/15/bin": postgresql.PROGRAMS}
+        paths = {"/var/lib/postgresql": self._data, "/usr/lib/postgresql/17/bin": postgresql.PROGRAMS}
         (self._data / "patroni.yml").write_text(self._block("scope:", paths))
         shutil.chown(self._data, "nobody")
 
@@ -51,8 +52,13 @@ class Box(Machine):
     def start_database(self):
         etcd = dict(line.split("=", 1) for line in self._block("ETCD_NAME", {}).splitlines())
         environment = etcd | {"ETCD_DATA_DIR": str(self._data / "etcd"), "PATH": os.defpath, "LC_ALL": "C.UTF-8"}
-        for command in ([self._data.parent / "etcd"], ["patroni", self._data / "patroni.yml"]):
-            with (self.folder / f"{Path(command[0]).name}.log").open("ab") as log:
+        environment["PYTHONPATH"] = str(self._data.parent / "patroni")
+        commands = {
+            "etcd": [self._data.parent / "etcd"],
+            "patroni": ["/usr/bin/python3", "-m", "patroni", self._data / "patroni.yml"],
+        }
+        for name, command in commands.items():
+            with (self.folder / f"{name}.log").open("ab") as log:
                 words = [*self.inside, *_AS_NOBODY, *command]
                 self._daemons.append(subprocess.Popen(words, env=environment, stdout=log, stderr=log, cwd="/"))
 
@@ -123,6 +129,7 @@ def machines(folder):
         database_dir = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("NOVA0_TEST_MEMORY"))))
         database_dir.chmod(0o755)
         shutil.copy(ETCD, database_dir)  # The test environment may be in a directory that only root can enter.
+        shutil.copytree(PATRONI, database_dir / "patroni")
         ip("netns", "add", switch)
         stack.callback(namespaces.remove, [switch], [])
         stack.enter_context(_entered(switch))
